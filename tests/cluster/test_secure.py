@@ -1,5 +1,6 @@
 """Do brokers of both kinds replicate by SASL_SSL, with logins and ACLs, and say what is wrong if they cannot?"""
 
+import shutil
 import time
 
 import confluent_kafka
@@ -9,6 +10,7 @@ from harness.batch import small
 from harness.cluster import until
 from harness.secure_cluster import MECHANISM, PLAIN_MODULE, SESSION_MS, SecureCluster, Security, login
 from harness.session import Session
+from security.certificates import Authority
 
 RECORDS = 300
 
@@ -125,5 +127,41 @@ def test_nodes_are_reached_by_every_protocol(cluster_toolbox, tmp_path):
         for partition in range(2):
             with Session(cluster.brokers[partition + 1].address) as session:
                 assert session.produce("replicated", small(b"v"), partition=partition, acks=-1).error == 0
+    finally:
+        cluster.end()
+
+
+class Certificates(Security):
+    """All nodes know each other by their certificates."""
+
+    def __init__(self, directory):
+        super().__init__(directory)
+        self.of_all = self.of_brokers = self.stores | {
+            "listener.security.protocol.map":
+                "PLAINTEXT:PLAINTEXT,REPLICATION:SSL,CLIENTS:SSL,CONTROLLER:SSL,ASKED:PLAINTEXT",
+            "ssl.client.auth": "required",
+            "super.users": "User:ANONYMOUS;User:CN=nodes",
+        }
+
+
+def test_new_connections_to_other_nodes_use_renewed_stores(cluster_toolbox, tmp_path):
+    cluster = SecureCluster(tmp_path, ["corelane", "corelane"], cluster_toolbox, Certificates)
+    try:
+        cluster.start()
+        renewed = Authority(tmp_path / "new").issue("nodes")
+        key_store = cluster.security.stores["ssl.keystore.location"]
+        shutil.copy(renewed.pem, key_store)
+        shutil.copy(renewed.authority, cluster.security.authority)
+        cluster.tool("kafka-configs", "--entity-type", "brokers", "--entity-name", 1, "--alter", "--add-config",
+                     f"listener.name.replication.ssl.keystore.location={key_store}", through=1)
+        until("broker 1 has read the files", lambda: "renewed certificate" in cluster.brokers[1].output_tail())
+        # After their restarts, the other two nodes know the new authority only.
+        cluster.brokers[2].stop()
+        cluster.controller.kill()
+        cluster.spawn(cluster.controller)
+        cluster.repair()
+        cluster.create_topic("replicated", [2, 1], min_insync_replicas=2)
+        with Session(cluster.brokers[2].address) as session:
+            assert session.produce("replicated", small(b"v"), acks=-1).error == 0
     finally:
         cluster.end()

@@ -18,7 +18,7 @@ use super::verifier::TrustStoreVerifier;
 const TRUST_STORE: &str = "ssl.truststore.location";
 
 /// Where systems keep the authorities that browsers trust. Java brings its own.
-const PUBLIC_AUTHORITIES: &[&str] = &[
+pub const PUBLIC_AUTHORITIES: &[&str] = &[
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",

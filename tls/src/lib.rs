@@ -10,7 +10,7 @@ mod session;
 mod stores;
 mod verifier;
 
-pub use client::TlsConnector;
+pub use client::{PUBLIC_AUTHORITIES, TlsConnector};
 pub use parts::{Parts, key_setting};
 pub use session::{ClientSide, Engine, ServerSide, Session, TlsError};
 pub use stores::{ReadFile, trusted};

@@ -4,6 +4,7 @@ use super::broker::{BrokerConfig, Reader};
 use super::broker_table::BROKER;
 use super::definition::{Effect, find};
 use super::describe::ConfigSource;
+use super::listener::Listener;
 use super::properties::Place;
 use super::security::{Given, LISTENER_PREFIX, ListenerSecurity};
 
@@ -48,8 +49,14 @@ impl BrokerConfig {
     /// The security of a listener, with the stores that it got while the broker runs.
     #[must_use]
     pub fn renewed_security(&self, listener: usize) -> Option<ListenerSecurity> {
-        let (mut security, prefix) =
-            (self.security.get(listener)?.clone(), self.listeners.get(listener)?.settings_prefix());
+        Some(self.with_renewed_stores(self.security.get(listener)?, &self.listeners.get(listener)?.name))
+    }
+
+    /// `security`, with the stores that were set for the listener of that name while the broker runs.
+    #[must_use]
+    pub fn with_renewed_stores(&self, security: &ListenerSecurity, listener: &str) -> ListenerSecurity {
+        let mut security = security.clone();
+        let prefix = Listener { name: listener.to_owned(), host: String::new(), port: 0 }.settings_prefix();
         for name in STORES {
             let key = format!("{prefix}{name}");
             if let Some(value) = self.set_by(ConfigSource::DynamicBroker, &key) {
@@ -57,7 +64,7 @@ impl BrokerConfig {
                 security.settings.insert((*name).to_owned(), Given { key, value, place: Place::BuiltIn });
             }
         }
-        Some(security)
+        security
     }
 }
 

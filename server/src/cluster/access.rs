@@ -4,13 +4,14 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use corelane_core::config::{Access, BrokerConfig, ConfigError};
+use corelane_core::config::{Access, BrokerConfig, ConfigError, ListenerSecurity};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::security::client::Credentials;
 use corelane_tls::{ClientSide, TlsConnector, TlsError};
 
 use crate::connection::transport::encrypted::Encrypted;
 use crate::sys::Sys;
+use crate::tls::with_stores;
 
 /// What to do about an error that says that this node's user lacks a right.
 pub(crate) const RIGHTS: &str = "allow this node's user ClusterAction on the cluster, and Describe on all topics: \
@@ -45,6 +46,16 @@ impl ClusterAccess {
         };
         Ok(Self { controllers: open(&cluster.controllers)?, brokers: open(&cluster.brokers)? })
     }
+
+    /// Reads the stores again. Open connections keep their sessions.
+    pub(crate) async fn renew<S: Sys>(&mut self, sys: &S, config: &BrokerConfig) {
+        let Some(cluster) = &config.cluster else { return };
+        let security = config.with_renewed_stores(&cluster.controllers.security, &cluster.controller_listener);
+        self.controllers.renew(sys, security).await;
+        if let Some(security) = config.renewed_security(cluster.inter_broker_listener) {
+            self.brokers.renew(sys, security).await;
+        }
+    }
 }
 
 /// What one kind of nodes wants.
@@ -56,6 +67,14 @@ pub(crate) struct NodeAccess {
 }
 
 impl NodeAccess {
+    async fn renew<S: Sys>(&mut self, sys: &S, security: ListenerSecurity) {
+        let Some(connector) = &mut self.tls else { return };
+        match with_stores(sys, security, TlsConnector::open).await {
+            Ok(renewed) => *connector = renewed,
+            Err(error) => tracing::error!(why = %error.message, "connections to other nodes keep the old stores"),
+        }
+    }
+
     /// Whether a connection takes more than to be opened.
     pub(super) fn is_secured(&self) -> bool {
         self.tls.is_some() || self.credentials.is_some()

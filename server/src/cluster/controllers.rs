@@ -34,7 +34,7 @@ pub(crate) struct ControllerChannel<S: Sys> {
     sys: S,
     client_id: KafkaString,
     leader: Rc<RefCell<Option<ActiveController>>>,
-    access: NodeAccess,
+    access: Rc<RefCell<NodeAccess>>,
     /// The connection, and where it leads to.
     open: RefCell<Option<(ActiveController, Channel<S>)>>,
     /// One request at a time.
@@ -46,13 +46,13 @@ impl<S: Sys> ControllerChannel<S> {
         sys: &S,
         node: NodeId,
         leader: &Rc<RefCell<Option<ActiveController>>>,
-        access: &NodeAccess,
+        access: &Rc<RefCell<NodeAccess>>,
     ) -> Self {
         Self {
             sys: sys.clone(),
             client_id: node.to_string().into(),
             leader: Rc::clone(leader),
-            access: access.clone(),
+            access: Rc::clone(access),
             open: RefCell::default(),
             mutex: Mutex::default(),
         }
@@ -75,7 +75,7 @@ impl<S: Sys> ControllerChannel<S> {
         loop {
             let left_ms = deadline.since_ns(self.sys.now()) / 1_000_000;
             // A heartbeat has little patience, and to begin TLS and log in may take longer. It would never get in.
-            let begins_session = self.access.is_secured() && self.open.borrow().is_none();
+            let begins_session = self.access.borrow().is_secured() && self.open.borrow().is_none();
             let least_ms = if begins_session { CONTROLLER_LOGIN_MS_MIN } else { 1 };
             let failure = match within(
                 &self.sys,
@@ -113,7 +113,8 @@ impl<S: Sys> ControllerChannel<S> {
             Some((_, channel)) => channel,
             None => {
                 let (to, client_id) = ((&*leader.host, leader.port), self.client_id.clone());
-                let mut channel = Channel::open(&self.sys, to, client_id, &self.access).await?;
+                let access = self.access.borrow().clone();
+                let mut channel = Channel::open(&self.sys, to, client_id, &access).await?;
                 channel.negotiate().await?;
                 channel
             }

@@ -24,8 +24,7 @@ pub(super) async fn send<S: ShardSys>(
 ) {
     let interval_ms = cluster.config.heartbeat_interval_ms;
     // Its own connection: nothing else may delay a heartbeat.
-    let (settings, leader) = (&shard.settings, &cluster.leader);
-    let channel = ControllerChannel::new(&shard.sys, settings.config.node_id, leader, &settings.access.controllers);
+    let channel = ControllerChannel::new(&shard.sys, shard.settings.config.node_id, &cluster.leader, &cluster.access);
     let mut is_unregistered = false;
     // Data directories that the controllers take for offline.
     let mut known_offline = BTreeSet::new();

@@ -21,6 +21,8 @@ use crate::task_sync::Signal;
 pub(crate) struct Cluster<S: Sys> {
     pub(super) config: ClusterConfig,
     pub(super) leader: Rc<RefCell<Option<ActiveController>>>,
+    /// The certificates and the login for new connections to the controllers.
+    pub(crate) access: Rc<RefCell<NodeAccess>>,
     /// Epoch of this broker's registration; −1 before there is one.
     pub(super) broker_epoch: Cell<BrokerEpoch>,
     /// First offset of the metadata log that not every shard has taken over.
@@ -41,7 +43,7 @@ pub(crate) struct Cluster<S: Sys> {
 
 impl<S: Sys> Cluster<S> {
     pub(super) fn new(sys: &S, node: NodeId, config: ClusterConfig, access: &NodeAccess) -> Rc<Self> {
-        let leader = Rc::default();
+        let (leader, access) = (Rc::default(), Rc::new(RefCell::new(access.clone())));
         Rc::new(Self {
             config,
             broker_epoch: Cell::new(BrokerEpoch(-1)),
@@ -49,12 +51,13 @@ impl<S: Sys> Cluster<S> {
             published: Signal::default(),
             wishes: Wishes::default(),
             offline: RefCell::default(),
-            requests: ControllerChannel::new(sys, node, &leader, access),
-            alter_partition: ControllerChannel::new(sys, node, &leader, access),
+            requests: ControllerChannel::new(sys, node, &leader, &access),
+            alter_partition: ControllerChannel::new(sys, node, &leader, &access),
             is_unreachable: Cell::new(false),
             fault: RefCell::default(),
             failed: Signal::default(),
             leader,
+            access,
         })
     }
 

@@ -38,7 +38,7 @@ pub(super) async fn follow<S: ShardSys>(
         let address = known.unwrap_or_else(|| cluster.bootstrap_address(next_bootstrap));
         let open = match channel.take().filter(|(to, _)| *to == address) {
             Some((_, open)) => Ok(open),
-            None => connect(&shard.sys, &address, &client_id, &shard.settings.access.controllers).await,
+            None => connect(&shard.sys, &address, &client_id, &shard.catalog().access.controllers).await,
         };
         let followed = match open {
             Ok(mut open) => {

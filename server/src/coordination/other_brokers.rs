@@ -86,7 +86,8 @@ impl<S: ShardSys> Shard<S> {
     async fn ask_broker<R: Request>(&self, id: NodeId, request: &R) -> io::Result<R::Response> {
         let address = self.inter_broker_address(id)?;
         let client_id = format!("broker-{}", self.settings.config.node_id);
-        self.peers.ask(&self.sys, &self.settings.access.brokers, &client_id, (id, address), request).await
+        let access = self.catalog().access.brokers.clone();
+        self.peers.ask(&self.sys, &access, &client_id, (id, address), request).await
     }
 
     /// The broker that leads a partition, if it is not this one.

@@ -19,6 +19,7 @@ use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::replication::Throttles;
 
+use crate::cluster::access::ClusterAccess;
 use crate::node::settings::Settings;
 use crate::storage::PartitionKey;
 use crate::storage::log_directories::LogDirectories;
@@ -90,6 +91,8 @@ pub struct Catalog {
     pub broker: Arc<BrokerConfig>,
     /// The keys and certificates that these settings name.
     pub(crate) tls: TlsListeners,
+    /// The certificates and logins for new connections to other nodes.
+    pub(crate) access: ClusterAccess,
     /// Those of a topic that overrides nothing.
     defaults: Arc<TopicSettings>,
     topics: SharedMap<TopicId, Arc<Topic>>,
@@ -97,9 +100,14 @@ pub struct Catalog {
 
 impl Catalog {
     /// A catalog without topics.
-    pub(crate) fn empty(start: Arc<StartFacts>, broker: Arc<BrokerConfig>, tls: TlsListeners) -> Self {
+    pub(crate) fn empty(
+        start: Arc<StartFacts>,
+        broker: Arc<BrokerConfig>,
+        tls: TlsListeners,
+        access: ClusterAccess,
+    ) -> Self {
         let defaults = Arc::new(TopicSettings::new(Arc::default(), &broker));
-        Self { start, image: Arc::default(), broker, tls, defaults, topics: SharedMap::new() }
+        Self { start, image: Arc::default(), broker, tls, access, defaults, topics: SharedMap::new() }
     }
 
     /// The catalog of a new image, which differs from that of `before` by `delta`, for a broker that was started with the

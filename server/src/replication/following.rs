@@ -110,8 +110,8 @@ async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>, leader: Rc<Leader>) {
                 Some(open) => open,
                 None => {
                     let (host, port) = shard.inter_broker_address(leader.id)?;
-                    let access = &shard.settings.access.brokers;
-                    Channel::open(&shard.sys, (&host, port), client_id.clone(), access).await?
+                    let access = shard.catalog().access.brokers.clone();
+                    Channel::open(&shard.sys, (&host, port), client_id.clone(), &access).await?
                 }
             };
             let now = || shard.sys.now();

@@ -33,7 +33,15 @@ impl<S: ShardSys> Shard<S> {
         if delta.configs.contains(&broker_resource(self.settings.config.node_id.to_string())) {
             // As in Kafka, each change of this broker's settings has it look whether its certificates are renewed.
             let is_start = before.image.position.end_offset == Offset(0);
-            catalog.tls = before.tls.renewed(&self.sys, &catalog.broker, is_start).await;
+            let (listeners, is_accepted) = before.tls.renewed(&self.sys, &catalog.broker, is_start).await;
+            catalog.tls = listeners;
+            // A certificate that a listener refuses, for example for its subject, must not be shown to other nodes.
+            if is_accepted {
+                catalog.access.renew(&self.sys, &catalog.broker).await;
+            }
+            if let Some(cluster) = &*self.cluster.borrow() {
+                cluster.access.replace(catalog.access.controllers.clone());
+            }
         }
         let catalog = Arc::new(catalog);
         // Boxed: this shard takes the image over too, within the call that changes it.

@@ -131,7 +131,7 @@ pub(crate) struct Shard<S: ShardSys> {
 }
 
 fn no_metadata(settings: &Settings, facts: Arc<StartFacts>) -> Catalog {
-    Catalog::empty(facts, Arc::new(settings.config.clone()), settings.tls.clone())
+    Catalog::empty(facts, Arc::new(settings.config.clone()), settings.tls.clone(), settings.access.clone())
 }
 
 impl<S: ShardSys> Shard<S> {

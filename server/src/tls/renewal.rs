@@ -11,6 +11,7 @@ use bytes::Bytes;
 use corelane_core::base::FilePosition;
 use corelane_core::config::{BrokerConfig, ConfigError, ListenerSecurity};
 use corelane_core::limits::STORE_BYTES_MAX;
+use corelane_tls::{PUBLIC_AUTHORITIES, ReadFile};
 
 use super::{TlsListener, TlsListeners};
 use crate::sys::{OpenMode, Sys};
@@ -41,10 +42,12 @@ impl TlsListeners {
         Ok(Some(next).filter(|next| !present.has_same_stores(next)).map(Arc::new))
     }
 
-    /// All listeners, each with the stores that `config` names now. One whose new stores cannot be used keeps those that it has.
+    /// Returns the listeners with the stores that `config` names now, and whether all of them accepted their stores. A
+    /// listener whose new stores cannot be used keeps the old ones.
+    ///
     /// `is_start`: nobody has been served yet, and so nothing can be inconsistent with what clients know.
-    pub(crate) async fn renewed<S: Sys>(&self, sys: &S, config: &BrokerConfig, is_start: bool) -> Self {
-        let mut all = self.clone();
+    pub(crate) async fn renewed<S: Sys>(&self, sys: &S, config: &BrokerConfig, is_start: bool) -> (Self, bool) {
+        let (mut all, mut is_accepted) = (self.clone(), true);
         for (listener, place) in all.0.iter_mut().enumerate() {
             let Some(name) = config.listeners.get(listener).map(|listener| &listener.name) else { continue };
             let reopened = if is_start {
@@ -64,23 +67,34 @@ impl TlsListeners {
                     *place = Some(next);
                 }
                 Err(error) => {
+                    is_accepted = false;
                     let why = error.message;
                     tracing::error!(listener = %name, %why, "the stores cannot be renewed; the listener keeps those that it has");
                 }
             }
         }
-        all
+        (all, is_accepted)
     }
 }
 
-/// Opens a listener. What takes long is done off the shard.
 async fn open<S: Sys>(sys: &S, security: ListenerSecurity) -> Result<TlsListener, ConfigError> {
+    with_stores(sys, security, TlsListener::open).await
+}
+
+/// Reads the files that `security` names, and calls `open` with them on a helper thread.
+pub(crate) async fn with_stores<S: Sys, T: Send + 'static>(
+    sys: &S,
+    security: ListenerSecurity,
+    open: fn(&ListenerSecurity, ReadFile<'_>) -> Result<T, ConfigError>,
+) -> Result<T, ConfigError> {
     let mut files = Files::new();
-    for path in LOCATIONS.iter().filter_map(|name| security.set(name)) {
+    // A node that connects without a trust store trusts the authorities of the system.
+    let public = PUBLIC_AUTHORITIES.iter().copied().filter(|_| security.set(LOCATIONS[1]).is_none());
+    for path in LOCATIONS.iter().filter_map(|name| security.set(name)).chain(public) {
         files.insert(path.to_owned(), read(sys, path).await);
     }
     sys.work(move || {
-        TlsListener::open(&security, &|path| match files.get(path) {
+        open(&security, &|path| match files.get(path) {
             Some(Ok(bytes)) => Ok(bytes.to_vec()),
             Some(Err(error)) => Err(io::Error::new(error.kind(), error.to_string())),
             None => Err(io::ErrorKind::NotFound.into()),
