@@ -10,16 +10,22 @@ use corelane_core::log::epochs::{EpochEntry, LeaderEpochs};
 
 use super::PartitionLog;
 use crate::sys::Sys;
+use crate::task_sync::Mutex;
 
 const FILE_NAME: &str = "leader-epoch-checkpoint";
 
-/// The contents of the file as it was last read or written.
-pub(super) struct LeaderEpochFile(RefCell<LeaderEpochs>);
+/// The file of one partition.
+pub(super) struct LeaderEpochFile {
+    /// The contents as they were last read or written.
+    contents: RefCell<LeaderEpochs>,
+    /// Syncs, retention and changes of leadership all replace the file, through one temporary name.
+    writing: Mutex,
+}
 
 impl LeaderEpochFile {
     /// A file that holds `contents`.
     pub(super) fn new(contents: LeaderEpochs) -> Self {
-        Self(RefCell::new(contents))
+        Self { contents: RefCell::new(contents), writing: Mutex::default() }
     }
 
     /// Reads the file in a partition's directory. The batches have the epochs too, so a damaged file is ignored.
@@ -33,16 +39,21 @@ impl LeaderEpochFile {
 
     /// Replaces the file if the epochs have changed.
     pub(super) async fn update<S: Sys>(&self, sys: &S, directory: &Path, epochs: LeaderEpochs) -> io::Result<()> {
-        if *self.0.borrow() != epochs {
+        let _writing = self.writing.lock().await;
+        self.replace(sys, directory, epochs).await
+    }
+
+    async fn replace<S: Sys>(&self, sys: &S, directory: &Path, epochs: LeaderEpochs) -> io::Result<()> {
+        if *self.contents.borrow() != epochs {
             sys.replace_file(&directory.join(FILE_NAME), Bytes::from(epochs.to_text())).await?;
-            *self.0.borrow_mut() = epochs;
+            *self.contents.borrow_mut() = epochs;
         }
         Ok(())
     }
 
     /// Where the first of these epochs begins that the file lacks, if it lacks one.
     fn lacks_from(&self, epochs: &LeaderEpochs) -> Option<Offset> {
-        let known = self.0.borrow();
+        let known = self.contents.borrow();
         let lacks = |entry: &&EpochEntry| !known.entries().contains(entry);
         epochs.entries().iter().find(lacks).map(|entry| entry.start_offset)
     }
@@ -51,11 +62,13 @@ impl LeaderEpochFile {
 impl<S: Sys> PartitionLog<S> {
     /// Writes the leader epochs of the log down, if the file has others.
     pub(super) async fn write_leader_epochs(&self) -> io::Result<()> {
-        if *self.leader_epoch_file.0.borrow() == *self.machine.borrow().epochs() {
+        // Order: the epochs are read after the wait, so that older ones never replace newer ones.
+        let _writing = self.leader_epoch_file.writing.lock().await;
+        if *self.leader_epoch_file.contents.borrow() == *self.machine.borrow().epochs() {
             return Ok(());
         }
         let epochs = self.machine.borrow().epochs().clone();
-        self.leader_epoch_file.update(&self.sys, &self.directory, epochs).await
+        self.leader_epoch_file.replace(&self.sys, &self.directory, epochs).await
     }
 
     /// The recovery point: what is below is on the device, and a start takes it for granted. It learns of an epoch from the file
@@ -64,5 +77,32 @@ impl<S: Sys> PartitionLog<S> {
         let machine = self.machine.borrow();
         let lacks_from = self.leader_epoch_file.lacks_from(machine.epochs());
         lacks_from.map_or(machine.durable(), |offset| offset.min(machine.durable()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelane_core::base::LeaderEpoch;
+
+    use super::*;
+    use crate::sys::linux::ShardOptions;
+    use crate::sys::tokio::{TokioSys, run_shards};
+    use crate::task_sync::all_of;
+
+    /// An election during a sync: if its update failed, the broker would not begin to lead.
+    #[test]
+    fn updates_at_the_same_time_all_succeed_and_the_last_one_stays() {
+        let epochs = |epoch| {
+            let mut epochs = LeaderEpochs::default();
+            epochs.assign(LeaderEpoch(epoch), Offset(0));
+            epochs
+        };
+        let ran = run_shards(&[0], ShardOptions::default(), move |sys: TokioSys<()>| async move {
+            let (directory, file) = (tempfile::tempdir().unwrap(), LeaderEpochFile::new(LeaderEpochs::default()));
+            let updates = (1..=8).map(|epoch| file.update(&sys, directory.path(), epochs(epoch)));
+            all_of(updates.collect()).await.into_iter().for_each(Result::unwrap);
+            assert_eq!(LeaderEpochFile::read(&sys, directory.path()).await.unwrap(), epochs(8));
+        });
+        ran.unwrap();
     }
 }
