@@ -205,6 +205,7 @@ fn name_of(name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use corelane_core::record::Codec;
+    use corelane_core::record::codec::{Compression, compress};
     use corelane_core::telemetry::ClientSoftware;
 
     use super::super::otlp::{AnyValue, Number, Plain, ResourceMetrics, ScopeMetrics, Sum};
@@ -290,6 +291,23 @@ mod tests {
         values.take(push_of(3, large()), now);
         assert!(values.clients.values().map(|client| client.bytes).sum::<usize>() <= TELEMETRY_VALUES_BYTES_MAX);
         assert!(values.page(now).contains("corelane_client_telemetry_values_left_out 2\n"));
+    }
+
+    /// CVE-2026-111073.
+    #[test]
+    fn a_small_push_that_expands_beyond_the_limit_is_refused() {
+        // Protobuf messages in a row are one valid message.
+        let plain = push(1, 5, 2).metrics.repeat(200);
+        for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+            let metrics = compress(Compression { codec, level: None }, &plain).unwrap();
+            assert!(metrics.len() < plain.len() / 10);
+            for (bytes_max, refused) in [(plain.len(), 0), (plain.len() - 1, 1)] {
+                let mut values = Values::default();
+                let push = ClientPush { codec, metrics: metrics.clone().into(), bytes_max, ..push(1, 5, 2) };
+                values.take(push, Instant::now());
+                assert_eq!(values.unreadable, refused, "{codec:?}");
+            }
+        }
     }
 
     #[test]

@@ -149,3 +149,28 @@ impl Exchange {
 pub(in crate::security) fn are_equal(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |differences, (a, b)| differences | (a ^ b)) == 0
 }
+
+#[cfg(test)]
+mod tests {
+    use std::hint::black_box;
+    use std::time::Instant;
+
+    use super::are_equal;
+
+    /// CVE-2021-38153. With a megabyte, a comparison that stops at the first difference is a thousand times faster.
+    #[test]
+    fn an_early_difference_takes_as_long_to_find_as_a_late_one() {
+        let secret = vec![0_u8; 1 << 20];
+        let shortest_time = |difference_at: usize| {
+            let mut guess = secret.clone();
+            guess[difference_at] = 1;
+            let time = |_| {
+                let begun = Instant::now();
+                assert!(!are_equal(black_box(&secret), black_box(&guess)));
+                begun.elapsed()
+            };
+            (0..20).map(time).min().unwrap()
+        };
+        assert!(shortest_time(0) * 20 > shortest_time(secret.len() - 1));
+    }
+}
