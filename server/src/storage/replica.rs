@@ -31,6 +31,8 @@ impl<S: Sys> PartitionLog<S> {
     pub(crate) async fn append_replicated(self: &Rc<Self>, batches: Vec<Batch>) -> Result<(), AppendError> {
         let mut appended = Vec::with_capacity(batches.len());
         let mut after = self.machine.borrow().log_end();
+        // The batches of one response share their writes. None counts as replicated before its write has ended.
+        self.write_batcher.set_enabled(true);
         for batch in batches {
             let (marker, end) = (marker_of(&batch), batch.header().last_offset().plus(1));
             let (queued, result) = self.queued(Incoming::Replicated(batch, marker, after), Acks::Leader);
@@ -38,6 +40,8 @@ impl<S: Sys> PartitionLog<S> {
             self.enqueue(queued);
             appended.push(result.take());
         }
+        self.write_batcher.set_enabled(false);
+        self.write_batcher.write_all();
         all_of(appended).await.into_iter().try_for_each(|result| result.map(drop))
     }
 
