@@ -11,6 +11,7 @@ from harness.cluster import until
 from harness.secure_cluster import MECHANISM, PLAIN_MODULE, SESSION_MS, SecureCluster, Security, login
 from harness.session import Session
 from security.certificates import Authority
+from security.test_renewal import der, shown
 
 RECORDS = 300
 
@@ -154,7 +155,7 @@ def test_new_connections_to_other_nodes_use_renewed_stores(cluster_toolbox, tmp_
         shutil.copy(renewed.authority, cluster.security.authority)
         cluster.tool("kafka-configs", "--entity-type", "brokers", "--entity-name", 1, "--alter", "--add-config",
                      f"listener.name.replication.ssl.keystore.location={key_store}", through=1)
-        until("broker 1 has read the files", lambda: "renewed certificate" in cluster.brokers[1].output_tail())
+        until("broker 1 has read the files", lambda: shown(f"127.0.0.1:{cluster.client_ports[1]}") == der(renewed))
         # After their restarts, the other two nodes know the new authority only.
         cluster.brokers[2].stop()
         cluster.controller.kill()
