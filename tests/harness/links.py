@@ -52,7 +52,7 @@ def has_open(process_id: int, name: str) -> bool:
     directory = f"/proc/{process_id}/fd"
     # The process may end, or close some of its files meanwhile.
     with suppress(OSError):
-        for descriptor in os.listdir(directory):
+        for descriptor in reversed(os.listdir(directory)):
             with suppress(OSError):
                 if os.readlink(f"{directory}/{descriptor}") == name:
                     return True
@@ -155,13 +155,22 @@ class Links(NoLinks):
     async def _accept(self, listener: socket.socket, node: int, port: int) -> None:
         while True:
             accepted, address = await self._loop.sock_accept(listener)
-            name = f"socket:[{inode_of_connection(address[1], listener.getsockname()[1])}]"
-            sources = [source for source, process_id in list(self.process_ids.items()) if has_open(process_id, name)]
+            # On a busy machine this takes longer than nodes wait before they connect again. On the loop, it would then
+            # stop every link for good.
+            sources = await asyncio.to_thread(self._owners, address[1], listener.getsockname()[1])
             way = (sources[0] if sources else None, node)
             pair = frozenset([node, *sources])
             task = self._loop.create_task(self._connect(accepted, port, way, pair))
             self._open[task] = pair
             task.add_done_callback(self._open.pop)
+
+    def _owners(self, from_port: int, to_port: int) -> list[int]:
+        """The node that has made a connection, unless it is a tool's or closed already."""
+        if inode := inode_of_connection(from_port, to_port):
+            for node, process_id in list(self.process_ids.items()):
+                if has_open(process_id, f"socket:[{inode}]"):
+                    return [node]
+        return []
 
     async def _connect(self, accepted: socket.socket, port: int, way: Way, pair: frozenset[int]) -> None:
         onward = socket.socket()
@@ -204,6 +213,8 @@ class Links(NoLinks):
                 data = b""
             await self._passage(way)
             await self._loop.sock_sendall(target, data)
+            # None of these yields while the sockets are ready.
+            await asyncio.sleep(0)
 
     async def _passage(self, way: Way) -> None:
         while (silent := self._silent.get(way)) is not None:
