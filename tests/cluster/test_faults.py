@@ -1,5 +1,5 @@
-"""Brokers die, stand still, lose their disks and are cut off, while idempotent producers write with acks=all, and a
-member of a group copies what they write in transactions.
+"""Brokers die, stand still, lose or fill their disks and are cut off, while idempotent producers write with acks=all,
+and a member of a group copies what they write in transactions.
 
 Nothing that was acknowledged is lost, order is kept, nothing is there twice, replicas agree, and the copy is complete.
 With --reference Apache Kafka goes through the same. A table at the end of the run shows how long each cluster
@@ -12,12 +12,16 @@ from itertools import pairwise
 
 import pytest
 
+from crash.work import Work
 from harness.cluster import until
+from harness.machine import SmallDisk
 from harness.nodes import CONTROLLER_ID, SESSION_SECONDS
 
 CLUSTERS = ["mixed", "corelane"]
 RECORDS_PER_SECOND = 500
 FAULTS_FULL = 100
+DISK_BYTES = 256 << 20
+INTERNAL_TOPICS = ("__consumer_offsets", "__transaction_state")
 
 
 def kill(cluster, number):
@@ -34,6 +38,26 @@ def kill_briefly(cluster, number):
 def replace_disk(cluster, number):
     kill(cluster, number)
     cluster.replace_disk(number)
+
+
+def fill_disk(cluster, number):
+    """It moves to a small disk, which is full for a while, and then to an empty one of the usual size."""
+    broker = cluster.brokers[number]
+    usual = broker.directory, broker.before
+    disk = SmallDisk(broker.directory.with_name("small-disk"), DISK_BYTES)
+    try:
+        broker.stop()
+        broker.live_on(disk)
+        cluster.replace_disk(number)
+        recover(cluster)
+        disk.fill()
+        cluster.await_leader("orders", *({1, 2, 3} - {number}), index=number - 1)
+        disk.free()
+        recover(cluster)
+    finally:
+        broker.directory, broker.before = usual
+        replace_disk(cluster, number)
+        disk.unmount()
 
 
 def pause(cluster, number):
@@ -61,7 +85,30 @@ def cut_from_controller(cluster, number):
 
 FAULTS = [kill, kill_briefly, replace_disk, pause, cut_from_broker, cut_one_way, cut_from_controller]
 # Kafka's broker is not among the dead: it takes seconds to start, and test_failover.py kills it.
-FEW = [(kill, 3), (cut_from_broker, 1), (pause, 1), (cut_one_way, 2), (replace_disk, 2)]
+FEW = [(kill, 3), (cut_from_broker, 1), (pause, 1), (cut_one_way, 2)]
+
+
+def recover(cluster):
+    cluster.repair()
+    for topic in (*Work.topics, *INTERNAL_TOPICS):
+        for partition in range(3):
+            cluster.await_isr(topic, 1, 2, 3, index=partition)
+
+    def all_lead() -> bool:
+        # A heartbeat that was on its way may still report the fault, and undo an election.
+        cluster.elect_preferred_leaders()
+        return all(cluster.partition("orders", partition).leader_id == partition + 1 for partition in range(3))
+
+    # Whatever has happened to a broker, it can lead again.
+    until("the preferred leaders lead", all_lead)
+    for partition in range(3):
+        cluster.await_leader("orders", partition + 1, index=partition)
+
+
+def require_in_sync(cluster, replicas):
+    for topic in INTERNAL_TOPICS:
+        setting = f"min.insync.replicas={replicas}"
+        cluster.tool("kafka-configs", "--alter", "--topic", topic, "--add-config", setting, through=1)
 
 
 # Under load, sessions of brokers that live end too.
@@ -71,24 +118,23 @@ def test_nothing_acknowledged_is_lost(cluster, cluster_kind, work_on, full, reco
     chance = random.Random(seed)
     print(f"seed {seed}")
     faults = [(chance.choice(FAULTS), chance.choice([1, 2, 3])) for _ in range(FAULTS_FULL)] if full else FEW
+    # The full disk comes first, while the logs fit on a small one. It would end a broker of Kafka.
+    faults = [(replace_disk if cluster.is_reference else fill_disk, 2), *faults]
     work = work_on(cluster, RECORDS_PER_SECOND)
     work.await_progress()
+    # With a minimum of one, the only replica in sync may be the one whose disk is replaced.
+    require_in_sync(cluster, 2)
     times_ns = []
     for fault, number in faults:
         time.sleep(chance.uniform(0.2, 1))
         print(f"{fault.__name__} {number}")
         times_ns.append(time.monotonic_ns())
         fault(cluster, number)
-        cluster.repair()
-        for topic in (*work.topics, "__consumer_offsets", "__transaction_state"):
-            for partition in range(3):
-                cluster.await_isr(topic, 1, 2, 3, index=partition)
-        # Whatever has happened to a broker, it can lead again.
-        cluster.elect_preferred_leaders()
-        for partition in range(3):
-            cluster.await_leader("orders", partition + 1, index=partition)
+        recover(cluster)
+        work.await_progress()
     times_ns.append(time.monotonic_ns())
     acknowledged = work.finish()
+    require_in_sync(cluster, 1)
     for (fault, _), (begun, ended) in zip(faults, pairwise(times_ns), strict=True):
         seconds = longest_silence(acknowledged, begun, ended)
         record_property("table", ("longest time without an acknowledgement, s", fault.__name__, cluster_kind, seconds))

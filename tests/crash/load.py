@@ -49,9 +49,10 @@ class Producer:
                 "retry.backoff.ms": 5,
                 "retry.backoff.max.ms": 50,
                 "topic.metadata.refresh.fast.interval.ms": 20,
-                # Otherwise librdkafka may go on to wait at a handle that it has given up, of a broker that was down for a
-                # while, until its records time out (confluentinc/librdkafka#5511).
-                "metadata.recovery.strategy": "none",
+                # When it bootstraps again, librdkafka may wait at a broker handle that it has given up, until its records
+                # time out (confluentinc/librdkafka#5511). In a cluster it must do so all the same: it forgets fenced
+                # brokers, and a controller that stalls on a busy machine fences all of them.
+                "metadata.recovery.strategy": "rebootstrap" if "," in broker else "none",
                 "log_level": 0,
                 # How a cluster wants to be reached on which clients log in.
                 **json.loads(os.environ.get("CLIENT_SETTINGS", "{}")),
@@ -104,7 +105,7 @@ def main() -> int:
             for producer in producers:
                 producer.client.poll(0)
             acknowledged.flush()
-            time.sleep(0.001)
+            time.sleep(max(0.001, min(0.01, len(producers) / int(rate))))
         # One that has failed will not recover.
         seconds_max = 1 if any(producer.failures for producer in producers) else DELIVERY_SECONDS_MAX
         left = sum(producer.client.flush(seconds_max) for producer in producers)
