@@ -11,6 +11,7 @@ from xdist.scheduler import LoadScopeScheduling
 
 from harness.broker import KINDS, Broker, Corelane
 from harness.drivers import CLIENTS, OLD_CLIENTS, Client
+from harness.java import QUICK_START
 from harness.machine import SmallDisk, without_io_uring
 from harness.paths import WORK
 from harness.secured import SECURED, WAYS
@@ -28,6 +29,7 @@ def pytest_addoption(parser):
 
 
 def pytest_configure(config):
+    os.environ.setdefault("KAFKA_JAVA_OPTIONS", " ".join(("-XX:-UseG1GC", *QUICK_START)))
     if config.option.without_io_uring:
         Broker.in_child = staticmethod(without_io_uring(errno.EPERM))
     if config.option.security:

@@ -20,6 +20,7 @@ from dataclasses import asdict, dataclass, replace
 import confluent_kafka
 from confluent_kafka import admin as confluent_admin
 
+from harness.java import QUICK_START
 from harness.paths import KAFKA, TESTS, WORK
 from harness.records import Record
 from harness.secured import SECURED, librdkafka
@@ -559,9 +560,9 @@ class Java(JsonLines):
             if not made.exists() or made.stat().st_mtime < newest:
                 subprocess.run(["javac", "-d", classes, "-cp", jars, *sources], check=True)
         return [
-            "java", "-Xmx1G", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData",
+            "java", "-Xmx1G", *QUICK_START,
             f"-Dlog4j2.configurationFile={KAFKA}/log4j2.properties", "-Dkafka.log.level=ERROR",
-            "-cp", f"{classes}:{jars}", cls.main_class,
+            "-cp", f"{jars}:{classes}", cls.main_class,
         ]
 
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from harness.broker import Broker, Corelane, free_port
+from harness.java import QUICK_START
 from harness.links import NoLinks
 from harness.machine import SmallDisk
 from harness.paths import KAFKA, WORK
@@ -78,8 +79,7 @@ class Node(Broker):
 class KafkaNode(Node):
     kind = "kafka"
     is_reference = True
-    # It lives for a minute or two: the first compiler tier and the serial collector cost least.
-    java_options: tuple[str, ...] = ("-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData")
+    java_options: tuple[str, ...] = ("-Xmx256m", *QUICK_START)
 
     def command(self) -> list[str]:
         return [
@@ -168,10 +168,11 @@ class CorelaneBroker(ClusterBroker):
         self.settings["corelane.admin.address"] = f"localhost:{self.admin_port}"
         self.shards = 1 + node_id % 2
         self.kind = f"corelane-{self.shards}"
+        self.cores = sorted(os.sched_getaffinity(0))[: self.shards]
 
     def format_directory(self, arguments: list[str], toolbox: Toolbox) -> None:
         subprocess.run([*self.before, self.binary, *arguments], check=True, stdout=subprocess.DEVNULL)
 
     def command(self) -> list[str]:
-        cores = ",".join(map(str, sorted(os.sched_getaffinity(0))[: self.shards]))
+        cores = ",".join(map(str, self.cores))
         return [str(self.binary), "start", "--config", str(self.properties_path), "--cores", cores]
