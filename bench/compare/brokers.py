@@ -7,6 +7,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import struct
 import sys
 import time
@@ -18,6 +19,8 @@ from memory import WarmPages, forget
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parent.parent
 sys.path.insert(0, str(REPOSITORY / "tests"))
+# The harness would take the debug build.
+os.environ.setdefault("CORELANE", str(REPOSITORY / "target" / "release" / "corelane"))
 
 import harness.topics  # noqa: E402
 from harness.broker import ApacheKafka, Broker, CoreDirect, Corelane  # noqa: E402
@@ -45,11 +48,32 @@ class Bare(Broker):
         return [str(Corelane.binary), "perf", "sink", "--port", str(self.port), "--mode", self.mode, *more.get(self.mode, [])]
 
 
+class Mosquitto(Broker):
+    """An MQTT broker that keeps nothing: the yardstick for the latency of single messages."""
+
+    kind = "mosquitto"
+
+    def command(self) -> list[str]:
+        settings = Path(f"{self.directory}.properties")
+        settings.write_text(f"listener {self.port} 127.0.0.1\nallow_anonymous true\nset_tcp_nodelay true\n")
+        return ["/usr/sbin/mosquitto", "-c", str(settings)]
+
+    def wait_until_ready(self) -> None:
+        deadline = time.monotonic() + ANSWER_SECONDS_MAX
+        while self.is_alive() and time.monotonic() < deadline:
+            with socket.socket() as probe:
+                if probe.connect_ex(("127.0.0.1", self.port)) == 0:
+                    return
+            time.sleep(0.005)
+        raise SystemExit(f"mosquitto did not start:\n{self.output_tail()}")
+
+
 KINDS = {
     "kafka": lambda directory, _: ApacheKafka(directory),
     "corelane-1": lambda directory, _: Corelane(directory, 1),
     "corelane-2": lambda directory, _: Corelane(directory, 2),
     "bare": Bare,
+    "mosquitto": lambda directory, _: Mosquitto(directory),
 }
 
 
@@ -107,7 +131,12 @@ class Life:
         self.directory = directory
         self.warm_pages = warm_pages
         self.broker: Broker = KINDS[kind](directory, bare_mode)
+        # `told` must not find the counts of an earlier life there.
+        self.broker.log_path.unlink(missing_ok=True)
         self.is_bare = kind == "bare"
+        self.is_ours = isinstance(self.broker, Corelane)
+        # The listener for the loads, and the authority that they trust there, if they use TLS.
+        self.tls: tuple[str, Path] | None = None
 
     def __enter__(self) -> "Life":
         if self.kind == "kafka":
@@ -135,7 +164,7 @@ class Life:
     def configuration(self) -> str:
         """Everything that it was told."""
         command = " ".join(self.broker.command())
-        if isinstance(self.broker, Corelane):
+        if self.is_ours:
             # Wherever the build lies.
             command = command.replace(str(self.broker.binary), "corelane", 1)
         properties = Path(f"{self.directory}.properties")
@@ -154,7 +183,7 @@ class Life:
 
     def told(self) -> Told | None:
         """What it counts, as it tells after SIGUSR1; only ours do."""
-        if not isinstance(self.broker, Corelane):
+        if not self.is_ours:
             return None
         lines = lambda: re.sub(r"\x1b\[[0-9;]*m", "", self.broker.log_path.read_text(errors="replace"))  # noqa: E731
         shards, before = self.broker.shards, lines().count("activity shard=")

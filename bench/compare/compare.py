@@ -49,13 +49,14 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--kinds", help=f"who, separated by commas; default: {','.join(KINDS)}, or the variants")
     parser.add_argument("--variant", action="append", default=[], metavar="NAME=KIND[,binary=PATH][,client=PATH][,SETTING=VALUE]...",
                         help="a Corelane of that kind (or direct-2) with another build, of it or of our client, or other settings; the first is what the others are held against")
-    parser.add_argument("--rows", default="", metavar="REGEX", help="only the rows of produce, consume, latency, strict and transactions whose name it matches")
+    parser.add_argument("--rows", default="", metavar="REGEX", help="only the rows of produce, defaults, consume, latency, strict and transactions whose name it matches")
     parser.add_argument("--name", help="of the report, behind the date; default: matrix, and the suites if not all are run")
     parser.add_argument("--rounds", type=int, default=5, help="alternations, over which medians are taken; default: %(default)s")
     parser.add_argument("--warm-mib", type=int, default=3072,
                         help="pages that a host does not take back between rows (README.md), 0 for none; default: %(default)s")
     parser.add_argument("--profile", action="store_true",
                         help="also where the CPU time goes, by perf(1); it has its own cost, so the figures are no measurement")
+    parser.add_argument("--without-limits", action="store_true", help="do not measure the machine's own limits in each round")
     parser.add_argument("--check", action="store_true", help="end with status 1 if what was measured misses a goal")
     parser.add_argument("--quick", action="store_true", help="a minute or so for each suite, to see that everything works")
     sizes = Sizes()
@@ -91,6 +92,7 @@ def arguments() -> argparse.Namespace:
     for name in ("gib", "seconds", "warm_seconds", "cold_rate"):
         if (value := getattr(options, name)) is not None:
             setattr(options.sizes, name, value)
+    options.sizes.warm_ours_seconds = min(options.sizes.warm_ours_seconds, options.sizes.warm_seconds)
     if options.quick:
         options.rounds = 1
     return options
@@ -103,11 +105,16 @@ def run_life(
     """One contender through one suite."""
     suite = SUITES[name]
     begun = time.monotonic()
-    with Life(kind, options.work / kind, suite.bare_mode, warm_pages) as life:
-        loads = Loads(life, options.load, options.stalls, options.sizes, options.rows, bool(options.variants), profiles)
+    life = Life(kind, options.work / kind, suite.bare_mode, warm_pages)
+    if suite.prepare:
+        suite.prepare(life)
+    with life:
+        loads = Loads(life, options.load, options.stalls, options.sizes, options.rows, bool(options.variants), profiles, options.rounds)
         if suite.is_warmed:
             loads.warm()
         for row, figures in suite.measure(loads):
+            if suite.has_one_life:
+                round_number = len(results.values(name, row, kind, next(iter(figures)))) + 1
             results.measurements.append(Measurement(name, row, kind, round_number, figures))
             if profiles:
                 profiles.keep(name, row, kind)
@@ -122,10 +129,14 @@ def run_suites(
     results: Results, options: argparse.Namespace, name: str, warm_pages: WarmPages, profiles: Profiles | None
 ) -> None:
     for suite in options.suites:
-        kinds = [kind for kind in options.kinds if kind != "bare" or SUITES[suite].bare_mode]
-        for round_number in range(1, options.rounds + 1):
-            warm_pages.renew()
-            results.limits.append(limits.measure(options.limits, options.work, min(options.sizes.seconds, 3)))
+        kinds = [kind for kind in options.kinds if SUITES[suite].takes(kind)]
+        if not kinds:
+            print(f"{suite}: none of {', '.join(options.kinds)} takes part")
+            continue
+        for round_number in [1] if SUITES[suite].has_one_life else range(1, options.rounds + 1):
+            if not options.without_limits:
+                warm_pages.renew()
+                results.limits.append(limits.measure(options.limits, options.work, min(options.sizes.seconds, 3)))
             # Who comes first finds a device that has rested: it is another one each time.
             first = (round_number - 1) % len(kinds)
             for kind in kinds[first:] + kinds[:first]:

@@ -22,7 +22,11 @@ KINDS = ("corelane-1", "corelane-2", "kafka", "bare")
 # Metrics of the rows that go as fast as they can, and of those that have a rate.
 AS_FAST_AS_IT_GOES = {
     "produce": ["throughput"],
+    "defaults": ["throughput", "cpu"],
     "consume": ["throughput"],
+    "round-trip": ["p50", "p99"],
+    "tls": ["throughput", "cpu"],
+    "scrapes": ["scrape", "page"],
     "strict": ["records"],
     "transactions": ["records"],
     "connections": ["memory", "idle_cpu"],
@@ -31,7 +35,9 @@ AS_FAST_AS_IT_GOES = {
 }
 AT_A_RATE = {
     "consume": ["cpu"],
-    "latency": ["p50", "p99"],
+    "latency": ["p50", "p99", "p999"],
+    "crowds": ["p99", "memory"],
+    "scrapes": ["cpu", "p99"],
     "strict": ["p50", "p99"],
     "transactions": ["p99"],
     "cold": ["p50", "p99"],
@@ -78,6 +84,8 @@ def suite_lines(runs: dict[Path, Results], rows: dict[tuple[str, str], Path], su
         for metric in metrics:
             values = [runs[path].values(suite, row, kind, metric) for kind in KINDS]
             lines.append(line(f"{row}: {UNITS.get((suite, metric), METRICS[metric][0])}", values, path))
+            if of_mosquitto := runs[path].values(suite, row, "mosquitto", metric):
+                lines.append(line(f"the same with Mosquitto: {cell(of_mosquitto)}", [[] for _ in KINDS], path))
     return lines
 
 
@@ -104,7 +112,7 @@ def missed_goals(runs: dict[Path, Results], rows: dict[tuple[str, str], Path]) -
 def main() -> None:
     raw = {path: json.loads(path.read_text()) for path in sorted(FOLDER.glob("*.json"))}
     runs = {path: Results.load([path]) for path, run in raw.items() if "measurements" in run and not run["variants"]}
-    groups = {path: run for path, run in raw.items() if "runs" in run}
+    groups = {path: run for path, run in raw.items() if "groups" in run.get("settings", {})}
     rows = newest_rows(runs)
     lines = [
         "| figure | one shard | two shards | Kafka | *bare* | raw file |",

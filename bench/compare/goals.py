@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from results import Results
-from suites import cold, connections, consume, latency, partitions, produce, restart, strict, transactions
+from suites import cold, connections, consume, defaults, latency, partitions, produce, restart, round_trip, scrapes, strict, tls, transactions
 
 # Percent of the time for which the machine itself stands still, from which on a p99 is its host's and says nothing of a broker.
 # Less than the hundredth that a p99 is about: short stalls are not counted, nor the records that queue up behind one.
@@ -22,9 +22,11 @@ class Goal:
     at_least: bool = False
     # Of the same contender, where it is held against itself.
     versus_row: str | None = None
+    # The one contender for which the goal holds; by default it holds for every number of shards.
+    kind: str | None = None
 
     def reach(self) -> str:
-        fraction = f"1/{round(1 / self.bound)}" if self.bound < 0.4 else f"{self.bound:g}"
+        fraction = f"1/{round(1 / self.bound)}" if self.bound < 0.3 else f"{self.bound:g}"
         return f"{'≥' if self.at_least else '≤'} {fraction} × {self.versus}"
 
     def other(self, kind: str) -> tuple[str, str]:
@@ -32,6 +34,8 @@ class Goal:
         return (self.row, self.versus) if self.versus_row is None else (self.versus_row, kind)
 
     def ratio(self, results: Results, kind: str) -> float | None:
+        if self.kind not in (None, kind):
+            return None
         ours = results.median(self.suite, self.row, kind, self.metric)
         theirs = results.median(self.suite, *self.other(kind), self.metric)
         return None if ours is None or not theirs else ours / theirs
@@ -86,6 +90,27 @@ def goals(sizes_partitions: tuple[int, ...], connection_count: int) -> list[Goal
             Goal(f"{row}: VmHWM", "partitions", row, "memory", "kafka", 1 / 5),
             Goal(f"{row}: produce to all of them", "partitions", row, "throughput", "kafka", 2, True),
         ]
+    found += [
+        Goal("TLS: broker CPU per GiB produced", "tls", tls.PRODUCE, "cpu", "kafka", 0.6),
+        Goal("TLS: broker CPU per GiB consumed", "tls", tls.CONSUME, "cpu", "kafka", 0.6),
+        Goal("broker CPU with one scrape a second", "scrapes", scrapes.SCRAPED, "cpu", "alone", 1.05, versus_row=scrapes.ALONE),
+    ]
+    return found + goals_with_default_settings()
+
+
+def goals_with_default_settings() -> list[Goal]:
+    found = []
+    for row in defaults.ROWS:
+        name = f"default settings, {row}"
+        found += [
+            Goal(f"{name}: throughput", "defaults", row, "throughput", "bare", 0.85, True, kind="corelane-1"),
+            Goal(f"{name}: broker CPU per GiB", "defaults", row, "cpu", "bare", 1.2, kind="corelane-1"),
+            Goal(f"{name}: throughput", "defaults", row, "throughput", "corelane-1", 0.95, True, kind="corelane-2"),
+        ]
+    for versus, bound in (("mosquitto", 1), ("kafka", 0.35)):
+        found.append(Goal(f"{round_trip.ROW}: p50", "round-trip", round_trip.ROW, "p50", versus, bound))
+    for row in (latency.row(client, rate) for rate in (1_000, 10_000) for client in latency.CLIENTS):
+        found += [Goal(f"end to end, {row}: {metric}", "latency", row, metric, "bare", 1.3) for metric in ("p50", "p99")]
     return found
 
 
@@ -120,7 +145,7 @@ def table(results: Results, sizes_partitions: tuple[int, ...], connection_count:
         for kind in ours:
             ratio = goal.ratio(results, kind)
             if ratio is None:
-                cells += ["not measured", ""]
+                cells += ["not measured" if goal.kind in (None, kind) else "no goal", ""]
             elif goal.stalled(results, kind) > STALLED_MAX:
                 cells += [f"{ratio:.3g}", "the machine stood still"]
             else:

@@ -4,8 +4,10 @@ that was not done; what a broker says it holds is compared as well."""
 import json
 import re
 import subprocess
+import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
@@ -38,12 +40,14 @@ class Sizes:
     partitions: tuple[int, ...] = (1000, 5000)
     connections: int = 1000
     many_producers: int = 100
+    tls_connections: int = 10_000
+    scraped_partitions: tuple[int, ...] = (1000, 10_000)
 
     @staticmethod
     def quick() -> "Sizes":
         return Sizes(
             gib=0.03, seconds=1, warm_seconds=2, warm_ours_seconds=0.5, kill_gib=0.05, cold_gib=0.1, partitions=(20, 50), connections=50,
-            many_producers=10,
+            many_producers=10, tls_connections=100, scraped_partitions=(20, 50),
         )  # fmt: skip
 
 
@@ -52,7 +56,7 @@ class Loads:
 
     def __init__(
         self, life: Life, load_binary: Path, stalls_binary: Path, sizes: Sizes, wanted: str = "", counts_writes: bool = False,
-        profiles: Profiles | None = None,
+        profiles: Profiles | None = None, rounds: int = 1,
     ):  # fmt: skip
         self.life = life
         self.load_binary = load_binary
@@ -61,6 +65,7 @@ class Loads:
         self.wanted = re.compile(wanted)
         self.counts_writes = counts_writes
         self.profiles = profiles
+        self.rounds = rounds
         self.topics = 0
 
     def wants(self, row: str) -> bool:
@@ -69,12 +74,20 @@ class Loads:
 
     def load(self, mode: str, topic: str, first: int, second: int, record_bytes: int, *settings: str) -> dict:
         """One run of the load program; what the numbers are, its main.c says."""
-        return run_json(self.load_binary, mode, self.life.address, topic, first, second, record_bytes, *settings)
+        address, authority = self.life.tls or (self.life.address, None)
+        if authority:
+            settings = (*settings, "security.protocol=ssl", f"ssl.ca.location={authority}")
+        return run_json(self.load_binary, mode, address, topic, first, second, record_bytes, *settings)
 
     def own(self, kind: str, topic: str, *arguments: object, goes_first: bool = False) -> dict:
         """One run of `corelane perf`; one that goes first is kept waiting by no other client, whatever they share."""
         client = [*(["chrt", "--rr", 1] if goes_first else []), CLIENTS.get(self.life.kind, Corelane.binary)]
-        return run_json(*client, "perf", kind, "--bootstrap-server", self.life.address, "--topic", topic, "--json", *arguments)
+        address, authority = self.life.tls or (self.life.address, None)
+        if authority:
+            settings = authority.with_name("client.properties")
+            settings.write_text(f"security.protocol=SSL\nssl.truststore.location={authority}\n")
+            arguments = ("--command-config", settings, *arguments)
+        return run_json(*client, "perf", kind, "--bootstrap-server", address, "--topic", topic, "--json", *arguments)
 
     def fresh_topic(self, partitions: int, **configs: object) -> str:
         self.topics += 1
@@ -97,7 +110,8 @@ class Loads:
         }
         if self.profiles and self.profiles.taken:
             self.profiles.taken.cpu_seconds = figures["cpu"]
-        if told := self.life.told():
+        # With TLS every byte is copied once.
+        if not self.life.tls and (told := self.life.told()):
             figures["copied"] = copied_bytes(told_before, told) / moved
             if self.counts_writes:
                 figures["writes"] = (told.writes - told_before.writes) / (done["bytes"] / GIB)
@@ -156,6 +170,26 @@ class Loads:
             self.load("one-by-one", self.fresh_topic(4), 4, 1, 1024, "linger.ms=0", "load.producers=4")
             for made in range(self.topics - 2, self.topics + 1):
                 self.life.delete_topic(f"row-{made}")
+
+
+@contextmanager
+def repeated(action: Callable[[], object], period_seconds: float) -> Iterator[None]:
+    """Calls `action` at a steady pace on another thread while the block runs. Its exception is raised at the end."""
+    ends = threading.Event()
+
+    def run() -> None:
+        due = time.monotonic()
+        while not ends.wait(due - time.monotonic()):
+            action()
+            due += period_seconds
+
+    with ThreadPoolExecutor(1) as pool:
+        running = pool.submit(run)
+        try:
+            yield
+        finally:
+            ends.set()
+        running.result()
 
 
 def copied_bytes(before: Told, after: Told) -> int:

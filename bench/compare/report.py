@@ -12,6 +12,7 @@ from suites import SUITES
 # What is plotted of a suite, where there is more than one row or metric to see.
 PLOTTED = {
     "produce": ["throughput", "cpu"],
+    "defaults": ["throughput", "cpu"],
     "consume": ["throughput", "cpu"],
     "strict": ["records"],
     "transactions": ["records"],

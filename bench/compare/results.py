@@ -23,6 +23,9 @@ METRICS = {
     "stalled": ("of the time the machine itself stood still, %", True),
     "memory": ("VmHWM, MB", True),
     "idle_cpu": ("broker CPU ms/s", True),
+    "open": ("connections still open at the end", False),
+    "scrape": ("one scrape, ms", True),
+    "page": ("one scrape, MB", True),
     "start": ("ms", True),
 }
 

@@ -8,14 +8,15 @@
 #include <stdlib.h>
 #include <time.h>
 
-rd_kafka_t *consumer(const struct load *load, int partitions, int64_t offset) {
+rd_kafka_t *consumer(const struct load *load, int first_partition, int partitions) {
     rd_kafka_conf_t *conf = configuration(load);
     set(conf, "group.id", "load");
     set(conf, "enable.auto.commit", "false");
     rd_kafka_t *client = handle(RD_KAFKA_CONSUMER, conf);
     rd_kafka_poll_set_consumer(client);
     rd_kafka_topic_partition_list_t *assignment = rd_kafka_topic_partition_list_new(partitions);
-    for (int i = 0; i < partitions; i++) rd_kafka_topic_partition_list_add(assignment, load->topic, i)->offset = offset;
+    for (int i = 0; i < partitions; i++)
+        rd_kafka_topic_partition_list_add(assignment, load->topic, first_partition + i)->offset = RD_KAFKA_OFFSET_BEGINNING;
     rd_kafka_resp_err_t error = rd_kafka_assign(client, assignment);
     if (error) fail("assign: %s", rd_kafka_err2str(error));
     rd_kafka_topic_partition_list_destroy(assignment);
@@ -23,7 +24,7 @@ rd_kafka_t *consumer(const struct load *load, int partitions, int64_t offset) {
 }
 
 void consume(const struct load *load, int partitions, int64_t records) {
-    rd_kafka_t *client = consumer(load, partitions, RD_KAFKA_OFFSET_BEGINNING);
+    rd_kafka_t *client = consumer(load, 0, partitions);
     rd_kafka_queue_t *queue = rd_kafka_queue_get_consumer(client);
     enum { BATCH = 1000 };
     rd_kafka_message_t *messages[BATCH];
@@ -60,7 +61,7 @@ struct tail {
 
 static void *follow(void *argument) {
     struct tail *tail = argument;
-    rd_kafka_t *client = consumer(tail->load, 1, RD_KAFKA_OFFSET_BEGINNING);
+    rd_kafka_t *client = consumer(tail->load, 0, 1);
     int64_t begun = now_ns();
     // The first record, number 0, only shows that the consumer follows.
     while (tail->received < tail->records + 1) {

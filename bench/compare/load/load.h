@@ -56,6 +56,20 @@ void produce(const struct load *load, int partitions, int64_t records);
 void one_by_one(const struct load *load, int partitions, int64_t seconds);
 
 // consume.c
-rd_kafka_t *consumer(const struct load *load, int partitions, int64_t offset);
+rd_kafka_t *consumer(const struct load *load, int first_partition, int partitions);
 void consume(const struct load *load, int partitions, int64_t records);
 void end_to_end(const struct load *load, int64_t rate, int64_t seconds);
+
+// round_trip.c
+struct round_trips {
+    const struct load *load;
+    int64_t warm_up, records;
+    void *near, *far; // the two sides, as `send` and `receive` take them
+    void (*send)(void *side, void *payload);
+    uint64_t (*receive)(void *side); // returns the number of the record
+};
+void time_round_trips(struct round_trips *trips);
+void round_trip(const struct load *load, int64_t warm_up, int64_t records);
+
+// mqtt.c
+void mqtt_round_trip(const struct load *load, int64_t warm_up, int64_t records);

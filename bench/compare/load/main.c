@@ -4,6 +4,8 @@
 //   load one-by-one BROKER TOPIC PARTITIONS SECONDS BYTES [name=value...]   each record waits for its acknowledgement
 //   load consume    BROKER TOPIC PARTITIONS RECORDS BYTES [name=value...]   what lies there, as fast as it goes
 //   load end-to-end BROKER TOPIC RATE       SECONDS BYTES [name=value...]   from the producer to its consumers
+//   load round-trip BROKER TOPIC WARM_UP    RECORDS BYTES [name=value...]   one at a time, to a consumer and back
+//   load mqtt-round-trip BROKER - WARM_UP   RECORDS BYTES                   the same through an MQTT broker
 //
 // Each prints one line of JSON. A record that is lost, refused or wrong ends the program with status 1: a figure is
 // printed only for work that was really done. name=value are settings of librdkafka for producer and consumer both, or of
@@ -92,8 +94,8 @@ static void read_extras(struct load *load) {
 }
 
 int main(int count, char **arguments) {
-    if (count < 7) fail("usage: load produce|one-by-one|consume|end-to-end BROKER TOPIC NUMBER NUMBER BYTES [name=value...]; "
-                        "main.c says which numbers");
+    if (count < 7) fail("usage: load MODE BROKER TOPIC NUMBER NUMBER BYTES [name=value...]; "
+                        "main.c says which modes and numbers");
     const char *mode = arguments[1];
     struct load load = {.broker = arguments[2], .topic = arguments[3], .settings = arguments + 7};
     int64_t first = number(arguments[4], "the first number"), second = number(arguments[5], "the second number");
@@ -104,6 +106,8 @@ int main(int count, char **arguments) {
     else if (strcmp(mode, "one-by-one") == 0) one_by_one(&load, (int)first, second);
     else if (strcmp(mode, "consume") == 0) consume(&load, (int)first, second);
     else if (strcmp(mode, "end-to-end") == 0) end_to_end(&load, first, second);
+    else if (strcmp(mode, "round-trip") == 0) round_trip(&load, first, second);
+    else if (strcmp(mode, "mqtt-round-trip") == 0) mqtt_round_trip(&load, first, second);
     else fail("no mode %s", mode);
     return 0;
 }
