@@ -1,0 +1,128 @@
+//! Apache Avro. A schema is a table of types that refer to each other by index, since records can be recursive.
+
+mod compare;
+mod decode;
+mod encode;
+mod parse;
+mod print;
+
+use indexmap::{IndexMap, IndexSet};
+
+pub(crate) use self::compare::compare;
+pub(crate) use self::print::Form;
+use crate::error::{Error, Result, ensure};
+use crate::json::{Json, Members};
+
+/// An index into [`Avro::types`].
+type TypeId = usize;
+
+/// The digits that an `i128` holds. Larger decimals are shown as bytes.
+const DECIMAL_DIGITS_MAX: u8 = 38;
+
+#[derive(Debug)]
+pub(crate) struct Avro {
+    types: Vec<Type>,
+    /// Earlier types come from references.
+    first_own: TypeId,
+    root: TypeId,
+}
+
+#[derive(Debug)]
+struct Type {
+    kind: Kind,
+    /// The value of `"type"`, such as `int` or `record`.
+    keyword: &'static str,
+    name: Option<Name>,
+    /// All other attributes, such as `doc` and `logicalType`.
+    attributes: Members,
+}
+
+#[derive(Debug)]
+enum Kind {
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(TypeId),
+    Map(TypeId),
+    Union(Vec<TypeId>),
+    Record(IndexMap<String, Field>),
+    Enum(IndexSet<String>),
+    Fixed(usize),
+}
+
+#[derive(Debug)]
+struct Name {
+    full: String,
+    /// Full names.
+    aliases: IndexSet<String>,
+}
+
+#[derive(Debug)]
+struct Field {
+    type_id: TypeId,
+    aliases: Vec<String>,
+    /// All other attributes, such as `doc` and `default`.
+    attributes: Members,
+}
+
+/// Splits a full name into its namespace and its simple name.
+fn split_name(full: &str) -> (&str, &str) {
+    full.rsplit_once('.').unwrap_or(("", full))
+}
+
+impl Type {
+    /// The name that tells the branches of a union apart.
+    fn label(&self) -> &str {
+        self.name.as_ref().map_or(self.keyword, |name| &name.full)
+    }
+
+    /// The precision and the scale, if the logical type is a decimal.
+    fn decimal(&self) -> Option<(u8, u8)> {
+        let number = |json: &Json| if json.text_bytes() <= 2 { json.as_number::<u8>() } else { None };
+        self.attributes.get("logicalType").filter(|name| name.as_str() == Some("decimal"))?;
+        let precision = number(self.attributes.get("precision")?)?;
+        let scale = self.attributes.get("scale").map_or(Some(0), number)?;
+        (scale <= precision && precision <= DECIMAL_DIGITS_MAX).then_some((precision, scale))
+    }
+}
+
+impl Avro {
+    pub(crate) fn validate(&self) -> Result<()> {
+        let mut encoder = encode::Encoder::new(self);
+        for own in &self.types[self.first_own..] {
+            check_name(split_name(own.label()).1)?;
+            match &own.kind {
+                Kind::Enum(symbols) => symbols.iter().try_for_each(|symbol| check_name(symbol))?,
+                Kind::Record(fields) => {
+                    for (name, field) in fields {
+                        check_name(name)?;
+                        let Some(default) = field.attributes.get("default") else { continue };
+                        encoder.default(field.type_id, default).map_err(|error| {
+                            Error::new(format!("the default of the field '{name}' does not fit its type: {error}"))
+                        })?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether JSON must name the branch of this union. It need not if there is only one besides null.
+    fn is_ambiguous(&self, branches: &[TypeId]) -> bool {
+        branches.iter().filter(|branch| !matches!(self.types[**branch].kind, Kind::Null)).nth(1).is_some()
+    }
+}
+
+/// Accepts letters beyond ASCII, as Avro's Java library does.
+fn check_name(name: &str) -> Result<()> {
+    let valid = name.starts_with(|first: char| !first.is_numeric())
+        && name.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
+    ensure!(valid, "'{name:.80}' is not a valid name; use letters, digits and '_', and do not begin with a digit");
+    Ok(())
+}

@@ -1,0 +1,71 @@
+//! Protocol Buffers, with `protox-parse` as the parser and `prost-reflect` for names and records.
+//!
+//! Both libraries trust their input: they recurse without a limit, and panic on some inconsistent descriptors. `source`
+//! and `link` check it first. A client's descriptor is printed and parsed again, so it passes the same checks.
+
+mod builtin;
+mod compare;
+mod descriptor;
+mod imports;
+mod link;
+mod options;
+mod print;
+mod record;
+mod source;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use prost::Message as _;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DynamicMessage, FileDescriptor, ReflectMessage as _};
+
+pub(crate) use self::compare::compare;
+use crate::Reference;
+use crate::error::{Error, Result};
+
+#[derive(Debug)]
+pub(crate) struct Protobuf {
+    /// The file with its type names and options as the user wrote them.
+    written: FileDescriptorProto,
+    /// Direct and indirect imports, each after those that it needs.
+    imports: Vec<FileDescriptorProto>,
+    /// The file with its names resolved, and with only those options that affect the encoding.
+    linked: FileDescriptor,
+}
+
+impl Protobuf {
+    pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self> {
+        let (written, imports) = imports::load(text, references)?;
+        let linked = link::link(&written, &imports)?;
+        Ok(Self { written, imports, linked })
+    }
+
+    pub(crate) fn canonical(&self) -> String {
+        print::print(&self.written, false)
+    }
+
+    pub(crate) fn normalized(&self) -> String {
+        print::print(&link::qualified(&self.written, &self.linked), true)
+    }
+
+    /// The `FileDescriptorProto` in base64.
+    pub(crate) fn serialized(&self) -> Result<String> {
+        let file =
+            link::with_options(&self.written, &self.imports, &self.linked).unwrap_or_else(|| self.linked.clone());
+        // Linking has flattened the imports. A dynamic message keeps the custom options while they are restored.
+        let mut message =
+            DynamicMessage::decode(self.written.descriptor(), &*file.encode_to_vec()).map_err(Error::new)?;
+        message.clear_field_by_name("dependency");
+        let imports = FileDescriptorProto {
+            dependency: self.written.dependency.clone(),
+            public_dependency: self.written.public_dependency.clone(),
+            ..FileDescriptorProto::default()
+        };
+        message.transcode_from(&imports).map_err(Error::new)?;
+        Ok(BASE64_STANDARD.encode(message.encode_to_vec()))
+    }
+}
+
+/// Checks that the canonical text is within the parser's limits too. It can have more statements than its source.
+pub(crate) fn check_printed(canonical: &str) -> Result<()> {
+    source::parse("", canonical, &mut 0).map(drop)
+}

@@ -1,0 +1,130 @@
+//! Converts Protobuf records from and to Protobuf's JSON mapping.
+//!
+//! A payload begins with the path of its message in the file: a count, and an index for each level of nesting. A count
+//! of 0 stands for the first message.
+
+use std::io;
+
+use prost::Message as _;
+use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value};
+
+use super::Protobuf;
+use crate::error::{Error, Result, bail, ensure};
+use crate::limits::{Budget, OUTPUT_BYTES_MAX, PROTOBUF_RECORD_DEPTH_MAX};
+use crate::wire::{read_zigzag, write_zigzag};
+
+impl Protobuf {
+    /// The messages that the file declares, nested ones included.
+    pub(super) fn messages(&self) -> impl Iterator<Item = MessageDescriptor> {
+        let all = self.linked.parent_pool().all_messages();
+        all.filter(|message| message.parent_file() == self.linked && !message.is_map_entry())
+    }
+
+    pub(super) fn own_message(&self, full_name: &str) -> Option<MessageDescriptor> {
+        self.linked.parent_pool().get_message_by_name(full_name).filter(|message| message.parent_file() == self.linked)
+    }
+
+    pub(crate) fn message_names(&self) -> Vec<String> {
+        self.messages().map(|message| message.full_name().to_owned()).collect()
+    }
+
+    pub(crate) fn read_message_type(&self, payload: &mut &[u8]) -> Result<MessageDescriptor> {
+        let missing = || Error::new("the record names a message that the schema does not have");
+        let mut next = || usize::try_from(read_zigzag(payload)?).map_err(|_| missing());
+        let count = next()?;
+        let mut message = self.linked.messages().nth(if count == 0 { 0 } else { next()? }).ok_or_else(missing)?;
+        for _ in 1..count {
+            let index = next()?;
+            let declared = |child: &MessageDescriptor| !child.is_map_entry();
+            // No record is a map entry. An index that points to one comes from a client that does not count them.
+            let child = message.child_messages().nth(index).filter(declared);
+            message = child.or_else(|| message.child_messages().filter(declared).nth(index)).ok_or_else(missing)?;
+        }
+        Ok(message)
+    }
+
+    pub(crate) fn decode(&self, mut payload: &[u8]) -> Result<String> {
+        let descriptor = self.read_message_type(&mut payload)?;
+        let message = DynamicMessage::decode(descriptor, payload).map_err(Error::new)?;
+        check_fields(&message, &mut Budget::default())?;
+        let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
+        let mut serializer = serde_json::Serializer::with_formatter(BoundedBytes(Vec::new()), BoundedDepth(0));
+        message.serialize_with_options(&mut serializer, &options).map_err(Error::new)?;
+        String::from_utf8(serializer.into_inner().0).map_err(Error::new)
+    }
+
+    pub(crate) fn encode(&self, json: &str, name: Option<&str>) -> Result<Vec<u8>> {
+        let found = name.map_or(self.messages().next(), |name| {
+            self.own_message(name).or_else(|| self.own_message(&format!("{}.{name}", self.linked.package_name())))
+        });
+        let Some(descriptor) = found else {
+            bail!("the schema has no such message; it has [{}]", self.message_names().join(", "))
+        };
+        // A descriptor's path alternates between field numbers and indexes.
+        let indexes: Vec<i32> = descriptor.path().iter().skip(1).step_by(2).copied().collect();
+        let indexes = if indexes == [0] { &[][..] } else { &indexes };
+        let mut payload = Vec::new();
+        write_zigzag(indexes.len() as i64, &mut payload);
+        indexes.iter().for_each(|index| write_zigzag((*index).into(), &mut payload));
+        let message = DynamicMessage::deserialize(descriptor, &mut serde_json::Deserializer::from_str(json))
+            .map_err(Error::new)?;
+        check_fields(&message, &mut Budget::default())?;
+        payload.extend(message.encode_to_vec());
+        Ok(payload)
+    }
+}
+
+/// The library would drop unknown fields from the JSON, and accept a message without its required fields.
+fn check_fields(message: &DynamicMessage, budget: &mut Budget) -> Result<()> {
+    let descriptor = message.descriptor();
+    budget.spend(descriptor.fields().len() + descriptor.extensions().len())?;
+    if let Some(unknown) = message.unknown_fields().next() {
+        bail!("the record has a field {} that {} does not declare", unknown.number(), descriptor.full_name())
+    }
+    for field in descriptor.fields().filter(|field| field.is_required()) {
+        ensure!(message.has_field(&field), "the required field '{}' is missing", field.name());
+    }
+    for (field, value) in message.fields() {
+        let items = value.as_list().unwrap_or(std::slice::from_ref(value));
+        let entries = value.as_map().into_iter().flat_map(|map| map.values());
+        for inner in items.iter().chain(entries).filter_map(Value::as_message) {
+            check_fields(inner, budget).map_err(|error| error.within(field.name()))?;
+        }
+    }
+    Ok(())
+}
+
+struct BoundedBytes(Vec<u8>);
+
+impl io::Write for BoundedBytes {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.0.len() > OUTPUT_BYTES_MAX {
+            return Err(io::Error::other(format!("the JSON exceeds the limit of {OUTPUT_BYTES_MAX} bytes")));
+        }
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The library decodes the content of an `Any` while it prints it, and begins to count the depth anew each time.
+struct BoundedDepth(usize);
+
+impl serde_json::ser::Formatter for BoundedDepth {
+    fn begin_object<W: ?Sized + io::Write>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.0 += 1;
+        if self.0 > PROTOBUF_RECORD_DEPTH_MAX {
+            return Err(io::Error::other(format!(
+                "the nesting is deeper than the limit of {PROTOBUF_RECORD_DEPTH_MAX} levels"
+            )));
+        }
+        writer.write_all(b"{")
+    }
+
+    fn end_object<W: ?Sized + io::Write>(&mut self, writer: &mut W) -> io::Result<()> {
+        self.0 -= 1;
+        writer.write_all(b"}")
+    }
+}
