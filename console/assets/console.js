@@ -1,0 +1,122 @@
+// Forms, dialogs and refreshing. HTML comes only from the server's templates; all other text is set as text.
+
+const POLL_MS = 2000;
+
+export const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+// Makes a GET request, or a POST if there are fields. Throws an error whose message is meant for the user.
+export async function request(url, fields, signal) {
+  const options = fields ? { method: "POST", body: new URLSearchParams(fields), signal } : { signal };
+  const response = await fetch(url, options).catch(() => {
+    throw new Error("The console cannot be reached.");
+  });
+  if (response.status === 401) {
+    location.assign(`/login?next=${encodeURIComponent(location.pathname + location.search)}`);
+  }
+  if (!response.ok) throw Object.assign(new Error(await response.text()), { status: response.status });
+  return response;
+}
+
+// `kind` is "error", "warning" or "notice".
+export function banner(kind, text) {
+  const role = kind === "error" ? "alert" : "status";
+  return Object.assign(document.createElement("p"), { className: kind, textContent: text, role });
+}
+
+let outcome;
+
+// Shows the outcome of a form without leaving the page, so that nothing typed is lost.
+function report(form, kind, text) {
+  outcome = banner(kind, text);
+  if (form.matches(".stack")) form.lastElementChild.before(outcome);
+  else document.querySelector("main").prepend(outcome);
+  outcome.scrollIntoView({ block: "nearest" });
+}
+
+async function post(form, fields) {
+  if (form.ariaBusy || (form.dataset.confirm && !confirm(form.dataset.confirm))) return;
+  form.ariaBusy = "true";
+  outcome?.remove();
+  try {
+    const response = await request(form.action, fields);
+    const target = response.headers.get("Location");
+    if (target) return location.assign(target);
+    report(form, "notice", await response.text());
+  } catch (error) {
+    report(form, "error", error.message);
+  }
+  form.ariaBusy = null;
+}
+
+document.addEventListener("submit", (event) => {
+  event.preventDefault();
+  const form = event.target;
+  const fields = new FormData(form, event.submitter);
+  if (form.method === "post") return post(form, fields);
+  // Unlike the browser, keep the query of the form's action.
+  const url = new URL(form.action);
+  url.searchParams.delete("page");
+  for (const [name, value] of fields) {
+    if (value) url.searchParams.set(name, value);
+    else url.searchParams.delete(name);
+  }
+  location.assign(url);
+});
+
+// data-open names a dialog. The button's other data attributes fill the dialog's fields.
+document.addEventListener("click", ({ target }) => {
+  if (target.matches("[data-close]")) target.closest("dialog").close();
+  if (!target.matches("[data-open]")) return;
+  const { open, ...values } = target.dataset;
+  const dialog = document.getElementById(open);
+  const form = dialog.querySelector("form");
+  outcome?.remove();
+  form.reset();
+  for (const [name, value] of Object.entries(values)) form.elements[name].value = value;
+  dialog.showModal();
+});
+
+// data-when="field a b" shows an input only while the field has the value a or b.
+function showRelevantInputs() {
+  for (const input of document.querySelectorAll("[data-when]")) {
+    const [field, ...values] = input.dataset.when.split(" ");
+    input.hidden = input.disabled = !values.includes(input.form.elements[field].value);
+  }
+}
+showRelevantInputs();
+
+window.addEventListener("pageshow", () => {
+  showRelevantInputs();
+  for (const form of document.forms) form.ariaBusy = null;
+});
+
+document.addEventListener("input", ({ target }) => {
+  showRelevantInputs();
+  // A preview must not be applied once it no longer matches its form.
+  for (const preview of document.querySelectorAll("[data-preview-of]")) {
+    if (preview.dataset.previewOf === target.form?.id) preview.inert = true;
+  }
+  if (!target.dataset.filter) return;
+  for (const row of document.querySelectorAll(`#${target.dataset.filter} tbody tr`)) {
+    row.hidden = !row.cells[0].textContent.includes(target.value.trim().toLowerCase());
+  }
+});
+
+// data-poll names the URL of an element's content.
+async function poll(element) {
+  for (; ; await sleep(POLL_MS)) {
+    if (document.hidden) continue;
+    try {
+      const html = await (await request(element.dataset.poll)).text();
+      const unfolded = [...element.querySelectorAll("details[open]")].map((details) => details.id);
+      const focused = document.activeElement.id;
+      element.innerHTML = html;
+      for (const details of element.querySelectorAll("details")) details.open = unfolded.includes(details.id);
+      if (focused) document.getElementById(focused)?.focus({ preventScroll: true });
+    } catch (error) {
+      element.replaceChildren(banner("warning", error.message));
+      if (error.status < 500) return;
+    }
+  }
+}
+document.querySelectorAll("[data-poll]").forEach(poll);

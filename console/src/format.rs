@@ -1,0 +1,91 @@
+//! Numbers and times as people read them.
+
+use std::fmt;
+
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::Offset;
+
+use crate::failure::{Failure, Result};
+
+/// Stands for a value that is not known.
+pub(crate) const UNKNOWN: &str = "–";
+
+/// A number with thousands separators, or a dash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Count(pub(crate) Option<i64>);
+
+impl fmt::Display for Count {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            None => f.write_str(UNKNOWN),
+            Some(number @ -999..=999) => write!(f, "{number}"),
+            Some(number) => write!(f, "{},{:03}", Self(Some(number / 1000)), (number % 1000).abs()),
+        }
+    }
+}
+
+/// A number of bytes in binary units, or a dash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Size(pub(crate) Option<i64>);
+
+impl fmt::Display for Size {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(bytes @ 0..) = self.0 else { return f.write_str(UNKNOWN) };
+        match [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")].into_iter().find(|(bits, _)| bytes >> bits > 0) {
+            Some((bits, unit)) => write!(f, "{:.1} {unit}", bytes as f64 / 2_f64.powi(bits)),
+            None => write!(f, "{bytes} B"),
+        }
+    }
+}
+
+pub(crate) fn duration(ns: u64) -> String {
+    match ns {
+        ..1_000_000 => format!("{:.0} µs", ns as f64 / 1e3),
+        1_000_000..1_000_000_000 => format!("{:.1} ms", ns as f64 / 1e6),
+        _ => format!("{:.1} s", ns as f64 / 1e9),
+    }
+}
+
+/// A record's timestamp in UTC. One that is no date stays a number.
+pub(crate) fn time(ms: i64) -> String {
+    match Timestamp::from_millisecond(ms) {
+        Ok(time) if ms >= 0 => time.strftime("%Y-%m-%d %H:%M:%S%.3f").to_string(),
+        _ => ms.to_string(),
+    }
+}
+
+/// Reads a time as milliseconds since 1970. A time without an offset is in UTC.
+pub(crate) fn parse_time(text: &str) -> Result<i64> {
+    let in_utc = |_| Offset::UTC.to_timestamp(text.parse::<DateTime>()?);
+    let time = text.parse::<Timestamp>().or_else(in_utc);
+    // Negative timestamps have special meanings in ListOffsets.
+    time.map(|time| time.as_millisecond().max(0)).map_err(|_| {
+        Failure::invalid(format!("\"{text}\" is not a time. Write it as 2026-01-31 14:05:09, which is in UTC."))
+    })
+}
+
+pub(crate) fn list(items: impl IntoIterator<Item = impl ToString>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_have_separators_and_units() {
+        assert_eq!([0, -1_001, 1_000_020].map(|it| Count(Some(it)).to_string()), ["0", "-1,001", "1,000,020"]);
+        assert_eq!([-1, 1023, 3 << 29].map(|it| Size(Some(it)).to_string()), [UNKNOWN, "1023 B", "1.5 GiB"]);
+    }
+
+    #[test]
+    fn times_are_in_utc_unless_they_name_an_offset() {
+        for text in ["1970-01-02", "1970-01-02 00:00", "1970-01-02T00:00:00Z", "1970-01-02 02:00:00+02:00"] {
+            assert_eq!(parse_time(text).unwrap(), 86_400_000, "{text}");
+        }
+        assert_eq!(parse_time(&time(1_234_567)).unwrap(), 1_234_567);
+        assert_eq!(parse_time("1969-12-31 23:59:59.999").unwrap(), 0);
+        assert_eq!(time(i64::MAX), i64::MAX.to_string());
+    }
+}

@@ -1,0 +1,86 @@
+//! The frame of every page, static files, and the pages of long lists.
+
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::Router;
+use axum::http::header::{CONTENT_TYPE, LOCATION};
+use axum::response::{Html, IntoResponse, Response};
+use axum::routing::get;
+
+use crate::Console;
+use crate::failure::{Failure, Result};
+use crate::input::Input;
+use crate::limits::PAGE_ROWS_MAX;
+use crate::text::Text;
+
+const ASSETS: [(&str, &str, &str); 4] = [
+    ("/assets/console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
+    ("/assets/console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
+    ("/assets/messages.js", "text/javascript; charset=utf-8", include_str!("../assets/messages.js")),
+    ("/assets/logo.svg", "image/svg+xml", include_str!("../assets/logo.svg")),
+];
+
+pub(crate) fn assets() -> Router<Arc<Console>> {
+    ASSETS.into_iter().fold(Router::new(), |router, (path, content_type, text)| {
+        router.route(path, get(move || async move { ([(CONTENT_TYPE, content_type)], text) }))
+    })
+}
+
+#[derive(Default, Template)]
+#[template(path = "layout.html")]
+pub(crate) struct Layout<'a> {
+    pub(crate) section: &'a str,
+    pub(crate) title: &'a str,
+    pub(crate) user: Option<&'a Text>,
+    pub(crate) notice: &'a str,
+    /// The output of another template. No other value is inserted without escaping.
+    pub(crate) content: &'a str,
+}
+
+pub(crate) fn html(template: &impl Template) -> Result<Response> {
+    Ok(Html(template.render()?).into_response())
+}
+
+/// The response to a form that succeeded. It is no redirect, as `fetch` would follow that before the script could.
+pub(crate) fn go_to(target: &str) -> Response {
+    [(LOCATION, target)].into_response()
+}
+
+#[derive(Template)]
+#[template(path = "error.html")]
+struct ErrorPage<'a> {
+    title: &'a str,
+    failure: &'a Failure,
+}
+
+pub(crate) fn error_page(user: Option<&Text>, failure: &Failure) -> Response {
+    let title = failure.status.canonical_reason().unwrap_or("Error");
+    let content = ErrorPage { title, failure }.to_string();
+    (failure.status, html(&Layout { title, user, content: &content, ..Layout::default() })).into_response()
+}
+
+/// The position of a page in a list.
+pub(crate) struct Pager {
+    pub(crate) first: usize,
+    pub(crate) last: usize,
+    pub(crate) total: usize,
+    pub(crate) previous: Option<String>,
+    pub(crate) next: Option<String>,
+}
+
+impl Pager {
+    /// Keeps only the rows of the requested page.
+    pub(crate) fn cut<T>(input: &Input, rows: &mut Vec<T>) -> Result<Self> {
+        let total = rows.len();
+        let pages = total.div_ceil(PAGE_ROWS_MAX).max(1);
+        let page = input.optional_number("page")?.map_or(1, NonZeroUsize::get).min(pages);
+        let skipped = (page - 1) * PAGE_ROWS_MAX;
+        rows.drain(..skipped);
+        rows.truncate(PAGE_ROWS_MAX);
+        let link = |page: usize| (1..=pages).contains(&page).then(|| input.query_with("page", &page.to_string()));
+        let (previous, next) = (link(page - 1), link(page + 1));
+        Ok(Self { first: skipped + 1, last: skipped + rows.len(), total, previous, next })
+    }
+}

@@ -1,0 +1,141 @@
+//! Logging in and out.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Instant;
+
+use askama::Template;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::http::header::SET_COOKIE;
+use axum::response::{IntoResponse, Response};
+
+use crate::failure::{Failure, Result};
+use crate::guard::header;
+use crate::input::Input;
+use crate::layout::{self, Layout};
+use crate::limits::{ATTEMPT_TIME_MAX, ATTEMPTS_MAX, ATTEMPTS_OF_EITHER_MAX, ATTEMPTS_OF_PAIR_MAX, LOGIN_BYTES_MAX};
+use crate::session::{Session, cookie_name, fingerprint};
+use crate::text::Text;
+use crate::{Console, Login, Options};
+
+/// The one user of [`Login::Password`].
+const ADMIN: &str = "admin";
+
+#[derive(Template)]
+#[template(path = "login.html")]
+struct Form {
+    next: Text,
+    is_sasl: bool,
+}
+
+pub(crate) async fn form(State(console): State<Arc<Console>>, request: Request) -> Result<Response> {
+    let input = Input::read(request, LOGIN_BYTES_MAX).await?;
+    let form = Form { next: Text::new(input.get("next")), is_sasl: matches!(console.options.login, Login::Sasl(_)) };
+    layout::html(&Layout { title: "Log in", content: &form.render()?, ..Layout::default() })
+}
+
+pub(crate) async fn log_in(State(console): State<Arc<Console>>, request: Request) -> Result<Response> {
+    let address = request.extensions().get::<SocketAddr>().map(SocketAddr::ip);
+    let is_https = console.options.is_https || header(request.headers(), "origin").starts_with("https://");
+    let cookie = cookie_name(request.headers());
+    let input = Input::read(request, LOGIN_BYTES_MAX).await?;
+    let session = Session::new(input.required("user")?, input.get("password").to_owned());
+
+    // The attempt counts from its start, so that parallel attempts cannot pass the limit.
+    let attempt = Attempt { at: Instant::now(), address, user: session.user.clone() };
+    console.attempts.lock().await.admit(attempt.clone())?;
+    let verdict = is_accepted(&console.options, &session).await;
+    if matches!(verdict, Ok(false)) {
+        tracing::info!(user = %session.user, ?address, "login to the console refused");
+        return Err(Failure::new(StatusCode::FORBIDDEN, "The user name or the password is wrong."));
+    }
+    console.attempts.lock().await.0.retain(|other| *other != attempt);
+    verdict?;
+
+    let token = console.sessions.lock().await.begin(session)?;
+    let cookie = format!("{cookie}={token}; Path=/; HttpOnly; SameSite=Lax{}", if is_https { "; Secure" } else { "" });
+    Ok(([(SET_COOKIE, cookie)], layout::go_to(local_target(input.get("next")))).into_response())
+}
+
+pub(crate) async fn log_out(State(console): State<Arc<Console>>, request: Request) -> Response {
+    let (head, _) = request.into_parts();
+    if let Some(session) = head.extensions.get::<Arc<Session>>() {
+        console.sessions.lock().await.end(session);
+    }
+    let cookie = format!("{}=; Path=/; Max-Age=0", cookie_name(&head.headers));
+    ([(SET_COOKIE, cookie)], layout::go_to("/login")).into_response()
+}
+
+async fn is_accepted(options: &Options, session: &Session) -> Result<bool> {
+    match &options.login {
+        _ if session.password.is_empty() => Ok(false),
+        Login::Password(password) => {
+            Ok(fingerprint(password) == fingerprint(&session.password) && session.user.raw() == ADMIN)
+        }
+        Login::Sasl(_) => match session.client(options).await {
+            Err(failure) if failure.status == StatusCode::UNAUTHORIZED => Ok(false),
+            result => result.map(|_| true),
+        },
+    }
+}
+
+/// Keeps a link to the login page from leading on to another site.
+fn local_target(next: &str) -> &str {
+    let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }
+}
+
+#[derive(Clone, PartialEq)]
+struct Attempt {
+    at: Instant,
+    address: Option<IpAddr>,
+    user: Text,
+}
+
+/// Recent logins that failed or are in progress.
+#[derive(Default)]
+pub(crate) struct Attempts(Vec<Attempt>);
+
+impl Attempts {
+    fn admit(&mut self, new: Attempt) -> Result<()> {
+        self.0.retain(|old| new.at.duration_since(old.at) < ATTEMPT_TIME_MAX);
+        let of_user = || self.0.iter().filter(|old| old.user == new.user);
+        let is_from_address = |old: &&Attempt| old.address == new.address;
+        if of_user().filter(is_from_address).count() >= ATTEMPTS_OF_PAIR_MAX
+            || of_user().count().max(self.0.iter().filter(is_from_address).count()) >= ATTEMPTS_OF_EITHER_MAX
+            || self.0.len() >= ATTEMPTS_MAX
+        {
+            return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, "Too many failed logins. Try again in a minute."));
+        }
+        self.0.push(new);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_login_leads_only_to_pages_of_the_console() {
+        assert_eq!(local_target("/messages?topic=a%20b"), "/messages?topic=a%20b");
+        for next in ["", "//a.invalid", "/\\a.invalid", "/\t/a.invalid", "javascript:1", "/\r\nx: y"] {
+            assert_eq!(local_target(next), "/", "{next}");
+        }
+    }
+
+    #[test]
+    fn attempts_are_limited_by_name_and_address_for_a_while() {
+        let (mut attempts, now) = (Attempts::default(), Instant::now());
+        let mut admit = |at, host: u8, user: u8| {
+            let (address, user) = (Some([127, 0, 0, host].into()), Text::new(&user.to_string()));
+            attempts.admit(Attempt { at, address, user }).is_ok()
+        };
+        assert_eq!((0..99).filter(|_| admit(now, 1, 1)).count(), ATTEMPTS_OF_PAIR_MAX);
+        assert_eq!((100..199).filter(|user| admit(now, 2, *user)).count(), ATTEMPTS_OF_EITHER_MAX);
+        assert_eq!((100..199).filter(|host| admit(now, *host, 2)).count(), ATTEMPTS_OF_EITHER_MAX);
+        assert!(admit(now, 3, 1));
+        assert!(admit(now + ATTEMPT_TIME_MAX, 1, 1));
+    }
+}

@@ -1,0 +1,147 @@
+//! Load and latency of each shard, as the difference between two samples. Shards are asked only while somebody looks.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use askama::Template;
+use axum::response::Response;
+use corelane_core::client::Destination;
+use corelane_core::protocol::messages::DescribeLogDirsRequest;
+use hdrhistogram::Histogram;
+use tokio::time::sleep;
+
+use crate::context::Context;
+use crate::failure::{Failure, Result, check};
+use crate::format::{self, Count, Size, UNKNOWN};
+use crate::limits::SHARD_PARTITIONS_MAX;
+use crate::{ShardTotals, Shards, layout};
+
+/// The least time between two samples, and the age at which one is dropped. Together they bound the number of samples.
+const INTERVAL: Duration = Duration::from_secs(1);
+const WINDOW: Duration = Duration::from_secs(15);
+
+/// Recent samples, oldest first.
+#[derive(Default)]
+pub(crate) struct Samples(VecDeque<(Instant, Vec<ShardTotals>)>);
+
+impl Samples {
+    /// Leaves at least two samples, the last of them fresh.
+    async fn refresh(&mut self, shards: &Shards) -> Result<()> {
+        self.0.retain(|(at, _)| at.elapsed() < WINDOW);
+        loop {
+            let wait = self.0.back().map_or(Duration::ZERO, |(at, _)| INTERVAL.saturating_sub(at.elapsed()));
+            if self.0.len() >= 2 && !wait.is_zero() {
+                return Ok(());
+            }
+            sleep(wait).await;
+            let totals = shards().await.map_err(Failure::unavailable)?;
+            self.0.push_back((Instant::now(), totals));
+        }
+    }
+}
+
+#[derive(Template)]
+#[template(path = "load.html")]
+struct Load {
+    seconds: u64,
+    shards: Vec<Shard>,
+}
+
+struct Shard {
+    busy_percent: u64,
+    requests: Count,
+    bytes_in: Size,
+    bytes_out: Size,
+    connections: usize,
+    stalls: u64,
+    partitions: usize,
+    partition_names: String,
+    produce_p99: String,
+    /// By API and by stage, each with its heading.
+    latencies: [(&'static str, Vec<Latency>); 2],
+}
+
+struct Latency {
+    name: &'static str,
+    count: Count,
+    p50: String,
+    p99: String,
+    max: String,
+}
+
+pub(super) async fn fragment(context: Context) -> Result<Response> {
+    let absent = || Failure::not_found("This console does not run inside a Corelane broker.");
+    let shards = context.console.options.shards.as_ref().ok_or_else(absent)?;
+    // The shards do not know the user. DescribeLogDirs reveals the same names, so its permission decides.
+    let probe = DescribeLogDirsRequest { topics: Some(Vec::new()) };
+    check(context.client.call(Destination::Any, probe).await?.error_code, None)?;
+
+    let mut samples = context.console.samples.lock().await;
+    samples.refresh(shards).await?;
+    let ((start, before), (end, now)) = samples.0.front().zip(samples.0.back()).ok_or_else(absent)?;
+    let seconds = end.duration_since(*start).as_secs_f64();
+    let shards = before.iter().zip(now).map(|(before, now)| difference(before, now, seconds)).collect();
+    layout::html(&Load { seconds: seconds.round() as u64, shards })
+}
+
+fn difference(before: &ShardTotals, now: &ShardTotals, seconds: f64) -> Shard {
+    let rate = |counter: fn(&ShardTotals) -> u64| counter(now).saturating_sub(counter(before)) as f64 / seconds;
+    let mut partitions: Vec<_> = now.partitions.iter().collect();
+    partitions.sort_by_key(|partition| (partition.0.starts_with('_'), *partition));
+    let names = partitions.iter().take(SHARD_PARTITIONS_MAX).map(|(topic, index)| format!("{topic}-{index}"));
+    let more = (partitions.len() > SHARD_PARTITIONS_MAX).then(|| "…".to_owned());
+    let apis = latencies(&before.apis, &now.apis);
+    Shard {
+        busy_percent: (rate(|totals| totals.work_ns) / 1e7).round().min(100.0) as u64,
+        requests: Count(Some(rate(|totals| totals.requests).round() as i64)),
+        bytes_in: Size(Some(rate(|totals| totals.bytes_in) as i64)),
+        bytes_out: Size(Some(rate(|totals| totals.bytes_out) as i64)),
+        connections: now.connections,
+        stalls: now.stalls.saturating_sub(before.stalls),
+        partitions: partitions.len(),
+        partition_names: format::list(names.chain(more)),
+        produce_p99: apis.iter().find(|api| api.name == "Produce").map_or(UNKNOWN, |api| &api.p99).to_owned(),
+        latencies: [("Request", apis), ("Stage", latencies(&before.stages, &now.stages))],
+    }
+}
+
+type Times = (&'static str, Histogram<u64>);
+
+fn latencies(before: &[Times], now: &[Times]) -> Vec<Latency> {
+    let recent = |(name, mut times): Times| {
+        if let Some((_, earlier)) = before.iter().find(|(other, _)| *other == name) {
+            times.subtract(earlier).ok()?;
+        }
+        let [p50, p99, max] = [0.5, 0.99, 1.0].map(|quantile| format::duration(times.value_at_quantile(quantile)));
+        (!times.is_empty()).then_some(Latency { name, count: Count(times.len().try_into().ok()), p50, p99, max })
+    };
+    now.iter().cloned().filter_map(recent).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_time_between_two_samples_counts() {
+        let mut times = Histogram::new(3).unwrap();
+        let mut totals = |work_ns, bytes_in, took_ns| {
+            times.record(took_ns).unwrap();
+            let (partitions, stages, apis) = (Vec::new(), Vec::new(), vec![("Produce", times.clone())]);
+            ShardTotals {
+                work_ns,
+                bytes_in,
+                stalls: 3,
+                connections: 0,
+                requests: 0,
+                bytes_out: 0,
+                partitions,
+                stages,
+                apis,
+            }
+        };
+        let shard = difference(&totals(7_000_000_000, 100, 9_000_000), &totals(7_500_000_000, 700, 40_000), 2.0);
+        assert_eq!((shard.busy_percent, shard.bytes_in, shard.stalls), (25, Size(Some(300)), 0));
+        assert_eq!(shard.produce_p99, "40 µs");
+    }
+}

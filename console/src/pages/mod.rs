@@ -1,0 +1,52 @@
+//! The pages (GET) and their actions (POST). Their HTML is in `templates/`.
+
+mod acls;
+mod brokers;
+mod diff;
+mod export;
+mod groups;
+pub(crate) mod load;
+mod messages;
+mod offset_reset;
+mod produce;
+mod schemas;
+mod settings;
+mod topics;
+mod users;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::routing::{get, post};
+
+use crate::Console;
+
+pub(crate) fn routes() -> Router<Arc<Console>> {
+    Router::new()
+        .route("/", get(brokers::overview))
+        .route("/broker", get(brokers::show).post(settings::change_of_broker))
+        .route("/load", get(load::fragment))
+        .route("/topics", get(topics::list).post(topics::create))
+        .route("/topic/partitions", get(topics::partitions).post(topics::grow))
+        .route("/topic/settings", get(settings::of_topic).post(settings::change_of_topic))
+        .route("/topic/empty", post(topics::empty))
+        .route("/topic/delete", post(topics::delete))
+        .route("/messages", get(messages::list))
+        .route("/messages/step", post(messages::step))
+        .route("/messages/export", post(export::records))
+        .route("/record", get(messages::record))
+        .route("/record/download", get(export::bytes))
+        .route("/produce", get(produce::form).post(produce::send))
+        .route("/groups", get(groups::list))
+        .route("/group", get(groups::show))
+        .route("/group/reset", get(offset_reset::preview).post(offset_reset::apply))
+        .route("/group/delete", post(groups::delete))
+        .route("/schemas", get(schemas::list).post(schemas::create))
+        .route("/schema", get(schemas::show).post(schemas::add_version))
+        .route("/schema/compatibility", post(schemas::set_compatibility))
+        .route("/schema/delete", post(schemas::delete))
+        .route("/acls", get(acls::list).post(acls::create))
+        .route("/acls/delete", post(acls::delete))
+        .route("/users", get(users::list).post(users::set_password))
+        .route("/users/delete", post(users::delete))
+}
