@@ -69,14 +69,27 @@ impl TlsConnector {
     /// # Errors
     /// The host is neither a name nor an address.
     pub fn session(&self, host: &str) -> Result<Session<ClientSide>, TlsError> {
+        Session::to_server(self.config(), self.server_name(host)?)
+    }
+
+    /// The configuration, for a caller that has its own way to run a session.
+    #[must_use]
+    pub fn config(&self) -> Arc<ClientConfig> {
+        Arc::clone(&self.config)
+    }
+
+    /// The name that the certificate of this host must have.
+    ///
+    /// # Errors
+    /// The host is neither a name nor an address.
+    pub fn server_name(&self, host: &str) -> Result<ServerName<'static>, TlsError> {
         // The zone of an IPv6 address is for this machine alone.
         let host = host.split('%').next().unwrap_or_default();
-        let name = match ServerName::try_from(host.to_owned()) {
-            Ok(name) => name,
-            Err(_) if !self.checks_host => ServerName::from(std::net::IpAddr::from([127, 0, 0, 1])),
-            Err(_) => return Err(TlsError::new(format!("no certificate can be for a host with the name `{host}`"))),
-        };
-        Session::to_server(Arc::clone(&self.config), name)
+        match ServerName::try_from(host.to_owned()) {
+            Ok(name) => Ok(name),
+            Err(_) if !self.checks_host => Ok(ServerName::from(std::net::IpAddr::from([127, 0, 0, 1]))),
+            Err(_) => Err(TlsError::new(format!("no certificate can be for a host with the name `{host}`"))),
+        }
     }
 
     /// What went wrong with a session, and what to do about it.

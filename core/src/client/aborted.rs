@@ -8,14 +8,17 @@ use crate::record::{Batch, ControlType};
 
 /// The aborted transactions among what was fetched (KIP-98): the broker lists where each begins, and a marker in the
 /// log says where it ends.
-pub(super) struct Aborted {
+#[derive(Debug)]
+pub struct Aborted {
     /// Not begun yet, the next one last.
     upcoming: Vec<(Offset, ProducerId)>,
     open: BTreeSet<ProducerId>,
 }
 
 impl Aborted {
-    pub(super) fn new(part: &PartitionData) -> Self {
+    /// Takes the list from one partition of a fetch response.
+    #[must_use]
+    pub fn new(part: &PartitionData) -> Self {
         let listed = part.aborted_transactions.as_deref().unwrap_or_default();
         let mut upcoming: Vec<_> =
             listed.iter().map(|entry| (Offset(entry.first_offset), ProducerId(entry.producer_id))).collect();
@@ -24,7 +27,7 @@ impl Aborted {
     }
 
     /// Whether a consumer of committed records sees the batch; to be asked for each batch in order.
-    pub(super) fn admits(&mut self, batch: &Batch) -> bool {
+    pub fn admits(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         while let Some((_, producer)) = self.upcoming.pop_if(|(first, _)| *first <= header.last_offset()) {
             self.open.insert(producer);

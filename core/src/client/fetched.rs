@@ -121,7 +121,21 @@ pub struct FetchedBatch {
 impl FetchedBatch {
     /// Uncompresses a batch and checks that its records are whole.
     pub(super) fn open(topic: Arc<str>, partition: PartitionIndex, batch: Batch, from: Offset) -> Result<Self, String> {
-        let opened = batch.open(OPENED_BYTES_MAX).map_err(|error| error.to_string())?;
+        Self::open_within(topic, partition, batch, from, OPENED_BYTES_MAX)
+    }
+
+    /// Uncompresses a batch to at most `bytes_max` and checks that its records are whole.
+    ///
+    /// # Errors
+    /// The batch is damaged or too large.
+    pub fn open_within(
+        topic: Arc<str>,
+        partition: PartitionIndex,
+        batch: Batch,
+        from: Offset,
+        bytes_max: usize,
+    ) -> Result<Self, String> {
+        let opened = batch.open(bytes_max).map_err(|error| error.to_string())?;
         match batch.records(&opened).find_map(Result::err) {
             None => Ok(Self { topic, partition, batch, from, opened }),
             Some(error) => Err(error.to_string()),

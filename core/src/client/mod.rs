@@ -24,6 +24,7 @@ mod sticky;
 mod transactions;
 
 pub use crate::protocol::ErrorCode;
+pub use aborted::Aborted;
 pub use admin::{AdminCall, AdminResult, Destination};
 pub use assignor::{Assignment, Assignor, Subscription, decode_assignment, decode_subscription, range_assignment};
 pub use cluster::{Client, ClientConfig, LinkId, SendOptions};

@@ -51,6 +51,14 @@ impl Credentials {
     /// Names of all mechanisms that a client can log in by.
     pub const MECHANISMS: [&str; 3] = [PLAIN, Hash::Sha256.mechanism(), Hash::Sha512.mechanism()];
 
+    /// A name and a password that a user has entered. `None` if the mechanism is not one of [`Self::MECHANISMS`].
+    #[must_use]
+    pub fn new(mechanism: &str, name: &str, password: &str) -> Option<Self> {
+        let hash = Hash::ALL.into_iter().find(|hash| hash.mechanism() == mechanism);
+        let (name, password, setting) = (name.to_owned(), password.to_owned(), "your login".to_owned());
+        (hash.is_some() || mechanism == PLAIN).then_some(Self { hash, name, password, is_token: false, setting })
+    }
+
     /// Reads `username` and `password` from a login module's options. `text` is the value of `setting`.
     ///
     /// # Errors
