@@ -12,8 +12,9 @@ use corelane_core::base::Timestamp;
 use corelane_core::client::{
     Address, Assignor, ConsumerOptions, IsolationLevel, MemberOptions, ProducerOptions, StartOffset,
 };
-use corelane_core::config::{Access, Place, STORES, Setting};
+use corelane_core::config::{Access, Place, STORES, SecurityProtocol, Setting};
 use corelane_core::record::Codec;
+use corelane_core::security::client::Credentials;
 use corelane_perf::driver::Cluster;
 use corelane_perf::groups;
 use corelane_perf::report::wall_clock;
@@ -150,6 +151,23 @@ impl Properties {
         buffers.send_bytes = self.take("send.buffer.bytes", bytes)?.flatten().or(buffers.send_bytes);
         buffers.receive_bytes = self.take("receive.buffer.bytes", bytes)?.flatten().or(buffers.receive_bytes);
         Ok(arguments)
+    }
+
+    /// Takes the mechanisms by which a server's users log in as themselves: those of settings with SASL that name no user.
+    /// The remaining settings then describe the connection without a login.
+    pub(crate) fn user_mechanisms(&mut self) -> Result<Vec<String>, Failure> {
+        let names_user = self.get("sasl.jaas.config").is_some();
+        let Some((protocol, place)) = self.given.get_mut("security.protocol") else { return Ok(Vec::new()) };
+        let without_login = match SecurityProtocol::parse(protocol.trim()) {
+            Some(SecurityProtocol::SaslPlaintext) if !names_user => SecurityProtocol::Plaintext,
+            Some(SecurityProtocol::SaslSsl) if !names_user => SecurityProtocol::Ssl,
+            _ => return Ok(Vec::new()),
+        };
+        without_login.name().clone_into(protocol);
+        let remedy = format!("set it to one or more of {}", Credentials::MECHANISMS.join(", "));
+        let missing = Failure::new(format!("{place}: sasl.mechanism is missing; {remedy}"));
+        let known = |name: &str| Credentials::MECHANISMS.contains(&name).then(|| name.to_owned()).ok_or(remedy.clone());
+        self.take("sasl.mechanism", |text| text.split(',').map(str::trim).map(known).collect())?.ok_or(missing)
     }
 
     /// How brokers want to be reached.
@@ -321,6 +339,7 @@ pub(crate) fn assignor(name: &str) -> Result<Assignor, String> {
 
 #[cfg(test)]
 mod tests {
+    use corelane_core::security::client::Credentials;
     use corelane_perf::driver::SocketBuffers;
 
     use super::*;

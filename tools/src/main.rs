@@ -38,6 +38,7 @@ mod time;
 mod topics;
 mod transactions;
 mod users;
+mod web;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -90,6 +91,15 @@ enum Command {
     Records(records::Records),
     /// Print what the cluster is: brokers, versions, features, quorum, log directories.
     Cluster(cluster::Cluster),
+    /// Serve the web console for a cluster of Corelane or Apache Kafka.
+    ///
+    /// If --command-config has SASL but no sasl.jaas.config, users log in as themselves. Otherwise they log in as admin,
+    /// with the password in the environment variable CORELANE_CONSOLE_PASSWORD or one that is printed at the start.
+    Console(web::Console),
+    /// Serve a schema registry for a cluster of Corelane or Apache Kafka.
+    ///
+    /// If --command-config has SASL but no sasl.jaas.config, users log in as themselves. Otherwise there is no login.
+    Registry(web::Registry),
     /// Explain the files of a data directory.
     Log(log_dump::Log),
     /// Find what costs latency on this machine.
@@ -133,6 +143,8 @@ fn main() -> ExitCode {
         Command::Offsets(offsets) => offsets.run(),
         Command::Records(records) => records.run(),
         Command::Cluster(cluster) => cluster.run(),
+        Command::Console(console) => console.run(),
+        Command::Registry(registry) => registry.run(),
         Command::Log(log) => log.run(),
         Command::Check(check) => return check.run(),
         Command::Perf(perf) => perf.run(),

@@ -19,6 +19,7 @@ mod container;
 mod cores;
 mod hang_up;
 mod host_name;
+mod http;
 mod service;
 
 /// Arguments of `corelane start`.
@@ -91,10 +92,7 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, log: Logging) -> Result<(),
     };
     hang_up::stop_at_hang_up()?;
     // Before the logs are opened: a long recovery must not look like a broker that is stuck.
-    let questions = match &config.admin_address {
-        Some((host, port)) => Some(corelane_admin::start(host, *port, cores.len())?),
-        None => None,
-    };
+    let (questions, web) = http::start(&config, cores.len())?;
     let started = std::time::Instant::now();
     let announce = move |ready: Ready| {
         let listening = ready.listening.iter().map(|(name, addresses)| {
@@ -106,6 +104,9 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, log: Logging) -> Result<(),
         let noun = if partitions == 1 { "partition" } else { "partitions" };
         // The broker serves whether or not anybody reads this.
         let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {partitions} {noun}", listening.join(", "));
+        if let Some(web) = web {
+            web.serve(&ready);
+        }
         service::tell_ready();
     };
     process::run(config, &cores, log, questions, announce).map_err(|error| Failure::new(error.to_string()))

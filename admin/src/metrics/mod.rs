@@ -10,6 +10,7 @@ mod process;
 mod recent;
 mod requests;
 mod scrape;
+mod shards;
 mod traffic;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use corelane_server::metrics::questions::Asker;
 pub(crate) use self::page::escape;
 use self::page::{Dialect, Page};
 use self::scrape::{Reports, Scraper};
+pub(crate) use self::shards::shard_totals;
 use crate::health::Watch;
 
 /// What answers a scrape.

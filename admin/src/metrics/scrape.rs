@@ -54,7 +54,7 @@ impl Scraper {
         {
             return Ok(Arc::clone(reports));
         }
-        let asked = (0..self.asker.shards()).map(|shard| self.ask(shard, Question::Report));
+        let asked = (0..self.asker.shards()).map(|shard| ask(&self.asker, shard, Question::Report));
         let mut shards = Vec::new();
         for report in asked.collect::<Vec<_>>() {
             shards.push(*report.await?);
@@ -66,21 +66,6 @@ impl Scraper {
         let reports = Arc::new(Reports { shards, times, recent, lag_seconds });
         kept.last = Some((Instant::now(), Arc::clone(&reports)));
         Ok(reports)
-    }
-
-    /// Asks a shard at once, and gives its answer later.
-    fn ask<T: Send + 'static, Q: FnOnce(Reply<T>) -> Question>(
-        &self,
-        shard: usize,
-        question: Q,
-    ) -> impl Future<Output = Result<T, usize>> + use<T, Q> {
-        let (reply, answer) = oneshot::channel();
-        // Nobody listens any more if the scrape was given up.
-        let is_asked = self.asker.ask(shard, question(Box::new(move |value| drop(reply.send(value)))));
-        async move {
-            let answered = async { if is_asked { answer.await.ok() } else { None } };
-            timeout(Duration::from_millis(SCRAPE_MS_MAX), answered).await.ok().flatten().ok_or(shard)
-        }
     }
 
     /// Asks the shards when the first record was written that each group has not read. What one of them cannot tell is left
@@ -107,8 +92,9 @@ impl Scraper {
             offsets.push((partition.key, (*offset).max(partition.log_start)));
         }
         let asked = asked.into_iter().enumerate().filter(|(_, (pairs, _))| !pairs.is_empty());
-        let answers = asked
-            .map(|(shard, (pairs, offsets))| (pairs, self.ask(shard, |reply| Question::RecordTimes(offsets, reply))));
+        let answers = asked.map(|(shard, (pairs, offsets))| {
+            (pairs, ask(&self.asker, shard, |reply| Question::RecordTimes(offsets, reply)))
+        });
         for (pairs, answer) in answers.collect::<Vec<_>>() {
             let (now, times) = answer.await?;
             for (pair, time) in pairs.into_iter().zip(times) {
@@ -119,6 +105,21 @@ impl Scraper {
             }
         }
         Ok(seconds.into_iter().filter_map(|(pair, seconds)| Some((pair, seconds?))).collect())
+    }
+}
+
+/// Asks a shard at once, and gives its answer later.
+pub(super) fn ask<T: Send + 'static, Q: FnOnce(Reply<T>) -> Question>(
+    asker: &Asker,
+    shard: usize,
+    question: Q,
+) -> impl Future<Output = Result<T, usize>> + use<T, Q> {
+    let (reply, answer) = oneshot::channel();
+    // Nobody listens any more if the scrape was given up.
+    let is_asked = asker.ask(shard, question(Box::new(move |value| drop(reply.send(value)))));
+    async move {
+        let answered = async { if is_asked { answer.await.ok() } else { None } };
+        timeout(Duration::from_millis(SCRAPE_MS_MAX), answered).await.ok().flatten().ok_or(shard)
     }
 }
 

@@ -13,6 +13,7 @@ use super::properties::{Place, Setting};
 use super::sasl::SaslConfig;
 use super::security::{self, LISTENER_PREFIX, ListenerSecurity};
 use super::throttled::ReplicationRates;
+use super::web::WebConfig;
 use crate::base::NodeId;
 use crate::metadata::SnapshotRules;
 use crate::quota::{ConnectionLimits, Window};
@@ -139,6 +140,8 @@ pub struct BrokerConfig {
     // Our own.
     /// Host and port at which health checks and metrics are served over HTTP, if they are (`corelane.admin.address`).
     pub admin_address: Option<(String, u16)>,
+    /// The console and the schema registry, if one of them is served.
+    pub web: Option<WebConfig>,
     /// How appended records get to their files (`corelane.append.engine`).
     pub append_engine: AppendEngine,
     /// Whether connections move to the shard that owns what they ask for (`corelane.connections.move`).
@@ -414,7 +417,8 @@ impl Reader {
         let core_direct = self.core_direct(node_id, &listeners);
         let cluster = self.in_cluster.then(|| self.cluster(node_id, &listeners));
         let log_dirs = self.log_dirs();
-        let admin_address = self.admin_address();
+        let admin_address = self.http_address("corelane.admin.address");
+        let web = self.web(&listeners, &security);
         self.check_groups();
         self.check_old_addresses();
         self.check_providers(security.iter().any(|security| security.protocol.has_tls()));
@@ -464,6 +468,7 @@ impl Reader {
             metadata_segment_ms: self.number("metadata.log.segment.ms"),
             metadata_snapshots: self.metadata_snapshots(),
             admin_address,
+            web,
             append_engine: match self.text("corelane.append.engine") {
                 "inline" => AppendEngine::Inline,
                 "ring" => AppendEngine::Ring,
@@ -639,12 +644,11 @@ impl Reader {
         named
     }
 
-    fn admin_address(&mut self) -> Option<(String, u16)> {
-        const NAME: &str = "corelane.admin.address";
-        let text = self.text(NAME).trim().to_owned();
+    pub(super) fn http_address(&mut self, name: &str) -> Option<(String, u16)> {
+        let text = self.text(name).trim().to_owned();
         let address = parse_address(&text);
         if address.is_none() && !text.is_empty() {
-            self.fail(NAME, format!("`{text}` is not of the form host:port, like localhost:8080"));
+            self.fail(name, format!("`{text}` is not of the form host:port, like localhost:8080"));
         }
         address
     }

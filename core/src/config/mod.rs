@@ -28,6 +28,7 @@ mod throttled;
 mod tls;
 mod topic;
 mod topic_table;
+mod web;
 
 pub use access::Access;
 pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigError, FetchPath, IoEngine, Notice};
@@ -52,6 +53,7 @@ pub use throttled::{ReplicaList, ReplicationRates, ThrottledReplicas};
 pub use tls::STORES;
 pub use topic::{InvalidTopicConfig, TopicConfig, TopicOverrides, validate_topic_config, validate_topic_configs};
 pub use topic_table::TOPIC;
+pub use web::{WebAccess, WebConfig};
 
 #[cfg(test)]
 mod tests;

@@ -67,7 +67,9 @@ impl SecurityProtocol {
         }
     }
 
-    pub(super) fn parse(name: &str) -> Option<Self> {
+    /// The protocol with this name, in any case.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }
 
@@ -106,7 +108,8 @@ pub struct ListenerSecurity {
 
 impl ListenerSecurity {
     /// What the settings of a client say about the listener that it connects to.
-    pub(super) fn of_client(protocol: SecurityProtocol, settings: &[Setting]) -> Self {
+    #[must_use]
+    pub fn of_client(protocol: SecurityProtocol, settings: &[Setting]) -> Self {
         let given = |setting: &Setting| {
             let Setting { name, value, place } = setting.clone();
             (name.clone(), Given { key: name, value, place })

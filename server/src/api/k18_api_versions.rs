@@ -37,7 +37,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         return request.respond(&ApiVersionsResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() });
     }
     let (name, version) = (&asked.client_software_name, &asked.client_software_version);
-    let has_telemetry = shard.settings.questions.is_some();
+    let has_telemetry = shard.settings.telemetry().is_some();
     if has_telemetry && request.version >= 3 && name.len().max(version.len()) <= SOFTWARE_NAME_BYTES_MAX {
         request
             .peer

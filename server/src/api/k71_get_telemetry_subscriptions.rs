@@ -19,7 +19,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let refusal = GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
         request.respond(&refusal)
     };
-    if shard.settings.questions.is_none() {
+    if shard.settings.telemetry().is_none() {
         return refuse(ErrorCode::UNSUPPORTED_VERSION);
     }
     let instance = match asked.client_instance_id {

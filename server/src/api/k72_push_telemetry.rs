@@ -17,7 +17,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 }
 
 fn take<S: ShardSys>(shard: &Shard<S>, request: &Request, push: PushTelemetryRequest) -> Result<(), ErrorCode> {
-    let questions = shard.settings.questions.as_ref().ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
+    let questions = shard.settings.telemetry().ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
     if push.client_instance_id == Uuid::ZERO {
         return Err(ErrorCode::INVALID_REQUEST);
     }

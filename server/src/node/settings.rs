@@ -48,6 +48,11 @@ impl Settings {
         std::iter::once(&self.data_directory).chain(others)
     }
 
+    /// Where the metrics that clients push go, if they are served. The console alone asks questions but takes no metrics.
+    pub(crate) fn telemetry(&self) -> Option<&Arc<Questions>> {
+        self.questions.as_ref().filter(|_| self.config.admin_address.is_some())
+    }
+
     /// Largest request frame.
     pub(crate) fn request_bytes_max(&self) -> usize {
         usize::try_from(self.config.request_max_bytes).unwrap_or(usize::MAX)

@@ -78,6 +78,9 @@ fn dependencies_point_one_way() {
         ("corelane-core", &["corelane-server", "corelane-tools", "glommio-ng", "io-uring"]),
         // The admin plane has a thread of its own, and shards must not wait for it.
         ("corelane-server", &["corelane-tools", "corelane-admin", "axum", "hyper"]),
+        // They are Kafka clients, and so they work in front of any broker.
+        ("corelane-console", &["corelane-server"]),
+        ("corelane-registry", &["corelane-server"]),
     ] {
         let tree = dependencies(&["--package", package, "--edges", "normal,no-proc-macro", "--format", "{p}"]);
         let wrong = tree.iter().filter(|line| never.contains(&line.split(' ').next().unwrap_or_default()));

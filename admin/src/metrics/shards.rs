@@ -1,0 +1,34 @@
+//! The counters of each shard, for the console.
+
+use corelane_console::ShardTotals;
+use corelane_server::metrics::questions::{Asker, Question};
+use corelane_server::metrics::report::ShardReport;
+
+use super::scrape::ask;
+
+/// Asks all shards now. The console computes rates from two answers, so a cached one would not do.
+pub(crate) async fn shard_totals(asker: Asker) -> Result<Vec<ShardTotals>, String> {
+    let asked: Vec<_> = (0..asker.shards()).map(|shard| ask(&asker, shard, Question::Report)).collect();
+    let mut shards = Vec::new();
+    for report in asked {
+        shards.push(totals(*report.await.map_err(|shard| format!("shard {shard} does not answer; try again"))?));
+    }
+    Ok(shards)
+}
+
+fn totals(report: ShardReport) -> ShardTotals {
+    let partitions = report.partitions.iter().filter_map(|partition| {
+        Some((report.catalog.image.topic_by_id(partition.key.topic)?.name.to_string(), partition.key.index.0))
+    });
+    ShardTotals {
+        work_ns: report.activity.cpu_ns.saturating_sub(report.activity.spun_ns),
+        stalls: report.activity.stalls,
+        connections: report.connections.iter().sum(),
+        requests: report.requests.iter().map(|request| request.count).sum(),
+        bytes_in: report.traffic.bytes_in,
+        bytes_out: report.traffic.bytes_out,
+        partitions: partitions.collect(),
+        stages: report.stages,
+        apis: report.request_times.into_iter().map(|api| (api.key.name(), api.times)).collect(),
+    }
+}
