@@ -12,7 +12,6 @@ use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopi
 use corelane_core::protocol::messages::fetch_response::PartitionData;
 use corelane_core::record::{Batch, BatchError, Batches};
 use tokio::sync::{Mutex, SemaphorePermit};
-use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::context::Context;
@@ -89,16 +88,17 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Lets other requests run if this one has had the thread for long enough.
+    /// Pauses after a turn of work. The byte rate alone would let small or compressed records occupy a whole core.
     pub(crate) async fn share_thread(&mut self) {
         if self.turn_start.elapsed() > TURN_TIME_MAX {
-            yield_now().await;
+            sleep(TURN_TIME_MAX).await;
             self.turn_start = Instant::now();
         }
     }
 
     pub(crate) async fn fetch(&mut self, partition: i32, offset: i64) -> Result<Fetched> {
         let data = self.request(partition, offset).await?;
+        self.turn_start = Instant::now();
         let mut fetched = Fetched { batches: VecDeque::new(), next: offset };
         if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
             fetched.next = self.topic.offsets(self.client, EARLIEST).await.of(partition)?;
