@@ -1,0 +1,78 @@
+"""The pages of schemas, and records that are decoded and encoded by them."""
+
+import json
+import uuid
+
+import pytest
+
+from harness.web import avro
+
+# For each format: a schema that another refers to, that other one, and RECORD in its encoding.
+RECORD = '{"item":{"count":300}}'
+FORMATS = {
+    "AVRO": (avro("Item", count="int")["schema"], avro("Order", item="Item")["schema"], b"\xd8\x04"),
+    "JSON": ('{"type":"object"}', '{"type":"object","properties":{"item":{"$ref":"Item"}}}', RECORD.encode()),
+    "PROTOBUF": (
+        'syntax = "proto3"; message Item { int32 count = 1; }',
+        'syntax = "proto3"; import "Item"; message Order { Item item = 1; }',
+        b"\x00\x0a\x03\x08\xac\x02",
+    ),
+}
+
+
+def test_the_life_of_a_subject(site, tab):
+    tab.open("/schemas")
+    tab.submit("Set compatibility", level="BACKWARD_TRANSITIVE")
+    assert site.registry.call("GET /config")["compatibilityLevel"] == "BACKWARD_TRANSITIVE"
+    tab.button("New subject").click()
+    tab.refused("Register", "integer", subject="people", **avro(age="integer"))
+    tab.submit("Register", **avro(age="int"))
+
+    tab.button("New version").click()
+    tab.refused("Check compatibility", "not compatible", **avro(age="string"))
+    tab.fill(**avro(age="long"))
+    tab.button("Check compatibility").click()
+    tab.sees("The schema is compatible.")
+    assert site.registry.call("GET /subjects/people/versions") == [1]
+    tab.submit("Register")
+    tab.sees('"int"', "del")
+    tab.sees('"long"', "ins")
+    tab.submit("Set compatibility", level="NONE")
+    assert site.registry.call("GET /config/people")["compatibilityLevel"] == "NONE"
+
+    tab.follow("Version 1")
+    tab.submit("Delete version")
+    assert site.registry.call("GET /subjects/people/versions") == [2]
+    tab.lists("people", "AVRO", "2")
+    tab.follow("people")
+    tab.submit("Delete subject")
+    assert "people" not in site.registry.call("GET /subjects")
+
+
+@pytest.mark.parametrize("kind", FORMATS)
+def test_records_are_encoded_decoded_and_searched_by_their_schema(site, tab, topic, kind, full):
+    if kind != "AVRO" and not full:
+        pytest.skip("with --full")
+    item, order, payload = FORMATS[kind]
+    site.registry.register(kind, {"schema": item, "schemaType": kind})
+    assert tab.post("/schemas", subject=f"{topic}-value", format=kind, schema=order, references=f"Item={kind}:1").ok
+    stored = site.registry.call(f"GET /subjects/{topic}-value/versions/1")
+    framed = b"\0" + stored["id"].to_bytes(4) + payload
+
+    tab.open("/produce", topic=topic, partition=0)
+    tab.refused("Send", "Value: ", value_format="subject", value='{"item": 1}')
+    tab.submit("Send", value=RECORD)
+    tab.page.locator("[data-record]").click()
+    assert json.loads(tab.page.locator(".record pre").inner_text()) == json.loads(RECORD)
+    tab.follow("Send again")
+    tab.submit("Send")
+    assert site.read(topic, 2) == [(None, framed, None)] * 2
+
+    # With the guid in a header, Protobuf's message index moves there too.
+    index = payload[:1] if kind == "PROTOBUF" else b""
+    headers = {"__value_schema_id": b"\1" + uuid.UUID(stored["guid"]).bytes + index}
+    by_header = {"value": payload.removeprefix(index), "headers": headers, "partition": 0}
+    site.produce(topic, [by_header, {"value": framed[:-1], "partition": 0}])
+    tab.submit("Show", search='"count":300}}')
+    assert tab.values() == [f"{kind} {RECORD}"] * 3
+    assert "Not decoded by schema" in tab.page.request.get(f"/record?topic={topic}&partition=0&offset=3").text()
