@@ -112,7 +112,7 @@ def test_a_console_alone_prints_a_password_and_asks_clients_for_no_metrics(broke
     assert "log in to the console as admin with the password" in broker.output_tail()
     assert "corelane.registry.topic has no effect" in broker.output_tail()
     with Connection(broker.address) as connection:
-        assert GET_TELEMETRY_SUBSCRIPTIONS not in [api.api_key for api in connection.call("ApiVersions", 0).api_keys]
+        assert GET_TELEMETRY_SUBSCRIPTIONS not in [api.key for api in connection.call("ApiVersions", 0).apis]
 
 
 def test_wrong_settings_stop_the_start(brokers, tmp_path):
