@@ -117,7 +117,7 @@ impl Schema {
         match &self.parsed {
             Parsed::Avro(schema) => schema.validate(),
             Parsed::Json(schema) => schema.validate(),
-            Parsed::Protobuf(_) => protobuf::check_printed(&self.canonical),
+            Parsed::Protobuf(schema) => schema.validate(),
         }
     }
 

@@ -18,8 +18,8 @@ pub const NAME_BYTES_MAX: usize = 512;
 pub const DEPTH_MAX: usize = 200;
 /// Steps of one comparison or conversion.
 pub const STEPS_MAX: usize = 2_000_000;
-/// Levels of a Protobuf file, of a dotted name in it, and of its imports. protoc nests messages no deeper.
-pub const PROTOBUF_DEPTH_MAX: usize = 32;
+/// Levels of a Protobuf file, of a dotted name in it, and of its imports. The parser nests messages no deeper.
+pub const PROTOBUF_DEPTH_MAX: usize = 31;
 /// Levels of the JSON of a Protobuf record.
 pub const PROTOBUF_RECORD_DEPTH_MAX: usize = 64;
 /// Declarations and options in a Protobuf schema with its imports.

@@ -219,9 +219,10 @@ fn string<'a>(json: &'a Json, attribute: &str) -> Result<&'a str> {
     required(json, attribute)?.as_str().ok_or_else(|| Error::new(format!("\"{attribute}\" must be a string")))
 }
 
-/// The attributes other than `type` and those in `except`.
+/// The attributes other than `type` and those in `except`. As in Java, a `doc` of null is none.
 fn attributes(json: &Json, except: &[&str]) -> Members {
     let members = json.as_object().into_iter().flatten();
     let others = members.filter(|(name, _)| *name != "type" && !except.contains(&name.as_str()));
+    let others = others.filter(|(name, value)| *name != "doc" || **value != Json::Null);
     others.map(|(name, value)| (name.clone(), value.clone())).collect()
 }

@@ -134,7 +134,7 @@ impl<'a> Compiler<'a> {
         }
         for combinator in [Combinator::All, Combinator::Any, Combinator::One] {
             if let Some(branches) = value(json, combinator.keyword(), "an array of schemas", Json::as_array)? {
-                shapes.push(Shape::Combined(combinator, branches.iter().map(|json| self.subschema(json)).collect()));
+                shapes.push(self.combined(combinator, branches)?);
             }
         }
         shapes.extend(self.child(json, "not").map(Shape::Not));
@@ -143,6 +143,19 @@ impl<'a> Compiler<'a> {
             shapes.push(Shape::Conditional { condition, then, otherwise });
         }
         Ok(shapes)
+    }
+
+    /// Drops repeated branches. Only `oneOf` keeps them, because it counts the branches that fit.
+    fn combined(&mut self, combinator: Combinator, branches: &'a [Json]) -> Result<Shape> {
+        let (mut ids, mut seen) = (Vec::new(), HashSet::new());
+        for branch in branches {
+            let text = branch.to_string();
+            self.budget.spend_bytes(text.len())?;
+            if combinator == Combinator::One || seen.insert(text) {
+                ids.push(self.subschema(branch));
+            }
+        }
+        Ok(Shape::Combined(combinator, ids))
     }
 
     fn types(&mut self, json: &'a Json) -> Result<Vec<Node>> {

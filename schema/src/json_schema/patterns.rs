@@ -10,6 +10,9 @@ use crate::limits::{Budget, COMPILED_PATTERN_BYTES_MAX, PATTERN_BYTES_MAX};
 /// Most expressions compile to less than this.
 const SMALL_BYTES: usize = COMPILED_PATTERN_BYTES_MAX / 64;
 
+/// For each byte of an expression with flags.
+const CASE_FOLDING_STEPS: usize = 2_000;
+
 #[derive(Default)]
 pub(super) struct Patterns {
     /// Each with an upper bound of its size, on which the cost of matching depends.
@@ -29,6 +32,10 @@ impl Patterns {
 
 fn compile(pattern: &str, budget: &mut Budget) -> Result<(Regex, usize)> {
     ensure!(pattern.len() <= PATTERN_BYTES_MAX, "a pattern exceeds the limit of {PATTERN_BYTES_MAX} bytes");
+    // With a flag such as (?i), folding the case of a large class takes milliseconds.
+    if pattern.split("(?").skip(1).any(|group| group.starts_with(char::is_alphabetic)) {
+        budget.spend(pattern.len() * CASE_FOLDING_STEPS)?;
+    }
     let translated = with_ascii_classes(pattern);
     for bytes in [SMALL_BYTES, COMPILED_PATTERN_BYTES_MAX] {
         budget.spend_bytes(bytes)?;

@@ -1,7 +1,7 @@
 //! Protocol Buffers, with `protox-parse` as the parser and `prost-reflect` for names and records.
 //!
-//! Both libraries trust their input: they recurse without a limit, and panic on some inconsistent descriptors. `source`
-//! and `link` check it first. A client's descriptor is printed and parsed again, so it passes the same checks.
+//! Both libraries trust their input: not every recursion has a limit, and some inconsistent descriptors cause a panic.
+//! `source` and `link` check it first. A client's descriptor is printed and parsed again, and gets the same checks.
 
 mod builtin;
 mod compare;
@@ -39,6 +39,11 @@ impl Protobuf {
         Ok(Self { written, imports, linked })
     }
 
+    /// The stored text must be within the parser's limits too. It can have more statements and longer names.
+    pub(crate) fn validate(&self) -> Result<()> {
+        [self.canonical(), self.normalized()].iter().try_for_each(|text| source::parse("", text, &mut 0).map(drop))
+    }
+
     pub(crate) fn canonical(&self) -> String {
         print::print(&self.written, false)
     }
@@ -63,9 +68,4 @@ impl Protobuf {
         message.transcode_from(&imports).map_err(Error::new)?;
         Ok(BASE64_STANDARD.encode(message.encode_to_vec()))
     }
-}
-
-/// Checks that the canonical text is within the parser's limits too. It can have more statements than its source.
-pub(crate) fn check_printed(canonical: &str) -> Result<()> {
-    source::parse("", canonical, &mut 0).map(drop)
 }

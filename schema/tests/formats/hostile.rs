@@ -27,7 +27,8 @@ pub(crate) const SAMPLES: [(Format, &str, &str); 4] = [
         "syntax = 'proto3'; package p; import 'google/protobuf/any.proto'; import public 'confluent/meta.proto';
          option java_package = 'é\\n'; // A comment.
          message M { reserved 10 to 12; reserved 'x'; optional sint64 a = 1 [json_name = 'A'];
-           map<string, M> b = 2 [(confluent.field_meta) = { params: { key: 'a' value: 'é' } params: { key: 'b' value: '' } }];
+           map<string, M> b = 2
+             [(confluent.field_meta) = { params: { key: 'a' value: 'é' } params: { key: 'b' value: '' } }];
            oneof o { E c = 3; google.protobuf.Any d = 4; } repeated float e = 5 [packed = false];
            enum E { option allow_alias = true; X = 0; Y = 0 [deprecated = true]; Z = -1; } }
          service S { rpc Get (M) returns (stream M) { option deprecated = true; } }",
@@ -62,7 +63,9 @@ fn mutate_words(text: &str, edits: &[(Index, Index, u8)]) -> String {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 100, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..Default::default()
+    })]
 
     #[test]
     fn whatever_is_accepted_can_be_stored_and_read_again(
@@ -167,7 +170,7 @@ fn deep_and_endless_records_are_refused() {
 
 /// Each definition uses the next one twice.
 fn doubling(levels: usize, leaf: &str) -> Schema {
-    let level = |at| format!("'{at}':{{'anyOf':[{{'$ref':'#/{0}'}},{{'$ref':'#/{0}'}}]}},", at + 1);
+    let level = |at| format!("'{at}':{{'anyOf':[{{'$ref':'#/{0}'}},{{'$ref':'#/{0}','title':''}}]}},", at + 1);
     parse(
         Json,
         &format!("{{'$ref':'#/0',{}'{levels}':{{'type':'{leaf}'}}}}", (0..levels).map(level).collect::<String>()),

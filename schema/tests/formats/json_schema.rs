@@ -73,6 +73,7 @@ const STRICT: &[Case] = &[
     ("{'allOf':[STRING,{'maxLength':1}]}", "{'allOf':[STRING]}", OK, "PRODUCT_TYPE_EXTENDED"),
     ("{'anyOf':[INTEGER,NUMBER]}", "{'anyOf':[NUMBER,INTEGER]}", OK, OK),
     ("{'anyOf':[INTEGER,NUMBER]}", "{'anyOf':[NUMBER,STRING]}", SUBSCHEMAS, SUBSCHEMAS),
+    ("{'allOf':[STRING]}", "{'allOf':[STRING,STRING]}", OK, OK),
     // References.
     ("STRING", "{'$ref':'#/$defs/a~1b%20c','$defs':{'a/b c':STRING}}", OK, OK),
     ("STRING", "{'$ref':'#s','$defs':{'a':{'$anchor':'s','type':'string'}}}", OK, OK),

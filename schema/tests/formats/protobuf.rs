@@ -120,6 +120,7 @@ fn message_indexes_survive_the_canonical_text() {
     assert_eq!(stored.message_names(), ["A", "B", "B.C", "B.D"]);
     for (name, indexes) in [("A", &[0][..]), ("B", &[2, 2]), ("B.C", &[4, 2, 0]), ("B.D", &[4, 2, 4])] {
         assert_eq!(written.encode("{}", Some(name)).unwrap(), indexes);
+        assert_eq!(stored.encode("{}", Some(name)).unwrap(), indexes);
         assert_eq!(stored.message_name(indexes).unwrap(), name);
     }
 }
