@@ -28,7 +28,7 @@ fn overrides(pairs: &[(&str, &str)]) -> TopicOverrides {
 
 #[test]
 fn every_row_is_in_order_and_its_default_is_valid() {
-    for (table, rows) in [(TOPIC, 38), (GROUP, 27), (CLIENT_METRICS, 3), (BROKER, 379 + 9)] {
+    for (table, rows) in [(TOPIC, 38), (GROUP, 27), (CLIENT_METRICS, 3), (BROKER, 379 + 19)] {
         assert_eq!(table.len(), rows);
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for row in table {
@@ -79,7 +79,9 @@ fn every_broker_setting_can_be_given_at_its_default() {
         let (_, notices) = broker(&format!("{}={default}", row.name));
         // Nobody logs in on a plain listener.
         let is_of_logins = [super::sasl::OF_SASL, super::oauth::OF_OAUTHBEARER].concat().contains(&row.name);
-        let is_idle = row.effect != Effect::Acts || is_of_logins;
+        // The console and the registry are off without their addresses.
+        let is_of_web = row.name.starts_with("corelane.console.") || row.name.starts_with("corelane.registry.");
+        let is_idle = row.effect != Effect::Acts || is_of_logins || is_of_web;
         assert_eq!(notices.len(), usize::from(is_idle), "{notices:?}");
     }
 }
