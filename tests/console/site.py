@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import (  # type: ignore[attr-defined]
     AdminClient,
     ScramCredentialInfo,
@@ -70,9 +70,16 @@ class Site:
     def commit(self, group: str, topic: str, offsets: list[int]) -> None:
         with self.consumer(group) as consumer:
             positions = [TopicPartition(topic, index, offset) for index, offset in enumerate(offsets)]
-            # This waits until the coordinator is ready.
-            consumer.committed(positions, WAIT_SECONDS_MAX)
-            consumer.commit(offsets=positions, asynchronous=False)
+
+            def attempt() -> KafkaException | None:
+                try:
+                    consumer.commit(offsets=positions, asynchronous=False)
+                except KafkaException as error:
+                    return error
+                return None
+
+            # Kafka names a new coordinator before it is ready.
+            eventually(attempt, None)
 
     def committed(self, group: str, topic: str, partitions: int) -> list[int]:
         with self.consumer(group) as consumer:

@@ -86,7 +86,9 @@ async fn describe(client: &Client) -> Result<BTreeMap<Text, Credentials>> {
         check(result.error_code, result.error_message.as_ref())?;
         let infos = result.credential_infos.iter();
         let credentials = infos.filter_map(|info| Some((Hash::from_number(info.mechanism)?, info.iterations)));
-        Ok((Text::new(&result.user), credentials.collect()))
+        let mut credentials: Credentials = credentials.collect();
+        credentials.sort_by_key(|(hash, _)| hash.number());
+        Ok((Text::new(&result.user), credentials))
     });
     users.collect()
 }
