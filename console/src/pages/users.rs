@@ -80,7 +80,9 @@ async fn finish(context: &Context, user: &Text, notice: String) -> Result<Respon
 }
 
 async fn describe(client: &Client) -> Result<BTreeMap<Text, Credentials>> {
-    let response = client.call(Destination::Any, DescribeUserScramCredentialsRequest { users: None }).await?;
+    // An empty list means all users, as null does. Apache Kafka cannot make its refusal for null.
+    let request = DescribeUserScramCredentialsRequest { users: Some(Vec::new()) };
+    let response = client.call(Destination::Any, request).await?;
     check(response.error_code, response.error_message.as_ref())?;
     let users = response.results.iter().map(|result| {
         check(result.error_code, result.error_message.as_ref())?;
