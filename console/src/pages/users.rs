@@ -80,13 +80,17 @@ async fn finish(context: &Context, user: &Text, notice: String) -> Result<Respon
 }
 
 async fn describe(client: &Client) -> Result<BTreeMap<Text, Credentials>> {
-    let response = client.call(Destination::Any, DescribeUserScramCredentialsRequest { users: None }).await?;
+    // An empty list means all users, as null does. Apache Kafka cannot make its refusal for null.
+    let request = DescribeUserScramCredentialsRequest { users: Some(Vec::new()) };
+    let response = client.call(Destination::Any, request).await?;
     check(response.error_code, response.error_message.as_ref())?;
     let users = response.results.iter().map(|result| {
         check(result.error_code, result.error_message.as_ref())?;
         let infos = result.credential_infos.iter();
         let credentials = infos.filter_map(|info| Some((Hash::from_number(info.mechanism)?, info.iterations)));
-        Ok((Text::new(&result.user), credentials.collect()))
+        let mut credentials: Credentials = credentials.collect();
+        credentials.sort_by_key(|(hash, _)| hash.number());
+        Ok((Text::new(&result.user), credentials))
     });
     users.collect()
 }
