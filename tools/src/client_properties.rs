@@ -339,7 +339,6 @@ pub(crate) fn assignor(name: &str) -> Result<Assignor, String> {
 
 #[cfg(test)]
 mod tests {
-    use corelane_core::security::client::Credentials;
     use corelane_perf::driver::SocketBuffers;
 
     use super::*;
