@@ -119,7 +119,8 @@ def main() -> None:
         "| --- | ---: | ---: | ---: | ---: | --- |",
     ]
     for name, suite in SUITES.items():
-        lines += [heading(suite.about), *suite_lines(runs, rows, name)]
+        if measured := suite_lines(runs, rows, name):
+            lines += [heading(suite.about), *measured]
     lines.append(heading("consumer groups: all members join, restart one after another, and leave"))
     for path, run in groups.items():
         lines += group_lines(path, run)
