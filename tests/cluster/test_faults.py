@@ -95,14 +95,12 @@ def recover(cluster):
             cluster.await_isr(topic, 1, 2, 3, index=partition)
 
     def all_lead() -> bool:
-        # A heartbeat that was on its way may still report the fault, and undo an election.
+        # A broker that registers again after a full disk, or whose session ends under load, undoes an election.
         cluster.elect_preferred_leaders()
-        return all(cluster.partition("orders", partition).leader_id == partition + 1 for partition in range(3))
+        return all(cluster.await_leader("orders", 1, 2, 3, index=index).node_id == index + 1 for index in range(3))
 
     # Whatever has happened to a broker, it can lead again.
     until("the preferred leaders lead", all_lead)
-    for partition in range(3):
-        cluster.await_leader("orders", partition + 1, index=partition)
 
 
 def require_in_sync(cluster, replicas):
