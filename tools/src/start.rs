@@ -109,5 +109,5 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, log: Logging) -> Result<(),
         }
         service::tell_ready();
     };
-    process::run(config, &cores, log, questions, announce).map_err(|error| Failure::new(error.to_string()))
+    process::run(config, &cores, log, questions, Box::new(announce)).map_err(|error| Failure::new(error.to_string()))
 }

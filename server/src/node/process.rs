@@ -23,8 +23,11 @@ use crate::sys::linux::{ShardOptions, StopSignal, let_stop_signals_end_the_proce
 use crate::sys::{glommio, tokio};
 use crate::tls::TlsListeners;
 
-/// Runs a node with one shard on each of `cores`, whose log shows what `log` says, until SIGTERM or SIGINT; `ready` is
-/// called once it serves. Its shards answer `questions` from the beginning. A second signal, while it stops, ends the process at once, as a `kill -9` does.
+/// Called once the node serves. As a generic parameter, it would have the caller's crate compile the whole broker.
+pub type OnReady = Box<dyn FnOnce(Ready) + Send>;
+
+/// Runs a node with one shard on each of `cores` until SIGTERM or SIGINT. The shards answer `questions` from the
+/// beginning. A second signal ends the process at once, as `kill -9` does.
 ///
 /// # Errors
 /// Why it could not start, or what went wrong when it stopped.
@@ -33,7 +36,7 @@ pub fn run(
     cores: &[usize],
     log: Logging,
     questions: Option<Arc<Questions>>,
-    ready: impl FnOnce(Ready) + Send + 'static,
+    ready: OnReady,
 ) -> Result<(), StartError> {
     raise_open_files().map_err(|problem| StartError(problem.to_string()))?;
     let addresses = config.listeners.iter().map(resolve).collect::<Result<_, _>>()?;
@@ -59,14 +62,14 @@ pub fn run(
 }
 
 /// What the shards of the node begin with, and how it ended.
-struct Node<R> {
+struct Node {
     settings: Arc<Settings>,
-    ready: Mutex<Option<R>>,
+    ready: Mutex<Option<OnReady>>,
     outcome: Mutex<Result<(), StartError>>,
 }
 
 /// Runs the shards with io_uring, or on epoll where that cannot be used.
-fn run_shards<R: FnOnce(Ready) + Send + 'static>(cores: &[usize], node: &Arc<Node<R>>) -> Result<(), StartError> {
+fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
     let config = &node.settings.config;
     let options = ShardOptions {
         spin: Duration::from_micros(config.spin_us.into()),
@@ -99,11 +102,7 @@ fn run_shards<R: FnOnce(Ready) + Send + 'static>(cores: &[usize], node: &Arc<Nod
 }
 
 /// An error says why io_uring cannot be used, and what to do about it. No shard has run then.
-fn run_with_io_uring<R: FnOnce(Ready) + Send + 'static>(
-    cores: &[usize],
-    options: ShardOptions,
-    node: &Arc<Node<R>>,
-) -> Result<(), String> {
+fn run_with_io_uring(cores: &[usize], options: ShardOptions, node: &Arc<Node>) -> Result<(), String> {
     glommio::preflight().map_err(|problems| {
         let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
         problems.join("; ")
@@ -117,11 +116,7 @@ fn run_with_io_uring<R: FnOnce(Ready) + Send + 'static>(
 }
 
 /// Runs one shard until the node has stopped.
-async fn run_shard<S: ShardSys, R: FnOnce(Ready)>(
-    node: Arc<Node<R>>,
-    sys: S,
-    stop_requested: impl Future<Output = io::Result<StopSignal>>,
-) {
+async fn run_shard<S: ShardSys>(node: Arc<Node>, sys: S, stop_requested: impl Future<Output = io::Result<StopSignal>>) {
     let leads = sys.shard() == ShardId(0);
     let stop = async move {
         match stop_requested.await {
