@@ -1,5 +1,6 @@
 """What a broker does before it knows what is asked: frames, headers, versions."""
 
+import socket
 import struct
 
 import pytest
@@ -61,6 +62,15 @@ def test_what_kafka_dropped_closes_there(session, broker, name, version):
 def test_a_frame_larger_than_allowed_closes(session):
     """socket.request.max.bytes is 100 MiB; nothing of the frame is waited for."""
     session.socket.sendall(struct.pack(">i", 104_857_601))
+    session.expect_close()
+
+
+def test_a_request_in_one_packet_with_a_bad_frame_is_answered_before_the_close(session):
+    session.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+    asked = session.send("ApiVersions", 0)
+    session.socket.sendall(struct.pack(">i", -1))
+    session.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+    assert session.receive("ApiVersions", 0, asked).error == 0
     session.expect_close()
 
 

@@ -241,6 +241,8 @@ async fn serve<S: ShardSys>(requests: RequestReader<'_, S>) -> Option<(ShardId, 
 
 /// Closes a connection once its requests are answered.
 async fn finish<S: ShardSys>(responses: &ResponseQueue<S>, end: End<S>) {
+    // A request that came together with a malformed one may have its response ready, and no task that sends it.
+    responses.flush().await;
     // Requests in progress run to their end, so that their effects are complete, even if the client gets no responses.
     responses.all_sent().await;
     responses.close();
