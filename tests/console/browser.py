@@ -30,7 +30,8 @@ class Tab:
 
     def __init__(self, browser: Browser, url: str):
         self.url = url
-        self.page = browser.new_page(base_url=url, viewport={"width": 1200, "height": 720})
+        # The browser does not know the authority of the tests.
+        self.page = browser.new_page(base_url=url, viewport={"width": 1200, "height": 720}, ignore_https_errors=True)
         self.page.set_default_timeout(WAIT_SECONDS_MAX * 1000)
         self.problems: list[str] = []
         self.confirms = True

@@ -5,6 +5,7 @@ import re
 from console.site import PASSWORD, eventually
 from harness.broker import free_port
 from harness.paths import REPOSITORY
+from harness.secured import USER, WAYS, Secured
 
 
 def routes(method):
@@ -41,6 +42,21 @@ def test_a_broker_without_logins_prints_a_password_and_limits_guesses(brokers, n
     assert tab.post("/login", user="other", password=password).status == 403
     assert [tab.post("/login", user="admin", password="guess").status for _ in range(6)] == [403] * 5 + [429]
     assert tab.post("/login", user="admin", password=password).status == 429
+
+
+def test_login_by_https_as_a_user_of_plain(brokers, new_tab):
+    way, address = WAYS["plain"], f"127.0.0.1:{free_port()}"
+    key_store, authority = way.files
+    stores = {"corelane.web.ssl.keystore.location": key_store, "ssl.truststore.location": authority}
+    broker = brokers.create("corelane-1", **stores, **{"corelane.console.address": address})
+    Secured().add_listener(broker, way)
+    broker.start()
+    tab = new_tab(f"https://{address}")
+    tab.open("/")
+    tab.refused("Log in", "name or the password is wrong", user=USER, password="wrong")
+    tab.submit("Log in", password=way.password)
+    tab.sees("Brokers up1")
+    assert [cookie["secure"] for cookie in tab.page.context.cookies()] == [True]
 
 
 def test_other_sites_cannot_send_changes(tab):
