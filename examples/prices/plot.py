@@ -3,7 +3,9 @@
 import argparse
 import json
 import os
+import signal
 import sys
+import threading
 import time
 from collections import defaultdict, deque
 from contextlib import closing, suppress
@@ -69,7 +71,10 @@ def main() -> None:
     settings = {"bootstrap.servers": arguments.bootstrap_server, "group.id": "plot", "enable.auto.commit": False}
     with closing(Consumer(settings)) as consumer, suppress(KeyboardInterrupt):
         assign(consumer)
-        while pyplot.fignum_exists(TOPIC):
+        # A KeyboardInterrupt gets lost if it is raised in one of matplotlib's finalizers.
+        interrupted = threading.Event()
+        signal.signal(signal.SIGINT, lambda *_: interrupted.set())
+        while pyplot.fignum_exists(TOPIC) and not interrupted.is_set():
             read(consumer, history)
             draw(axes, history)
             if has_window:
