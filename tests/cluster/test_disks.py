@@ -1,8 +1,10 @@
 """Does a broker let others lead what is on a full disk, and only that, until there is room again?"""
 
+import time
+
 import pytest
 
-from crash.check import assert_nothing_lost, consume_all, read_acknowledged
+from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
 from crash.test_kill import Load
 from harness.cluster import until
 from harness.nodes import ClusterBroker
@@ -12,6 +14,18 @@ RECORDS_PER_SECOND = 300
 NEW = 4
 TOPIC = "grown"
 PARTITIONS = 4
+IDLE = "idle"
+# Several heartbeats and fetches.
+WATCH_SECONDS = 1.5
+
+
+def assert_stays_out_of_sync(cluster, index):
+    """This replica lacks no record, so a single fetch would bring it back."""
+    cluster.await_isr(IDLE, 2, index=index)
+    deadline = time.monotonic() + WATCH_SECONDS
+    while time.monotonic() < deadline:
+        assert cluster.partition(IDLE, index).isr == [2]
+        time.sleep(0.02)
 
 
 # Under load, sessions of brokers that live end too.
@@ -22,6 +36,7 @@ def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
     cluster.add_broker(NEW, "corelane", lambda broker: place(broker, disk))
     # Each shard puts its partitions into both directories, if there are two.
     cluster.create_topic(TOPIC, *[[NEW, 1, 2]] * PARTITIONS, min_insync_replicas=2, segment_bytes=1 << 20)
+    cluster.create_topic(IDLE, *[[2, NEW]] * PARTITIONS)
     on_disk = disk.outside(disk.mount_point / "data")
     struck = {index for index in range(PARTITIONS) if (on_disk / f"{TOPIC}-{index}").exists()}
     spared = set(range(PARTITIONS)) - struck
@@ -34,6 +49,7 @@ def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
             cluster.await_leader(TOPIC, 1, 2, index=index)
             cluster.await_isr(TOPIC, 1, 2, index=index)
         assert {cluster.partition(TOPIC, index).leader_id for index in spared} <= {NEW}
+        assert_stays_out_of_sync(cluster, int(min(on_disk.glob(f"{IDLE}-*")).name.removeprefix(f"{IDLE}-")))
         disk.free()
         for index in struck:
             cluster.await_isr(TOPIC, NEW, 1, 2, index=index)
@@ -45,11 +61,12 @@ def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
 
         until("the broker leads again", leads_again)
         load.stop()
-        topics = {TOPIC: PARTITIONS}
-        assert_nothing_lost(read_acknowledged(load.path), consume_all(cluster.address, topics))
+        logs = consume_all(cluster.address, {TOPIC: PARTITIONS})
+        assert_nothing_lost(read_acknowledged(load.path), logs, partitions_counted_anew(cluster, TOPIC))
     finally:
         load.end()
         disk.free()
+        cluster.delete_topic(IDLE)
         # Topics of the brokers' own may have been made meanwhile.
         cluster.corelane("move", "--from", str(NEW))
         cluster.remove_broker(NEW)

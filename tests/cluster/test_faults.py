@@ -43,7 +43,7 @@ def replace_disk(cluster, number):
 def fill_disk(cluster, number):
     """It moves to a small disk, which is full for a while, and then to an empty one of the usual size."""
     broker = cluster.brokers[number]
-    usual = broker.directory, broker.before
+    usual = broker.directory, broker.data_directories, broker.before
     disk = SmallDisk(broker.directory.with_name("small-disk"), DISK_BYTES)
     try:
         broker.stop()
@@ -55,7 +55,7 @@ def fill_disk(cluster, number):
         disk.free()
         recover(cluster)
     finally:
-        broker.directory, broker.before = usual
+        broker.directory, broker.data_directories, broker.before = usual
         replace_disk(cluster, number)
         disk.unmount()
 

@@ -292,10 +292,8 @@ class Cluster:
 
     def log(self, number: int, topic: str, index: int = 0) -> bytes:
         """All batches that a broker has on disk, whatever its segments are."""
-        data = b""
-        for segment in sorted((self.brokers[number].directory / f"{topic}-{index}").glob("*.log")):
-            data += batches(segment.read_bytes())
-        return data
+        folders = (directory / f"{topic}-{index}" for directory in self.brokers[number].data_directories)
+        return b"".join(batches(segment.read_bytes()) for folder in folders for segment in sorted(folder.glob("*.log")))
 
     def await_equal_logs(self, topic: str, index: int = 0) -> bytes:
         """Waits until all replicas have the same bytes, and returns them."""

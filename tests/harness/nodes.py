@@ -124,6 +124,8 @@ class ClusterBroker(Node):
 
     def __init__(self, directory: Path, node_id: int, links: NoLinks, settings: dict[str, object]):
         super().__init__(directory, node_id, settings)
+        # Its data directories, as the tests see them.
+        self.data_directories = [directory]
         port = free_port()
         self.settings = {
             **BROKER_SETTINGS,
@@ -140,11 +142,13 @@ class ClusterBroker(Node):
     def live_on(self, disk: SmallDisk) -> None:
         """To be said before it is formatted."""
         self.directory = disk.mount_point / "data"
+        self.data_directories = [disk.outside(self.directory)]
         self.before = [*disk.inside, *self.before]
 
     def live_also_on(self, disk: SmallDisk) -> None:
         """Its second data directory is there. To be said before it is formatted."""
         self.settings["log.dirs"] = f"{self.directory},{disk.mount_point / 'data'}"
+        self.data_directories.append(disk.outside(disk.mount_point / "data"))
         self.before = [*disk.inside, *self.before]
 
     def succeed(self, before: "ClusterBroker") -> None:

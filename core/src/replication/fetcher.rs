@@ -138,7 +138,7 @@ pub struct Fetcher {
     /// Partitions about which the leader is asked with ListOffsets.
     listing: BTreeSet<PartitionKey>,
     resting: BTreeSet<(Monotonic, PartitionKey)>,
-    /// Partitions that are not asked for now, as enough was copied.
+    /// Partitions that are left out of requests for now.
     held_back: BTreeSet<PartitionKey>,
     /// The whole connection rests until then.
     retry_at: Option<Monotonic>,
@@ -197,6 +197,11 @@ impl Fetcher {
     pub fn unfollow(&mut self, partition: PartitionKey) {
         self.enter(partition, Phase::Stopped);
         self.partitions.remove(&partition);
+    }
+
+    /// All partitions that are fetched from this leader.
+    pub fn partitions(&self) -> impl Iterator<Item = PartitionKey> {
+        self.partitions.keys().copied()
     }
 
     /// The partitions that lack records which their leader already shows.

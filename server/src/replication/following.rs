@@ -1,11 +1,12 @@
 //! The partitions of this shard that other brokers lead: one connection to each leader, over which they are fetched.
 
 use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::{LeaderEpoch, NodeId};
-use corelane_core::limits::REPLICA_ANSWER_MS_MAX;
+use corelane_core::base::{LeaderEpoch, Monotonic, NodeId};
+use corelane_core::limits::{REPLICA_ANSWER_MS_MAX, RESUME_INTERVAL_MS};
 use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::KafkaString;
@@ -21,7 +22,7 @@ use crate::cluster::peers::Address;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{PartitionLog, State};
+use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::task_sync::{Signal, all_of, first_of};
 
 impl<S: ShardSys> Shard<S> {
@@ -62,6 +63,18 @@ impl<S: ShardSys> Shard<S> {
         }
     }
 
+    /// The partitions whose data directory has failed, and when to look again. Their fetches would bring them back into
+    /// the ISR, where they hold up producers until the next heartbeat removes them.
+    fn offline_from(&self, leader: &Leader) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
+        let catalog = self.catalog();
+        let directories = &catalog.start.directories;
+        directories.failing().next()?;
+        let is_offline =
+            |key: &PartitionKey| self.partitions.get(*key).is_some_and(|log| directories.has_failed_under(&log));
+        let offline = leader.fetcher.borrow().partitions().filter(is_offline).collect();
+        Some((offline, self.sys.now().plus_ms(RESUME_INTERVAL_MS)))
+    }
+
     /// Where a broker can be reached by others.
     pub(crate) fn inter_broker_address(&self, id: NodeId) -> io::Result<Address> {
         let config = &self.settings.config;
@@ -92,8 +105,9 @@ async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>, leader: Rc<Leader>) {
     while !shard.stopping.get() {
         let changed = leader.changed.next();
         leader.fetcher.borrow_mut().set_settings(shard.fetcher_settings());
-        let (held_back, held_until) = shard.held_back_from(&leader).unzip();
-        leader.fetcher.borrow_mut().hold_back(held_back.unwrap_or_default());
+        let (held_back, held_until): (Vec<_>, Vec<_>) =
+            shard.held_back_from(&leader).into_iter().chain(shard.offline_from(&leader)).unzip();
+        leader.fetcher.borrow_mut().hold_back(held_back.into_iter().flatten().collect());
         let request = leader.fetcher.borrow_mut().next_request(shard.sys.now());
         let Some(request) = request else {
             let retry_at = leader.fetcher.borrow().retry_at().into_iter().chain(held_until).min();

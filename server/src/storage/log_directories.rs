@@ -28,6 +28,12 @@ pub(crate) struct LogDirectory {
     pub(crate) failing_logs: Arc<AtomicUsize>,
 }
 
+impl LogDirectory {
+    fn is_failing(&self) -> bool {
+        self.failing_logs.load(Ordering::Relaxed) > 0
+    }
+}
+
 /// The data directories of a node, that of the metadata log first. A place is an index into them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogDirectories(pub(crate) Vec<LogDirectory>);
@@ -95,8 +101,12 @@ impl LogDirectories {
 
     /// Those in which a log takes no records.
     pub(crate) fn failing(&self) -> impl Iterator<Item = &LogDirectory> {
-        let is_failing = |directory: &&LogDirectory| directory.failing_logs.load(Ordering::Relaxed) > 0;
-        self.0.iter().filter(is_failing)
+        self.0.iter().filter(|directory| directory.is_failing())
+    }
+
+    /// Whether this log, or another one in its directory, takes no records.
+    pub(crate) fn has_failed_under<S: Sys>(&self, log: &PartitionLog<S>) -> bool {
+        self.0.get(self.place_of(log)).is_some_and(LogDirectory::is_failing)
     }
 
     /// Chooses the directory for the log in a folder called `name`: the one where it is, else the one that is `wanted`, else
