@@ -45,8 +45,8 @@ pub(crate) const EXPORT_BYTES_MAX: usize = 32 << 20;
 
 /// Requests that read records at the same time. Further ones wait.
 pub(crate) const READERS_MAX: usize = 4;
-/// Bytes of one fetch. A shard sends so many within tens of microseconds.
-pub(crate) const FETCH_BYTES_MAX: i32 = 64 << 10;
+/// Bytes of one fetch. From 64 KiB on, a shard sends records from their file and does not copy them.
+pub(crate) const FETCH_BYTES_MAX: i32 = 128 << 10;
 /// Bytes of a decompressed batch.
 pub(crate) const BATCH_BYTES_MAX: usize = 32 << 20;
 /// Time after which a step of a scan begins no further read.
