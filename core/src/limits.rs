@@ -156,6 +156,15 @@ pub const LOGIN_RENEWAL_MS_MIN: u64 = 1_000;
 /// Missing bytes from which the rest of a frame is received straight into its own buffer instead of through a shared one.
 pub const EXACT_RECEIVE_BYTES_MIN: usize = 32 * 1024;
 
+/// Bytes of small requests that are received at once: about five batches of the default size.
+pub const READ_AHEAD_BYTES: usize = 80 * 1024;
+
+/// Size from which a request is worth a buffer of [`READ_AHEAD_BYTES`], all of which it keeps until it is served.
+pub const READ_AHEAD_REQUEST_BYTES_MIN: usize = 4 * 1024;
+
+/// Unanswered requests from which a connection does not read ahead. This bounds the buffers that they keep.
+pub const READ_AHEAD_REQUESTS_MAX: usize = 8;
+
 /// Plain bytes that are encrypted at once. A connection whose client takes nothing holds as much, and a little more.
 pub const TLS_SEND_BYTES: usize = 64 * 1024;
 
@@ -460,6 +469,7 @@ pub const EXPIRY_LOOK_MAX: usize = 4_096;
 /// Time after which a new member that waits in JoinGroup is given up: it has no id yet and cannot send heartbeats.
 pub const NEW_MEMBER_JOIN_MS_MAX: u64 = 300_000;
 
+const _: () = assert!(EXACT_RECEIVE_BYTES_MIN <= READ_AHEAD_BYTES);
 const _: () = assert!(QUICK_PROOF_BYTES <= EXACT_RECEIVE_BYTES_MIN);
 /// Bytes of records that one partition may have in the wrong place: what a coordinator would load of them.
 pub const RELOCATION_BYTES_MAX: usize = GROUP_STATE_BYTES_MAX * GROUP_LOAD_FACTOR;

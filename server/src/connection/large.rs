@@ -1,9 +1,9 @@
 //! Receiving large requests.
 //!
 //! A request of which less than [`EXACT_RECEIVE_BYTES_MIN`] are missing comes through buffers that the connections of a
-//! shard share, and is copied once. The rest of a larger request is received straight into its place. Its memory is
-//! reserved before, in two steps, because any client can announce a large request: first for a part, and for all of it
-//! once that part has come.
+//! shard share, and is copied once, unless it is [read ahead](super::read_ahead). The rest of a larger request is
+//! received straight into its place. Its memory is reserved before, in two steps, because any client can announce a
+//! large request: first for a part, and for all of it once that part has come.
 
 use bytes::BytesMut;
 use corelane_core::base::Monotonic;

@@ -2,12 +2,14 @@
 //!
 //! Between two requests a connection may move to another shard: see [`placement`].
 
+mod in_progress;
 mod large;
 pub(crate) mod listener_view;
 pub(crate) mod liveness;
 mod login;
 pub(crate) mod memory_budget;
 pub(crate) mod placement;
+mod read_ahead;
 mod requests;
 pub(crate) mod responses;
 pub(crate) mod transport;
@@ -226,9 +228,8 @@ async fn log_in<S: ShardSys>(
 
 /// Serves a connection until it ends. Gives the shard that it moves to, if it does not end.
 async fn serve<S: ShardSys>(requests: RequestReader<'_, S>) -> Option<(ShardId, Box<Handover<S::Socket>>)> {
-    let RequestReader { shard, responses, peer, .. } = requests;
+    let RequestReader { responses, peer, .. } = requests;
     let end = requests.run().await;
-    shard.write_batcher.write_all();
     if let End::Moves(to, handover) = end {
         responses.leave();
         return Some((to, handover));
@@ -241,7 +242,7 @@ async fn serve<S: ShardSys>(requests: RequestReader<'_, S>) -> Option<(ShardId, 
 
 /// Closes a connection once its requests are answered.
 async fn finish<S: ShardSys>(responses: &ResponseQueue<S>, end: End<S>) {
-    // A request that came together with a malformed one may have its response ready, and no task that sends it.
+    // Responses that the reader has queued have no task that sends them.
     responses.flush().await;
     // Requests in progress run to their end, so that their effects are complete, even if the client gets no responses.
     responses.all_sent().await;

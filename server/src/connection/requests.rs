@@ -14,10 +14,12 @@ use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, TASK_BUDGET_US};
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::wire::{Frame, next_frame};
 
+use super::in_progress::{InProgress, poll_once};
 use super::large::{LargeRequest, Step, wait_for_memory};
 use super::login::Login;
 use super::memory_budget::requests::RequestMemory;
 use super::placement::Handover;
+use super::read_ahead::ReadAhead;
 use super::responses::{Response, ResponseQueue};
 use super::transport::{Released, Transport};
 use super::{End, Peer};
@@ -38,6 +40,9 @@ pub(super) struct RequestReader<'a, S: ShardSys> {
     /// When the last of them came.
     received_at: Monotonic,
     large: LargeRequest,
+    read_ahead: ReadAhead,
+    /// Requests whose appends the write batcher has deferred. It is empty whenever the reader has to wait.
+    deferred: Vec<InProgress<S>>,
     /// The time of the last look at the clock.
     now: Monotonic,
 }
@@ -62,18 +67,19 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         received_at: Monotonic,
     ) -> Self {
         let (large, now) = (LargeRequest::default(), shard.sys.now());
-        Self { shard, transport, responses, peer, buffer: received, received_at, large, now }
+        let (read_ahead, deferred) = (ReadAhead::default(), Vec::new());
+        Self { shard, transport, responses, peer, buffer: received, received_at, large, read_ahead, deferred, now }
     }
 
     /// Serves requests until the connection ends or moves.
     pub(super) async fn run(mut self) -> End<S> {
-        loop {
+        let end = loop {
             let missing_bytes = match self.serve_received().await {
                 Ok(missing_bytes) => missing_bytes,
-                Err(end) => return end,
+                Err(end) => break end,
             };
             if !self.receive(missing_bytes).await {
-                return End::Client;
+                break End::Client;
             }
             if let Some((to, socket)) = self.release() {
                 self.shard.connections.placement.leaves();
@@ -84,6 +90,16 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 let handover = Handover { socket, origin, principal, software, login, received, received_at, session };
                 return End::Moves(to, Box::new(handover));
             }
+        };
+        self.write_deferred();
+        end
+    }
+
+    /// Writes the deferred appends, and queues the responses that are ready after that. A flush must follow.
+    fn write_deferred(&mut self) {
+        self.shard.write_batcher.write_all();
+        for request in self.deferred.drain(..) {
+            request.finish_or_spawn(self.shard, self.responses);
         }
     }
 
@@ -94,7 +110,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         loop {
             if self.now.since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
                 // A client that sends without a pause must not keep the shard from its other tasks.
-                self.shard.write_batcher.write_all();
+                self.write_deferred();
                 self.responses.flush().await;
                 self.shard.sys.breathe().await;
                 self.now = self.shard.sys.now();
@@ -128,8 +144,9 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
         let mut copied_bytes = 0;
         let step = self.large.step(&shard.request_budget, &mut self.buffer, missing_bytes, self.now, &mut copied_bytes);
-        if matches!(step, Step::Wait { .. }) || responses.has_ready() || !transport.holds_more() {
-            shard.write_batcher.write_all();
+        let holds_more = transport.holds_more();
+        if matches!(step, Step::Wait { .. }) || responses.has_ready() || !holds_more {
+            self.write_deferred();
         }
         if shard.partitions.has_woken_readers.take() && responses.has_ready() {
             // Consumers get new records before their producer gets its response. Otherwise they would wait for this
@@ -138,7 +155,15 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
         responses.flush().await;
         let receivable_bytes = match step {
-            Step::Receive { missing } => missing,
+            // TLS copies each byte anyway.
+            Step::Receive { missing } if self.large.holds_memory() || transport.has_tls() => missing,
+            Step::Receive { missing } => self.read_ahead.prepare(
+                &mut self.buffer,
+                missing,
+                holds_more,
+                responses.unanswered(),
+                &mut copied_bytes,
+            ),
             Step::Wait { bytes } => {
                 let Some(memory) = wait_for_memory(shard, responses, bytes).await else { return false };
                 self.large.grow(memory, &mut self.buffer, missing_bytes, shard.sys.now(), &mut copied_bytes)
@@ -162,7 +187,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     /// Waits until the client has made up for what it used beyond its quota. Gives whether the connection is still open.
     async fn wait_while_muted(&mut self) -> bool {
         let Self { shard, responses, peer, .. } = *self;
-        shard.write_batcher.write_all();
+        self.write_deferred();
         responses.flush().await;
         // A request in progress may make it longer.
         while let Some(until) = peer.muted_until.get().filter(|until| *until > shard.sys.now()) {
@@ -231,8 +256,9 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             responses.complete(number, response, self.now);
             return Ok(());
         }
+        let deferred_bytes = shard.write_batcher.deferred_bytes();
         shard.write_batcher.set_enabled(is_more_at_hand);
-        let mut first_poll = std::future::poll_fn(|context| Poll::Ready(handler.as_mut().poll(context))).await;
+        let mut first_poll = poll_once::<S>(&mut handler);
         if let Poll::Ready(Response::Postponed(postponed)) = first_poll {
             // Other connections append meanwhile, and nobody would write that.
             shard.write_batcher.set_enabled(false);
@@ -240,38 +266,35 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 Ok(request) => {
                     handler = api::serve(Rc::clone(shard), request);
                     shard.write_batcher.set_enabled(is_more_at_hand);
-                    std::future::poll_fn(|context| Poll::Ready(handler.as_mut().poll(context))).await
+                    poll_once::<S>(&mut handler)
                 }
                 Err(refused) => Poll::Ready(refused),
             };
         }
         shard.write_batcher.set_enabled(false);
-        if !is_more_at_hand || shard.write_batcher.is_full() {
-            shard.write_batcher.write_all();
-        }
         self.now = shard.sys.now();
         shard.stages.add(Stage::Parse, begun, self.now);
+        let request = InProgress { number, handler, memory, is_large };
         match first_poll {
             Poll::Ready(response) => responses.complete(number, response, self.now),
-            Poll::Pending => {
-                let (sys, responses) = (shard.sys.clone(), Rc::clone(responses));
-                shard.sys.spawn("request", async move {
-                    let response = handler.await;
-                    drop(memory);
-                    responses.complete(number, response, sys.now());
-                    if is_large {
-                        responses.flush().await;
-                    } else {
-                        responses.flush_together().await;
-                    }
-                });
-            }
+            Poll::Pending if shard.write_batcher.deferred_bytes() > deferred_bytes => self.deferred.push(request),
+            Poll::Pending => request.spawn(shard, responses),
+        }
+        if !is_more_at_hand {
+            self.write_deferred();
+        } else if shard.write_batcher.is_full() {
+            self.write_deferred();
+            self.now = shard.sys.now();
         }
         Ok(())
     }
 
     /// Waits until a request can have the memory that it takes. The error is the response if it never can.
-    async fn grant(&self, postponed: Postponed, memory: &mut Vec<RequestMemory>) -> Result<Request, Response<S::File>> {
+    async fn grant(
+        &mut self,
+        postponed: Postponed,
+        memory: &mut Vec<RequestMemory>,
+    ) -> Result<Request, Response<S::File>> {
         let Self { shard, responses, .. } = *self;
         let bytes = postponed.bytes;
         if bytes > shard.settings.request_bytes_max() {
@@ -281,7 +304,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         {
             Some(more) => more,
             None => {
-                shard.write_batcher.write_all();
+                self.write_deferred();
                 responses.flush().await;
                 wait_for_memory(shard, responses, bytes).await.ok_or(Response::Close)?
             }
@@ -305,7 +328,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     /// Waits until there is room for one more request, and if it does not overlap until all earlier ones are answered.
     async fn wait_for_turn(&mut self, overlaps: bool) {
         let Self { shard, responses, .. } = *self;
-        shard.write_batcher.write_all();
+        self.write_deferred();
         // The responses that are ready leave first: no other task may be there to make room.
         responses.flush().await;
         if !overlaps {

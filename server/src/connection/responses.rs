@@ -131,6 +131,11 @@ impl<S: ShardSys> ResponseQueue<S> {
         self.is_closed.get()
     }
 
+    /// The number of requests whose responses have not left the queue.
+    pub(crate) fn unanswered(&self) -> usize {
+        self.requests.borrow().len()
+    }
+
     /// Whether another request may be read now.
     pub(crate) fn has_room(&self) -> bool {
         self.is_closed.get() || self.requests.borrow().len() < PIPELINE_REQUESTS_MAX

@@ -48,6 +48,11 @@ impl<S: Sys> WriteBatcher<S> {
         true
     }
 
+    /// Bytes of the appends that wait for [`write_all`](Self::write_all).
+    pub(crate) fn deferred_bytes(&self) -> usize {
+        self.bytes.get()
+    }
+
     /// Whether enough bytes have come together to write them.
     pub(crate) fn is_full(&self) -> bool {
         self.bytes.get() >= GATHERED_BYTES_MAX

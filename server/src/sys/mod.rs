@@ -206,7 +206,7 @@ pub trait Sys: Clone + Sized + 'static {
     fn release(&self, connection: &Self::Connection) -> Option<Self::Socket>;
     /// Appends what has arrived, at least one byte, to `buffer` and gives it back with the count; 0 is the peer's end.
     ///
-    /// `missing` says how many more bytes are wanted with the frame in progress (0: none is). Where [`lands_in_place`] says
+    /// `missing` says how many more bytes are wanted, or is 0 if that is not known. Where [`lands_in_place`] says
     /// so, they come without a copy, and no more than those. Other tasks have their turn meanwhile. One receive at a time.
     fn receive(
         &self,
