@@ -46,7 +46,16 @@ ALSO = {produce.BASE: ["cpu", "memory"], produce.OWN: ["cpu"], consume.BASE: ["c
 UNITS = {("partitions", "start"): "start, ms", ("partitions", "throughput"): "producing to all of them, MB/s"}
 
 GROUP_FIGURES = {"joined": "s", "stable after the last was back": "s", "memory a group": "KB", "broker CPU": "s"}
-
+# The names in the raw file of cluster.py, and those in the table.
+CLUSTER_FIGURES = {
+    "throughput": "as fast as it goes: MB/s",
+    "broker CPU": "as fast as it goes: CPU of all brokers, s/GiB",
+    "p50 at the rate": "{rate:,}/s, half of Kafka's limit: p50 of acknowledgements, ms",
+    "p99 at the rate": "{rate:,}/s: p99 of acknowledgements, ms",
+    "CPU at the rate": "{rate:,}/s: CPU of all brokers, s/GiB",
+    "gap after kill -9": "longest gap between acknowledgements after kill -9 of the leader, s",
+    "restored": "start of a follower that lacks {restore_gib:g} GiB until it is in sync, s",
+}
 
 DASH = "\N{EN DASH}"
 
@@ -101,6 +110,14 @@ def group_lines(path: Path, run: dict[str, Any]) -> list[str]:
     return lines
 
 
+def cluster_lines(path: Path, run: dict[str, Any]) -> list[str]:
+    rounds = {f"corelane-{run['settings']['shards']}": run["runs"]["corelane"], "kafka": run["runs"]["kafka"]}
+    return [
+        line(name.format(**run["settings"]), [[each[figure] for each in rounds.get(kind, [])] for kind in KINDS], path)
+        for figure, name in CLUSTER_FIGURES.items()
+    ]
+
+
 def missed_goals(runs: dict[Path, Results], rows: dict[tuple[str, str], Path]) -> list[str]:
     chosen = [each for path, run in runs.items() for each in run.measurements if rows[each.suite, each.row] == path]
     missed: list[str] = goals.missed(
@@ -124,6 +141,8 @@ def main() -> None:
     lines.append(heading("consumer groups: all members join, restart one after another, and leave"))
     for path, run in groups.items():
         lines += group_lines(path, run)
+    cluster = FOLDER / "cluster.json"
+    lines += [heading("three brokers, three replicas, acks=all"), *cluster_lines(cluster, raw.pop(cluster))]
     page = FOLDER / "README.md"
     before, rest = page.read_text().split(BEGIN)
     page.write_text(before + BEGIN + "\n".join(lines) + "\n" + END + rest.split(END, 1)[1])
