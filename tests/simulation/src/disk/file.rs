@@ -191,17 +191,27 @@ impl File {
     }
 }
 
+/// Like `Vec::resize`, which writes its zeros one by one in a build without optimisation.
+fn set_length(contents: &mut Vec<u8>, len: usize) {
+    const ZEROS: &[u8] = &[0; 4096];
+    contents.truncate(len);
+    contents.reserve(len - contents.len());
+    while contents.len() < len {
+        contents.extend_from_slice(&ZEROS[..ZEROS.len().min(len - contents.len())]);
+    }
+}
+
 impl Unsynced {
     fn apply(&self, contents: &mut Vec<u8>) {
         match self {
             Self::Write { position, bytes } => {
                 let end = position + bytes.len();
                 if contents.len() < end {
-                    contents.resize(end, 0);
+                    set_length(contents, end);
                 }
                 contents[*position..end].copy_from_slice(bytes);
             }
-            Self::Length(len) => contents.resize(*len, 0),
+            Self::Length(len) => set_length(contents, *len),
         }
     }
 
