@@ -2,9 +2,12 @@
 
 `tests/hostile/tests/metadata_changes.rs` counts the same in allocations, which depend on nothing else. Here is the time
 of the whole process, with the workers of io_uring. Threads beside the shards make and remove the files of the topic's
-own log. That part is told apart.
+own log. That part is told apart, and plain system calls that make the same files show its floor.
 """
 
+import os
+import resource
+import statistics
 import time
 from pathlib import Path
 
@@ -15,8 +18,11 @@ from harness.connection import Connection
 pytestmark = pytest.mark.alone
 
 CHANGES = 100
-# Topics that one request makes. Each has a file open, and a process has 20,000 at most on some machines.
+ROUNDS = 5
+# Topics that one request makes.
 AT_ONCE = 500
+# Each topic keeps a file open, and some machines allow a process no more than 20,000.
+TOPICS_MAX = min(20_000, resource.getrlimit(resource.RLIMIT_NOFILE)[1] - 2_000)
 # How much more a change may cost beside many topics than beside none. A busy machine makes all of them dearer by about
 # half. A change that walks over 2,000 topics costs seven times as much.
 GROWTH_MAX = 2
@@ -77,37 +83,72 @@ KINDS = {
 }
 
 
-def measured(broker, connection: Connection, topics: int) -> dict[str, tuple[float, float]]:
+def sync_directory(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    os.fsync(descriptor)
+    os.close(descriptor)
+
+
+def write_whole(path: Path) -> None:
+    temporary = path.with_suffix(".tmp")
+    with open(temporary, "wb", buffering=0) as file:
+        file.write(b"a line\n")
+        os.fsync(file.fileno())
+    temporary.rename(path)
+    sync_directory(path.parent)
+
+
+def bare_files_ms(directory: Path) -> float:
+    """Time in the kernel for the folder, files and syncs of one new partition, without a broker."""
+    directory.mkdir()
+    before = resource.getrusage(resource.RUSAGE_THREAD).ru_stime
+    for number in range(CHANGES):
+        folder = directory / f"topic-{number}"
+        folder.mkdir()
+        write_whole(folder / "partition.metadata")
+        sync_directory(directory)
+        for suffix in ("log", "index", "timeindex"):
+            (folder / f"0.{suffix}").touch()
+        write_whole(folder / "leader-epoch-checkpoint")
+    return (resource.getrusage(resource.RUSAGE_THREAD).ru_stime - before) * 1000 / CHANGES
+
+
+def measured(broker, connection: Connection, prefix: str) -> dict[str, tuple[float, float]]:
     """Milliseconds of each kind of change, less what the broker does all the time."""
     process = broker.process.pid
     begun, before = time.monotonic(), cpu(process)
-    time.sleep(2)
+    time.sleep(1)
     idle = [spent / (time.monotonic() - begun) for spent in spent_ms(before, cpu(process))]
     each = {}
     for kind, change in KINDS.items():
         begun, before = time.monotonic(), cpu(process)
         for number in range(CHANGES):
-            change(connection, f"new-{topics}-{number}")
+            change(connection, f"{prefix}-{number}")
         took = time.monotonic() - begun
         spent = spent_ms(before, cpu(process))
         each[kind] = tuple((part - took * usual) / CHANGES for part, usual in zip(spent, idle, strict=True))
     return each
 
 
-def test_a_change_costs_as_much_beside_thousands_of_topics_as_beside_none(brokers, broker_kind, full):
+def test_a_change_costs_as_much_beside_thousands_of_topics_as_beside_none(brokers, broker_kind, full, tmp_path):
     if not full:
-        pytest.skip("it makes 18,000 topics: --full")
+        pytest.skip(f"it makes {TOPICS_MAX:,} topics: --full")
     broker = brokers.create(broker_kind).start()
-    told, made = {}, 0
+    on_shards, made = {}, 0
     with Connection(broker.address, 300) as connection:
-        for topics in [0, 4_000, 18_000]:
+        for topics in [0, 4_000, TOPICS_MAX]:
             for first in range(made, topics, AT_ONCE):
                 create(connection, [f"other-{number}" for number in range(first, min(first + AT_ONCE, topics))])
             made = topics
-            told[topics] = measured(broker, connection, topics)
-            for kind, (shards, others) in told[topics].items():
+            rounds, bare = [], []
+            for name in [f"new-{topics}-{number}" for number in range(ROUNDS)]:
+                rounds.append(measured(broker, connection, name))
+                bare.append(bare_files_ms(tmp_path / name))
+            for kind in KINDS:
+                shards, others = map(statistics.median, zip(*(each[kind] for each in rounds), strict=True))
+                on_shards[topics, kind] = shards
                 print(f"{broker_kind}, {topics} topics, {kind}: {shards:.2f} ms on shards, {others:.2f} ms beside them")
-    for topics, each in told.items():
-        for kind, (shards, _) in each.items():
-            alone = told[0][kind][0]
-            assert shards < alone * GROWTH_MAX, f"{kind}: {alone:.2f} ms, beside {topics} topics {shards:.2f} ms"
+            print(f"{broker_kind}, {topics} topics, files without a broker: {statistics.median(bare):.2f} ms")
+    for (topics, kind), shards in on_shards.items():
+        alone = on_shards[0, kind]
+        assert shards < alone * GROWTH_MAX, f"{kind}: {alone:.2f} ms, beside {topics} topics {shards:.2f} ms"
