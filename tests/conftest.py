@@ -1,6 +1,7 @@
 """Fixtures and options of every test here; README.md says how to run them."""
 
 import errno
+import gc
 import os
 import re
 import shutil
@@ -37,6 +38,11 @@ def pytest_configure(config):
     if not config.option.basetemp:
         (WORK / "tmp").mkdir(parents=True, exist_ok=True)
         config.option.basetemp = str(WORK / "tmp" / str(os.getpid()))
+
+
+def pytest_collection_finish():
+    # Thousands of collected tests live until the end. The garbage collector need not visit them again and again.
+    gc.freeze()
 
 
 def pytest_sessionfinish(session, exitstatus):
@@ -86,7 +92,8 @@ def pytest_collection_modifyitems(config, items):
     for item, kind, of_test, case in in_turn:
         # Each test begins with another kind, so that no client meets the same number of shards in all of them.
         turn = (zlib.crc32(item.originalname.encode()) + of_test.index(case)) % len(CORELANE_KINDS)
-        if kind != CORELANE_KINDS[turn]:
+        # Two shards do all that one does, and more.
+        if kind != (CORELANE_KINDS[turn] if len(of_test) > 1 else "corelane-2"):
             left.add(item)
     items[:] = [item for item in items if item not in left]
     config.hook.pytest_deselected(items=list(left))

@@ -9,6 +9,8 @@ import pytest
 from harness.paths import TESTS
 from harness.topics import create_topic
 
+pytestmark = pytest.mark.in_turn
+
 REFERENCE = "kafka-3.9"
 STORY_SECONDS_MAX = 120
 

@@ -17,6 +17,8 @@ from harness.paths import TESTS
 from harness.records import assert_same, by_partition, numbered, random_bytes
 from harness.topics import create_topic
 
+pytestmark = pytest.mark.in_turn
+
 CYCLES_DEFAULT = 5
 CYCLES_FULL = 30
 RECORDS_PER_SECOND = 4_000

@@ -19,6 +19,8 @@ from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from harness.broker import ApacheKafka, Corelane
 
+pytestmark = pytest.mark.in_turn
+
 RELEASED = Path(__file__).parent / "released"
 # A client had named the internal topics before there was a group: they were made like ordinary ones, with one partition and
 # without compaction.

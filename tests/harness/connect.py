@@ -27,6 +27,8 @@ class JavaProgram:
         directory.mkdir(parents=True, exist_ok=True)
         self.properties_path = directory / f"{self.tool}.properties"
         self.output_path = directory / f"{self.tool}.output"
+        # By default each start also searches every class for plugins, which takes seconds.
+        properties = {"plugin.discovery": "service_load", **properties}
         self.properties_path.write_text("".join(f"{name}={value}\n" for name, value in properties.items()))
         self.process: subprocess.Popen | None = None
 

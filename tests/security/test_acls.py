@@ -24,6 +24,8 @@ from harness.session import Session, begin_coordinating
 from harness.topics import create_topic
 from harness.wire import NO_UUID, Field
 
+pytestmark = pytest.mark.in_turn
+
 FILE = Path(__file__).parent / "acls_rights.txt"
 AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 TOPIC, GROUP, CLUSTER, TRANSACTION = 2, 3, 4, 5

@@ -12,6 +12,8 @@ from harness.session import Session
 from harness.toolbox import Transcript
 from harness.topics import create_topic
 
+pytestmark = pytest.mark.in_turn
+
 SETTINGS = {"authorizer.class.name": AUTHORIZER, "super.users": "User:ANONYMOUS"}
 EVERY_ACL = {"resource_type_filter": 1, "pattern_type_filter": 1, "operation": 1, "permission_type": 1}
 FAILED = 29

@@ -15,6 +15,8 @@ from test_acls_changes import play
 from harness.broker import Corelane, free_port
 from harness.toolbox import Toolbox
 
+pytestmark = pytest.mark.in_turn
+
 ANONYMOUS_MAY = {"authorizer.class.name": AUTHORIZER, "super.users": "User:ANONYMOUS"}
 
 

@@ -10,6 +10,8 @@ from logins import MECHANISMS, PASSWORDS
 from harness.connection import Connection
 from harness.topics import create_topic
 
+pytestmark = pytest.mark.in_turn
+
 PLAIN_REFUSAL = "Authentication failed: Invalid username or password"
 SCRAM_REFUSAL = "Authentication failed during authentication due to invalid credentials with SASL mechanism"
 

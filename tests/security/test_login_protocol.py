@@ -13,6 +13,8 @@ from harness.session import Session
 from harness.told import connections_moved
 from harness.topics import create_topic
 
+pytestmark = pytest.mark.in_turn
+
 TOKEN = b"\0alice\0" + PASSWORDS["alice"].encode()
 
 

@@ -18,6 +18,8 @@ from kafka import KafkaAdminClient
 from security.certificates import PASSWORD, Authority
 from security.providers import AUDIENCE, ISSUER, KeyServer, Provider
 
+pytestmark = pytest.mark.in_turn
+
 SECONDS = 30
 MODULE = f"{MODULES}.oauthbearer.OAuthBearerLoginModule required"
 # Java opens no other URL, a file's neither.

@@ -18,6 +18,8 @@ from harness.topics import create_topic
 from security.certificates import Authority, Identity
 from security.test_tls import SECONDS, TlsBroker, first_error, key_store, librdkafka, lists_topics
 
+pytestmark = pytest.mark.in_turn
+
 SUBJECT, HOSTS = "/O=x/CN=broker", "IP:127.0.0.1,DNS:broker.example.org"
 LOCATION = "listener.name.ssl.ssl.keystore.location"
 

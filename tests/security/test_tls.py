@@ -15,6 +15,8 @@ from harness.connection import Connection
 from harness.topics import create_topic
 from security.certificates import PASSWORD, Authority, Identity, self_signed
 
+pytestmark = pytest.mark.in_turn
+
 SECONDS = 30
 
 

@@ -12,6 +12,8 @@ from harness.broker import free_port
 from harness.cluster import Cluster, until
 from harness.connection import Connection
 
+pytestmark = pytest.mark.in_turn
+
 SECRET = {"delegation.token.secret.key": "token-secret", "delegation.token.expiry.check.interval.ms": 500}
 DAY_MS = 86_400_000
 NOT_FOUND, MISMATCH, NOT_ALLOWED, EXPIRED, NO_USER = 62, 63, 64, 66, 67

@@ -10,6 +10,8 @@ from harness.broker import Broker
 from harness.session import Session, until_ready
 from harness.topics import create_topic
 
+pytestmark = pytest.mark.in_turn
+
 KAFKA_STORAGE_ERROR = 56
 DISK_BYTES = 48 << 20
 RECORD_BYTES = 60_000
