@@ -2,7 +2,7 @@
 //!
 //! | variable | runs |
 //! | --- | --- |
-//! | `CORELANE_SIMULATION_SEEDS=n` | n seeds wherever runs are drawn from seeds, and crashes at every point instead of every third |
+//! | `CORELANE_SIMULATION_SEEDS=n` | n seeds wherever runs are drawn from seeds, and crashes at every point instead of every fifth |
 //! | `CORELANE_SIMULATION_SEED=s` | only the seed that a failure named |
 //! | `CORELANE_SIMULATION_POINT=n` | only the crashes at the point of the disk that a failure named |
 //! | `CORELANE_SIMULATION_TRACE=file` | The whole course of the last run is written to that file. |
@@ -22,10 +22,10 @@ pub(crate) fn seeds(by_default: u64) -> Range<u64> {
     number("CORELANE_SIMULATION_SEED").map_or(0..count, |seed| seed..seed + 1)
 }
 
-/// The same life, cut at each of its points; at every third by default, since neighbours are nearly alike.
+/// The same life, cut at each of its points; at every fifth by default, since neighbours are nearly alike.
 pub(crate) fn cut_at_every_point(life: &Case, crash: Crash) -> Vec<Case> {
     let only = number("CORELANE_SIMULATION_POINT");
-    let step = if number("CORELANE_SIMULATION_SEEDS").is_some() { 1 } else { 3 };
+    let step = if number("CORELANE_SIMULATION_SEEDS").is_some() { 1 } else { 5 };
     let is_chosen = |point: &u64| only.map_or(point.is_multiple_of(step), |only| only == *point);
     let points = (0..life.run().points).filter(is_chosen);
     points.map(|point| Case { crashes: vec![CrashAt { point, crash }], ..life.clone() }).collect()

@@ -131,7 +131,7 @@ fn is_found(planted: Planted, crash: Crash) {
     // From the end, where most has been acknowledged. Several lives, because in most of them the metadata log is damaged
     // so that there is no broker to be asked for its records.
     let mut cases =
-        (SEED..SEED + 8).flat_map(|seed| cut_at_every_point(&short_life(seed), crash).into_iter().rev().step_by(5));
+        (SEED..SEED + 8).flat_map(|seed| cut_at_every_point(&short_life(seed), crash).into_iter().rev().step_by(3));
     assert!(cases.any(accused), "an early acknowledgement was not found");
 }
 
