@@ -21,6 +21,8 @@ METRICS = {
     "max": ("max, ms", True),
     "old": ("old records read, MB/s", False),
     "stalled": ("of the time the machine itself stood still, %", True),
+    "stolen": ("of the time the host took, %", True),
+    "tries": ("tries of a round", True),
     "memory": ("VmHWM, MB", True),
     "idle_cpu": ("broker CPU ms/s", True),
     "open": ("connections still open at the end", False),

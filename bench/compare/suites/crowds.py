@@ -1,12 +1,15 @@
 """Latency through TLS, and memory, beside crowds of connections that make no progress."""
 
+import os
 import resource
 import socket
 import ssl
 import struct
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
 from itertools import cycle
+from pathlib import Path
 
 from loads import Figures, Loads, repeated
 
@@ -24,6 +27,12 @@ SLOW_REQUEST_BYTES = 100_000
 # Corelane closes a connection whose handshake takes 10 s. The row must be over by then.
 CROWD_SECONDS_MAX = 3
 ANSWER_SECONDS_MAX = 60
+# A host that takes a larger share of a virtual machine's time decides the p99, with or without a crowd.
+STOLEN_PERCENT_MAX = 2
+TRIES_MAX = 5
+
+# The figures of each row in one round.
+Round = dict[str, Figures]
 
 
 class Crowd(ExitStack):
@@ -83,22 +92,58 @@ class Crowd(ExitStack):
         return sum(each.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) == established for each in self.sockets)
 
 
+def stolen_seconds() -> float:
+    """The time for which the host ran something else while a core had work, as an average of all cores."""
+    ticks = int(Path("/proc/stat").read_text().split()[8])
+    return ticks / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
+
+
+def beside(loads: Loads, crowd: Crowd, topic: str) -> Figures:
+    begun, stolen = time.monotonic(), stolen_seconds()
+    figures = latency.own_client(loads, topic, RATE, min(loads.sizes.seconds, CROWD_SECONDS_MAX))
+    figures["stolen"] = 100 * (stolen_seconds() - stolen) / (time.monotonic() - begun)
+    return figures | {"memory": loads.life.peak_memory_mb(), "open": crowd.still_open()}
+
+
+def beside_new(loads: Loads, add: Callable[[Crowd, int], None], size: int) -> Figures:
+    topic = loads.fresh_topic(1)
+    with Crowd(loads.life.tls[0]) as crowd:
+        add(crowd, size)
+        return beside(loads, crowd, topic)
+
+
+def least_disturbed(attempt: Callable[[], Round]) -> Round:
+    """Repeats a round that the host has disturbed. The choice never looks at the latency."""
+
+    def stolen(rows: Round) -> float:
+        return float(max(figures["stolen"] for figures in rows.values()))
+
+    tries = [attempt()]
+    while stolen(tries[-1]) > STOLEN_PERCENT_MAX and len(tries) < TRIES_MAX:
+        tries.append(attempt())
+    return {row: figures | {"tries": len(tries)} for row, figures in min(tries, key=stolen).items()}
+
+
 def measure(loads: Loads) -> Iterator[tuple[str, Figures]]:
     _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
-    count, seconds = loads.sizes.tls_connections, min(loads.sizes.seconds, CROWD_SECONDS_MAX)
-    # Memory is the peak so far, so the crowds grow. Unfinished handshakes last for one round only.
-    crowds = [
-        (ALONE, Crowd.add_idle, 0, loads.rounds),
-        (SLOW, Crowd.add_slow, count // 10, loads.rounds),
-        *[(UNFINISHED, Crowd.add_unfinished, count // 2, 1)] * loads.rounds,
-        (IDLE, Crowd.add_idle, count, loads.rounds),
-    ]
+    count = loads.sizes.tls_connections
+
+    def rounds(attempt: Callable[[], Round]) -> Iterator[tuple[str, Figures]]:
+        for _ in range(loads.rounds):
+            yield from least_disturbed(attempt).items()
+
     loads.life.settle()
-    for row, add, size, rounds in crowds:
-        topics = [loads.fresh_topic(1) for _ in range(rounds)]
-        with Crowd(loads.life.tls[0]) as crowd:
-            add(crowd, size)
-            for topic in topics:
-                figures = latency.own_client(loads, topic, RATE, seconds)
-                yield row, figures | {"memory": loads.life.peak_memory_mb(), "open": crowd.still_open()}
+    # Memory is the peak so far. So the crowds grow, and the peak without one is taken first.
+    at_first = {"memory": beside_new(loads, Crowd.add_idle, 0)["memory"]}
+    # These two rows take turns, so that the host disturbs both alike. Larger crowds take too long to gather.
+    yield from rounds(
+        lambda: {
+            ALONE: beside_new(loads, Crowd.add_idle, 0) | at_first,
+            SLOW: beside_new(loads, Crowd.add_slow, count // 10),
+        }
+    )
+    yield from rounds(lambda: {UNFINISHED: beside_new(loads, Crowd.add_unfinished, count // 2)})
+    with Crowd(loads.life.tls[0]) as crowd:
+        crowd.add_idle(count)
+        yield from rounds(lambda: {IDLE: beside(loads, crowd, loads.fresh_topic(1))})
