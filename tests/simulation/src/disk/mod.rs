@@ -314,9 +314,8 @@ impl Disk {
                     self.file(*inode).write(*position, &bytes.slice(..part));
                     return Some(io::ErrorKind::StorageFull.into());
                 }
-                let used: usize = self.files.values().map(|file| file.cached().len()).sum();
                 let grows = (position + bytes.len()).saturating_sub(self.file(*inode).cached().len());
-                let room = usize::try_from(self.faults.capacity_bytes?).ok()?.saturating_sub(used);
+                let room = self.capacity_left()?;
                 (grows > room).then(|| {
                     let part = bytes.len() - (grows - room).min(bytes.len());
                     self.file(*inode).write(*position, &bytes.slice(..part));
@@ -326,7 +325,6 @@ impl Disk {
             Operation::WriteBlocks(inode, position, bytes) => {
                 let fails = self.faults.failing_write == Some(begun.number)
                     || self.random.chance(self.faults.write_errors_per_mille);
-                let used: usize = self.files.values().map(|file| file.cached().len()).sum();
                 let has_no_room = self.fits(*inode, position + bytes.len()).is_some();
                 let file = self.files.entry(*inode).or_default();
                 if fails {
@@ -337,8 +335,7 @@ impl Disk {
                     return Some(io::ErrorKind::StorageFull.into());
                 }
                 let grows = (position + bytes.len()).saturating_sub(file.cached().len());
-                let room = usize::try_from(self.faults.capacity_bytes?).ok()?.saturating_sub(used);
-                (grows > room).then(|| io::ErrorKind::StorageFull.into())
+                (grows > self.capacity_left()?).then(|| io::ErrorKind::StorageFull.into())
             }
             Operation::Sync(inode) => {
                 let fails = self.faults.failing_sync == Some(begun.number)

@@ -20,6 +20,12 @@ impl Disk {
         self.faults.blocks_bytes.map(|all| all.saturating_sub(self.taken_bytes()))
     }
 
+    /// Bytes that may still be written; `None` without a limit. Only a limit makes this walk over all files.
+    pub(super) fn capacity_left(&self) -> Option<usize> {
+        let capacity = usize::try_from(self.faults.capacity_bytes?).ok()?;
+        Some(capacity.saturating_sub(self.files.values().map(|file| file.cached().len()).sum()))
+    }
+
     /// Gives a file blocks up to `end` without changing its length.
     ///
     /// # Errors
