@@ -2,6 +2,8 @@
 //!
 //! Counted are allocations, and bytes of them, by the broker, its clients and the simulated machine on one thread. So the
 //! figures do not depend on what else the machine does. `tests/start/test_metadata_changes.py` has the same in CPU time.
+//!
+//! `CORELANE_TOPICS=n` compares with n topics instead of 2,000. `tests/run --full` asks for 20,000.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -136,14 +138,15 @@ fn costs(shards: u16, topics: usize) -> [[usize; 2]; KINDS.len()] {
 
 #[test]
 fn a_change_costs_as_much_beside_thousands_of_topics_as_beside_a_few() {
+    let topics = std::env::var("CORELANE_TOPICS").map_or(MANY, |text| text.parse().expect("a number of topics"));
     for shards in [1, 2] {
-        let (few, many) = (costs(shards, FEW), costs(shards, MANY));
+        let (few, many) = (costs(shards, FEW), costs(shards, topics));
         for (kind, (few, many)) in KINDS.iter().zip(few.iter().zip(&many)) {
             let told = format!(
-                "{shards} shards, {kind}: {} allocations of {} bytes beside {FEW} topics, {} of {} beside {MANY}",
+                "{shards} shards, {kind}: {} allocations of {} bytes beside {FEW} topics, {} of {} beside {topics}",
                 few[0], few[1], many[0], many[1]
             );
-            // A map of a hundred times as many entries has a few more levels.
+            // A map with many more entries has a few more levels.
             assert!(many[0] <= few[0] + few[0] / 4 + 16 && many[1] <= few[1] + few[1] / 2 + 16 * 1024, "{told}");
         }
     }
