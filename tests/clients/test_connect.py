@@ -13,6 +13,7 @@ from harness.broker import ApacheKafka
 from harness.connect import MirrorMaker, Refused, Worker
 from harness.connection import Connection
 from harness.drivers import Confluent, KafkaError
+from harness.errors import COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR
 from harness.records import assert_same, by_partition, numbered
 from harness.topics import create_topic
 
@@ -27,9 +28,6 @@ SETTINGS = {"group.initial.rebalance.delay.ms": 0}
 REFERENCE_SETTINGS = {"broker.session.timeout.ms": 3_000, "broker.heartbeat.interval.ms": 500}
 LINES_PER_SECOND = 200
 READER = Confluent()
-COORDINATOR_LOAD_IN_PROGRESS = 14
-COORDINATOR_NOT_AVAILABLE = 15
-NOT_COORDINATOR = 16
 
 
 def eventually(look, what, program):

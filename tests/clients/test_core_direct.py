@@ -12,13 +12,11 @@ from clients.test_groups import PARTITIONS, SETTINGS, Stage, one_leaves_and_one_
 from harness.batch import small
 from harness.connection import Connection
 from harness.drivers import kafka_tool
+from harness.errors import INVALID_REPLICA_ASSIGNMENT, NOT_COORDINATOR, NOT_LEADER_OR_FOLLOWER
 from harness.records import numbered
 from harness.session import Session
 from harness.topics import create_topic
 
-NOT_LEADER_OR_FOLLOWER = 6
-NOT_COORDINATOR = 16
-INVALID_REPLICA_ASSIGNMENT = 39
 SHARDS = [100_010_000, 100_010_001]
 
 

@@ -5,17 +5,19 @@ import time
 import pytest
 
 from harness.drivers import KafkaError
+from harness.errors import (
+    INVALID_CONFIG,
+    INVALID_PARTITIONS,
+    INVALID_REPLICATION_FACTOR,
+    INVALID_TOPIC_EXCEPTION,
+    TOPIC_ALREADY_EXISTS,
+    UNKNOWN_TOPIC_OR_PARTITION,
+)
 from harness.records import assert_same, by_partition, numbered
 
 # With --full the stories are told on a core-direct listener too.
 CORE_DIRECT = True
 pytestmark = pytest.mark.in_turn
-UNKNOWN_TOPIC_OR_PARTITION = 3
-INVALID_TOPIC = 17
-TOPIC_ALREADY_EXISTS = 36
-INVALID_PARTITIONS = 37
-INVALID_REPLICATION_FACTOR = 38
-INVALID_CONFIG = 40
 
 
 def eventually(broker, look):
@@ -126,7 +128,7 @@ def test_invalid_names(admin, broker, name):
         pytest.skip("librdkafka refuses an empty name itself")
     with pytest.raises(KafkaError) as refused:
         admin.create_topic(broker.address, name, partitions=1, replication=1)
-    assert refused.value.code == INVALID_TOPIC
+    assert refused.value.code == INVALID_TOPIC_EXCEPTION
 
 
 def test_names_that_collide(admin, broker, topic):
@@ -134,7 +136,7 @@ def test_names_that_collide(admin, broker, topic):
     eventually(broker, lambda: admin.describe_topic(broker.address, topic + ".a_b"))
     with pytest.raises(KafkaError) as refused:
         admin.create_topic(broker.address, topic + "_a.b", partitions=1, replication=1)
-    assert refused.value.code == INVALID_TOPIC
+    assert refused.value.code == INVALID_TOPIC_EXCEPTION
 
 
 def test_a_name_of_the_greatest_length(admin, broker, topic):

@@ -9,6 +9,7 @@ import pytest
 
 from harness.connection import Connection
 from harness.drivers import KafkaError, Offsets, Round
+from harness.errors import INVALID_PRODUCER_EPOCH, INVALID_TRANSACTION_TIMEOUT, PRODUCER_FENCED
 from harness.records import Record, assert_same, by_partition, numbered
 from harness.topics import by_leader, create_topic
 
@@ -21,9 +22,6 @@ JUDGE, WRITER = "confluent-kafka", "java"
 # Long enough for a slow client to write in, and no more: the test waits for it.
 TIMEOUT_MS = 1_500
 MARKER_SECONDS_MAX = 30
-INVALID_PRODUCER_EPOCH = 47
-INVALID_TRANSACTION_TIMEOUT = 50
-PRODUCER_FENCED = 90
 
 
 @pytest.fixture(scope="module")

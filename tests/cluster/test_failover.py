@@ -9,9 +9,9 @@ import pytest
 from harness.batch import decode_all, small
 from harness.cluster import until
 from harness.connection import Connection
+from harness.errors import NOT_ENOUGH_REPLICAS
 from harness.session import Session
 
-NOT_ENOUGH_REPLICAS = 19
 # The first is "theirs", the others "ours".
 VICTIM_AND_SURVIVOR = {"ours": (2, 1), "theirs": (1, 2), "ours beside ours": (3, 2)}
 

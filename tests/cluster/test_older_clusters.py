@@ -5,10 +5,10 @@ import pytest
 from harness.batch import small
 from harness.cluster import Cluster, until
 from harness.drivers import Confluent
+from harness.errors import NOT_ENOUGH_REPLICAS
 from harness.records import assert_same, by_partition, numbered
 from harness.session import Session
 
-NOT_ENOUGH_REPLICAS = 19
 KINDS = {"mixed": ["corelane", "kafka"], "reference": ["kafka", "kafka"]}
 
 

@@ -13,6 +13,7 @@ from typing import TypeVar
 from harness.batch import HEADER
 from harness.broker import Corelane
 from harness.connection import Connection
+from harness.errors import ELECTION_NOT_NEEDED
 from harness.links import Links, NoLinks
 from harness.nodes import ClusterBroker, CorelaneBroker, KafkaBroker, KafkaController, Node
 from harness.toolbox import Toolbox
@@ -20,7 +21,6 @@ from harness.toolbox import Toolbox
 # Far above what it takes: the machine may be busy with something else.
 CHANGE_SECONDS_MAX = 60
 MOVE_SECONDS_MAX = 120
-ELECTION_NOT_NEEDED = 84
 KINDS: dict[str, type[ClusterBroker]] = {"kafka": KafkaBroker, "corelane": CorelaneBroker}
 
 Found = TypeVar("Found")

@@ -6,9 +6,9 @@ from uuid import UUID
 
 from harness.batch import Batch
 from harness.connection import Connection
+from harness.errors import COORDINATOR_LOAD_IN_PROGRESS
 
-COORDINATOR_LOAD_IN_PROGRESS = 14
-# With that one COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR: for a moment after the first question.
+# COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE and NOT_COORDINATOR last for a moment after the first request.
 NOT_READY = {14, 15, 16}
 ANSWER_SECONDS_MAX = 60
 PRODUCE_VERSION = 9

@@ -10,10 +10,10 @@ import pytest
 
 from harness.batch import Batch, decode_all
 from harness.compressed import compressed
+from harness.errors import INVALID_TIMESTAMP
 from harness.records import Record
 from harness.topics import create_topic
 
-INVALID_TIMESTAMP = 32
 # The version in which kafka-go's `Conn` sends its batches.
 PRODUCE_VERSION = 7
 # Seconds after the base timestamp. The largest is neither the first nor the last.

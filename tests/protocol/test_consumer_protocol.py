@@ -5,12 +5,11 @@ import uuid
 
 import pytest
 
+from harness.errors import GROUP_MAX_SIZE_REACHED, UNSUPPORTED_VERSION
 from harness.session import Session, until_ready
 from harness.topics import create_topic
 
 NONE = 0
-UNSUPPORTED_VERSION = 35
-GROUP_MAX_SIZE_REACHED = 81
 CHANGE_SECONDS_MAX = 60
 DOWNGRADE_SAFELY = 2
 

@@ -3,10 +3,10 @@
 import pytest
 
 from harness.batch import Batch
+from harness.errors import POLICY_VIOLATION
 from harness.topics import create_topic
 
 NONE = 0
-POLICY_VIOLATION = 44
 
 
 @pytest.mark.parametrize("policy, error, low_watermark", [

@@ -5,10 +5,9 @@ import struct
 
 import pytest
 
+from harness.errors import UNSUPPORTED_VERSION
 from harness.messages import APIS
 from harness.wire import Reader, read_fields
-
-UNSUPPORTED_VERSION = 35
 
 
 def test_api_versions_in_every_version(session):

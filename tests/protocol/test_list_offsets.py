@@ -6,11 +6,8 @@ import pytest
 
 from harness.batch import Batch
 from harness.compressed import compressed
+from harness.errors import UNKNOWN_LEADER_EPOCH, UNKNOWN_TOPIC_OR_PARTITION, UNSUPPORTED_VERSION
 from harness.topics import create_topic
-
-UNKNOWN_TOPIC_OR_PARTITION = 3
-UNSUPPORTED_VERSION = 35
-UNKNOWN_LEADER_EPOCH = 75
 
 
 @pytest.fixture

@@ -5,19 +5,21 @@ import uuid
 
 import pytest
 
+from harness.errors import (
+    INVALID_CONFIG,
+    INVALID_PARTITIONS,
+    INVALID_REPLICA_ASSIGNMENT,
+    INVALID_REQUEST,
+    INVALID_TOPIC_EXCEPTION,
+    POLICY_VIOLATION,
+    TOPIC_ALREADY_EXISTS,
+    UNKNOWN_TOPIC_ID,
+    UNKNOWN_TOPIC_OR_PARTITION,
+)
 from harness.messages import APIS, WITH_OLD_VERSIONS
 from harness.topics import create_topic
 from harness.wire import NO_UUID
 
-UNKNOWN_TOPIC_OR_PARTITION = 3
-INVALID_TOPIC = 17
-TOPIC_ALREADY_EXISTS = 36
-INVALID_PARTITIONS = 37
-INVALID_REPLICA_ASSIGNMENT = 39
-INVALID_CONFIG = 40
-INVALID_REQUEST = 42
-POLICY_VIOLATION = 44
-UNKNOWN_TOPIC_ID = 100
 
 DEFAULT, TOPIC_CONFIG = 5, 1
 
@@ -139,7 +141,7 @@ def test_automatic_creation(session, broker, topic):
 
 @pytest.mark.parametrize("name", ["", "..", "a b", "x" * 250])
 def test_invalid_names_are_not_created(session, name):
-    assert metadata(session, name, create=True).topics[0].error in (INVALID_TOPIC, UNKNOWN_TOPIC_OR_PARTITION)
+    assert metadata(session, name, create=True).topics[0].error in (INVALID_TOPIC_EXCEPTION, UNKNOWN_TOPIC_OR_PARTITION)
     # Names cannot be looked for either.
     assert name not in {found.name for found in session.call("Metadata", 12, topics=None).topics}
 
@@ -287,7 +289,6 @@ def test_describe_cluster(session, broker, version):
     (node,) = answer.brokers
     assert (answer.error, node.host, node.port) == (0, "127.0.0.1", broker.port)
     assert answer.controller_id == node.node_id
-
 
 
 def test_every_advertised_version_is_known_here(session, broker):

@@ -7,22 +7,24 @@ import pytest
 
 from harness import message_set
 from harness.batch import HEADER, Batch, decode_all, with_crc
+from harness.errors import (
+    CORRUPT_MESSAGE,
+    INVALID_PARTITIONS,
+    INVALID_RECORD,
+    INVALID_REQUIRED_ACKS,
+    INVALID_TIMESTAMP,
+    MESSAGE_TOO_LARGE,
+    TOPIC_ALREADY_EXISTS,
+    UNKNOWN_TOPIC_OR_PARTITION,
+    UNSUPPORTED_COMPRESSION_TYPE,
+    UNSUPPORTED_VERSION,
+)
 from harness.message_set import APPEND_TIME, GZIP, LZ4, Message
 from harness.messages import WITH_OLD_VERSIONS, APIS
 from harness.topics import create_topic
 
 REFERENCE = "kafka-3.9"
 
-CORRUPT_MESSAGE = 2
-UNKNOWN_TOPIC_OR_PARTITION = 3
-MESSAGE_TOO_LARGE = 10
-INVALID_REQUIRED_ACKS = 21
-INVALID_TIMESTAMP = 32
-UNSUPPORTED_VERSION = 35
-TOPIC_ALREADY_EXISTS = 36
-INVALID_PARTITIONS = 37
-UNSUPPORTED_COMPRESSION_TYPE = 76
-INVALID_RECORD = 87
 
 NOW = int(time.time() * 1000)
 

@@ -3,21 +3,23 @@
 import pytest
 
 from harness.batch import TRANSACTIONAL, Batch
+from harness.errors import (
+    CONCURRENT_TRANSACTIONS,
+    FENCED_INSTANCE_ID,
+    ILLEGAL_GENERATION,
+    INVALID_PRODUCER_EPOCH,
+    INVALID_PRODUCER_ID_MAPPING,
+    INVALID_TXN_STATE,
+    OUT_OF_ORDER_SEQUENCE_NUMBER,
+    PRODUCER_FENCED,
+    TRANSACTION_ABORTABLE,
+    UNKNOWN_MEMBER_ID,
+)
 from harness.session import NOT_READY, Session, produce_values, until_ready
 from harness.topics import create_topic
 from protocol.test_group_requests import find, join
 
 NONE = 0
-ILLEGAL_GENERATION = 22
-UNKNOWN_MEMBER_ID = 25
-OUT_OF_ORDER_SEQUENCE_NUMBER = 45
-INVALID_PRODUCER_EPOCH = 47
-INVALID_TXN_STATE = 48
-INVALID_PRODUCER_ID_MAPPING = 49
-CONCURRENT_TRANSACTIONS = 51
-FENCED_INSTANCE_ID = 82
-PRODUCER_FENCED = 90
-TRANSACTION_ABORTABLE = 120
 TRANSACTION = 1
 # The first versions in which a partition takes part because it is written to, and a group because its offsets are (KIP-890).
 PRODUCE_ADDING = 12

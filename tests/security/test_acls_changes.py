@@ -8,6 +8,7 @@ from test_acls import ALL, ALLOW, AUTHORIZER, CLUSTER, EVERYTHING, TOPIC, WRITE,
 
 from harness.batch import small
 from harness.broker import ApacheKafka
+from harness.errors import TOPIC_AUTHORIZATION_FAILED
 from harness.session import Session
 from harness.toolbox import Transcript
 from harness.topics import create_topic
@@ -16,7 +17,6 @@ pytestmark = pytest.mark.in_turn
 
 SETTINGS = {"authorizer.class.name": AUTHORIZER, "super.users": "User:ANONYMOUS"}
 EVERY_ACL = {"resource_type_filter": 1, "pattern_type_filter": 1, "operation": 1, "permission_type": 1}
-FAILED = 29
 
 
 def create(session: Session, *acls: dict, principal: str = "User:ANONYMOUS") -> None:
@@ -88,7 +88,7 @@ def test_a_change_acts_at_once_on_every_connection(brokers, broker_kind):
     for _ in range(20):
         assert errors() == {0}
         assert delete(sessions[0], write) == 1
-        assert errors() == {FAILED}
+        assert errors() == {TOPIC_AUTHORIZATION_FAILED}
         create(sessions[1], write)
     for session in sessions:
         session.socket.close()

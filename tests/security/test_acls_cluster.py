@@ -6,9 +6,8 @@ from test_acls import AUTHORIZER, CLUSTER_ACTION, DESCRIBE, TOPIC, WRITE, acl, c
 from harness.batch import small
 from harness.cluster import Cluster, until
 from harness.connection import Connection
+from harness.errors import TOPIC_AUTHORIZATION_FAILED
 from harness.session import Session
-
-FAILED = 29
 
 
 @pytest.fixture
@@ -42,12 +41,12 @@ def test_brokers_decide_by_the_acls_of_the_controllers(guarded):
     allow(*cluster(CLUSTER_ACTION), acl(TOPIC, "*", DESCRIBE))
     guarded.create_topic("open", [1, 2], [2, 1])
     guarded.create_topic("closed", [1, 2])
-    assert write("open") == write("closed") == FAILED
+    assert write("open") == write("closed") == TOPIC_AUTHORIZATION_FAILED
     allow(acl(TOPIC, "open", WRITE))
     for partition in range(2):
         # It is acknowledged once the other broker has it.
         until("the client may write", lambda index=partition: write("open", index) == 0)
-    assert write("closed") == FAILED
+    assert write("closed") == TOPIC_AUTHORIZATION_FAILED
     on_topics = {"resource_type_filter": TOPIC, "pattern_type_filter": 1, "operation": 1, "permission_type": 1}
     assert len(on_controller("DeleteAcls", filters=[on_topics])[0].matching_acls) == 2
-    until("the right is gone", lambda: write("open") == FAILED)
+    until("the right is gone", lambda: write("open") == TOPIC_AUTHORIZATION_FAILED)

@@ -4,11 +4,11 @@ the client is, and tells the outcome in its error."""
 import pytest
 from test_acls import AUTHORIZER
 
+from harness.errors import CLUSTER_AUTHORIZATION_FAILED
 from harness.session import Session
 
 BROKER = 4
 SET = 0
-CLUSTER_AUTHORIZATION_FAILED = 31
 SECRET = "word-of-the-environment"
 
 

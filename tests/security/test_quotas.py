@@ -14,6 +14,7 @@ import pytest
 
 from harness.batch import small
 from harness.broker import Corelane
+from harness.errors import THROTTLING_QUOTA_EXCEEDED
 from harness.session import Session
 from harness.topics import create_topic
 
@@ -21,7 +22,6 @@ TOPIC = "quotas"
 RATE = 10_000
 # The headers of a request or response, and the time that a broker takes until it looks at its clock.
 TOLERANCE_MS = 150
-OVER_QUOTA = 89
 
 
 @pytest.fixture(scope="module")
@@ -140,7 +140,7 @@ def test_changes_of_partitions_are_refused_or_granted_by_version(broker):
             Session(broker.address, client_id="maker") as session:
         assert create(7, "many", 12) == (0, 0)
         error, told = create(7, "more", 1)
-        assert error == OVER_QUOTA
+        assert error == THROTTLING_QUOTA_EXCEEDED
         assert told == pytest.approx(1_000, abs=300)
         error, told = create(5, "more", 2)
         assert (error, told > 0) == (0, True)

@@ -11,12 +11,18 @@ from logins import SCRAM_MODULE, SecureBroker, login_module, secure
 from harness.broker import free_port
 from harness.cluster import Cluster, until
 from harness.connection import Connection
+from harness.errors import (
+    DELEGATION_TOKEN_EXPIRED,
+    DELEGATION_TOKEN_NOT_FOUND,
+    DELEGATION_TOKEN_OWNER_MISMATCH,
+    DELEGATION_TOKEN_REQUEST_NOT_ALLOWED,
+    INVALID_PRINCIPAL_TYPE,
+)
 
 pytestmark = pytest.mark.in_turn
 
 SECRET = {"delegation.token.secret.key": "token-secret", "delegation.token.expiry.check.interval.ms": 500}
 DAY_MS = 86_400_000
-NOT_FOUND, MISMATCH, NOT_ALLOWED, EXPIRED, NO_USER = 62, 63, 64, 66, 67
 
 
 @pytest.fixture(scope="module")
@@ -99,21 +105,22 @@ def test_owners_and_renewers_may_change_a_token_and_others_not(tokens):
         long = create(alice)
         until("the token is known", lambda: renew(alice, long.hmac, 5_000)[0] == 0)
         assert renew(alice, long.hmac, 3 * DAY_MS)[1] - long.issue_timestamp_ms < 1.1 * DAY_MS
-        assert renew(bob, made.hmac, -1) == (MISMATCH, 0)
-        assert expire(bob, made.hmac, -1) == MISMATCH
-        assert renew(alice, b"x", -1) == (NOT_FOUND, 0)
-        assert expire(alice, b"x", -1) == NOT_FOUND
+        assert renew(bob, made.hmac, -1) == (DELEGATION_TOKEN_OWNER_MISMATCH, 0)
+        assert expire(bob, made.hmac, -1) == DELEGATION_TOKEN_OWNER_MISMATCH
+        assert renew(alice, b"x", -1) == (DELEGATION_TOKEN_NOT_FOUND, 0)
+        assert expire(alice, b"x", -1) == DELEGATION_TOKEN_NOT_FOUND
         assert expire(alice, made.hmac, 0) == 0
-        until("the token has ended", lambda: renew(alice, made.hmac, -1)[0] in (EXPIRED, NOT_FOUND))
-        until("it is removed", lambda: renew(alice, made.hmac, -1)[0] == NOT_FOUND)
+        ended = (DELEGATION_TOKEN_EXPIRED, DELEGATION_TOKEN_NOT_FOUND)
+        until("the token has ended", lambda: renew(alice, made.hmac, -1)[0] in ended)
+        until("it is removed", lambda: renew(alice, made.hmac, -1)[0] == DELEGATION_TOKEN_NOT_FOUND)
 
 
 def test_only_who_has_logged_in_gets_tokens(tokens):
     with Connection(tokens.broker.address) as nobody:
-        assert create(nobody).error == NOT_ALLOWED
-        assert nobody.call("DescribeDelegationToken", 3, owners=None).error == NOT_ALLOWED
+        assert create(nobody).error == DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
+        assert nobody.call("DescribeDelegationToken", 3, owners=None).error == DELEGATION_TOKEN_REQUEST_NOT_ALLOWED
     with log_in(tokens) as alice:
-        assert create(alice, renewers=("ops",), kind="Group").error == NO_USER
+        assert create(alice, renewers=("ops",), kind="Group").error == INVALID_PRINCIPAL_TYPE
 
 
 def test_lists_have_the_tokens_of_those_who_are_named(tokens):

@@ -7,12 +7,12 @@ import pytest
 
 from harness.batch import Batch, decode_all
 from harness.broker import Broker
+from harness.errors import KAFKA_STORAGE_ERROR
 from harness.session import Session, until_ready
 from harness.topics import create_topic
 
 pytestmark = pytest.mark.in_turn
 
-KAFKA_STORAGE_ERROR = 56
 DISK_BYTES = 48 << 20
 RECORD_BYTES = 60_000
 SERVES_AGAIN_SECONDS_MAX = 60

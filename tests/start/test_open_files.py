@@ -7,13 +7,12 @@ import pytest
 
 from harness.batch import Batch, decode_all
 from harness.broker import Broker
+from harness.errors import KAFKA_STORAGE_ERROR, NOT_LEADER_OR_FOLLOWER, UNKNOWN_TOPIC_OR_PARTITION
 from harness.session import Session
 from harness.topics import create_topic
 
 pytestmark = pytest.mark.in_turn
 
-UNKNOWN_TOPIC_OR_PARTITION, NOT_LEADER_OR_FOLLOWER = 3, 6
-KAFKA_STORAGE_ERROR = 56
 LEADERS_SECONDS_MAX = 60
 PARTITIONS = 200
 # Corelane starts with no less than 1024.

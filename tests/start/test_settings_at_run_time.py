@@ -6,10 +6,10 @@ import time
 import pytest
 
 from harness.connection import Connection
+from harness.errors import INVALID_CONFIG, INVALID_REQUEST
 
 TOPIC, BROKER = 2, 4
 SET = 0
-INVALID_CONFIG, INVALID_REQUEST = 40, 42
 
 
 def alter(broker, kind: int, resource: str, name: str, value: str):
