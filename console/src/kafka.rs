@@ -46,7 +46,7 @@ pub(crate) struct Topic {
 
 impl From<MetadataResponseTopic> for Topic {
     fn from(topic: MetadataResponseTopic) -> Self {
-        let partitions = topic.partitions.into_iter().map(|partition| (partition.partition_index, partition));
+        let partitions = topic.partitions.into_iter().map(|partition| (partition.partition_index.0, partition));
         Self { name: Text::new(topic.name.as_deref().unwrap_or_default()), partitions: partitions.collect() }
     }
 }
@@ -63,14 +63,14 @@ impl Topic {
 
     pub(crate) fn leader(&self, partition: i32) -> Result<Destination> {
         match self.partitions.get(&partition).map(|partition| partition.leader_id) {
-            Some(leader @ 0..) => Ok(Destination::Node(NodeId(leader))),
+            Some(leader @ NodeId(0..)) => Ok(Destination::Node(leader)),
             Some(_) => Err(Failure::unavailable(format!("Partition {partition} has no leader."))),
             None => Err(Failure::not_found(format!("Topic {} has no partition {partition}.", self.name))),
         }
     }
 
     pub(crate) fn offline(&self) -> usize {
-        self.partitions.values().filter(|partition| partition.leader_id < 0).count()
+        self.partitions.values().filter(|partition| partition.leader_id < NodeId(0)).count()
     }
 
     pub(crate) fn under_replicated(&self) -> usize {
@@ -85,7 +85,9 @@ impl Topic {
     /// The same, optionally for a reader of committed records.
     pub(crate) async fn visible_offsets(&self, client: &Client, timestamp: i64, is_committed: bool) -> Offsets {
         let mut by_leader = BTreeMap::<_, Vec<_>>::new();
-        for (&partition_index, partition) in self.partitions.iter().filter(|(_, partition)| partition.leader_id >= 0) {
+        for (&partition_index, partition) in
+            self.partitions.iter().filter(|(_, partition)| partition.leader_id >= NodeId(0))
+        {
             let wanted = ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
             by_leader.entry(partition.leader_id).or_default().push(wanted);
         }
@@ -97,10 +99,10 @@ impl Topic {
                 topics: vec![ListOffsetsTopic { name: (&self.name).into(), partitions: partitions.clone() }],
                 ..Default::default()
             };
-            match client.call(Destination::Node(NodeId(leader)), request).await.map_err(Failure::from) {
+            match client.call(Destination::Node(leader), request).await.map_err(Failure::from) {
                 Ok(response) => {
                     for found in response.topics.iter().flat_map(|topic| &topic.partitions) {
-                        offsets.insert(found.partition_index, check(found.error_code, None).map(|()| found.offset));
+                        offsets.insert(found.partition_index, check(found.error_code, None).map(|()| found.offset.0));
                     }
                 }
                 Err(failure) => offsets.extend(partitions.iter().map(|it| (it.partition_index, Err(failure.clone())))),

@@ -75,10 +75,10 @@ impl Topic<'_> {
             let message = format!("Topic {name} has {count} partitions; give the registry a topic with exactly one.");
             return Err(Code::Store.because(message));
         };
-        if partition.leader_id < 0 {
+        if partition.leader_id < NodeId(0) {
             self.check("Read", ErrorCode::LEADER_NOT_AVAILABLE)?;
         }
-        let (node, epoch) = (NodeId(partition.leader_id), LeaderEpoch(partition.leader_epoch));
+        let (node, epoch) = (partition.leader_id, partition.leader_epoch);
         Ok(Some(Leader { node, epoch, topic_id: topic.topic_id }))
     }
 
@@ -144,7 +144,7 @@ impl Topic<'_> {
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
         let found = only(only(self.client.call(Destination::Node(leader.node), request).await?.topics)?.partitions)?;
         self.check("Read", found.error_code)?;
-        Ok(Offset(found.offset))
+        Ok(found.offset)
     }
 
     /// The batches from an offset on, without waiting for new ones. `None` if the offset is not in the log.
@@ -173,7 +173,7 @@ impl Topic<'_> {
                 Err(error) => return Err(unreadable(from, error)),
             }
         }
-        Ok(Some(Fetched { batches, high_watermark: Offset(partition.high_watermark) }))
+        Ok(Some(Fetched { batches, high_watermark: partition.high_watermark }))
     }
 
     /// Appends the records as one batch if the log still ends at `end`. False if another instance came first.
@@ -193,7 +193,7 @@ impl Topic<'_> {
             return Ok(false);
         }
         self.check("Write", appended.error_code)?;
-        if appended.base_offset != end.0 {
+        if appended.base_offset != end {
             return Err(Code::Store.because(format!(
                 "Another program wrote to topic {} at the same time. Stop it, and check this subject.",
                 self.name

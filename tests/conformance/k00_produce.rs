@@ -1,7 +1,7 @@
 //! Produce in each version.
 
 use bytes::Bytes;
-use corelane_core::base::{Offset, Uuid};
+use corelane_core::base::{Offset, Timestamp, Uuid};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::record::legacy::{Format, down_convert};
 use corelane_simulation::client::Link;
@@ -30,12 +30,12 @@ pub(crate) async fn produce(version: i16, link: &mut Link) {
         let part = &found.partition_responses[0];
         let base_offset = i64::try_from(number).expect("is small") * 3;
         assert_eq!(
-            (part.index, part.error_code, part.base_offset),
+            (part.index, part.error_code, part.base_offset.0),
             (0, ErrorCode::NONE, base_offset),
             "Produce {version}"
         );
-        assert_eq!(part.log_append_time_ms, -1, "the topic keeps the producer's timestamps");
-        assert_eq!(part.log_start_offset, if version >= 5 { 0 } else { -1 });
+        assert_eq!(part.log_append_time_ms, Timestamp::NONE, "the topic keeps the producer's timestamps");
+        assert_eq!(part.log_start_offset, Offset(if version >= 5 { 0 } else { -1 }));
         assert!(part.record_errors.is_empty() && part.error_message.is_none());
     }
     // Without an answer: what is answered next is the next request.
@@ -64,7 +64,7 @@ pub(crate) async fn produce(version: i16, link: &mut Link) {
         let request = produce_request(version, topic, index, records, acks);
         let answer = link.call(version, &request).await.expect("is answered");
         let part = &answer.responses[0].partition_responses[0];
-        assert_eq!((part.error_code, part.base_offset), (code, -1), "Produce {version}");
+        assert_eq!((part.error_code, part.base_offset.0), (code, -1), "Produce {version}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! Fetch in each version.
 
-use corelane_core::base::Uuid;
+use corelane_core::base::{NodeId, Offset, Uuid};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::FetchRequest;
 use corelane_simulation::client::Link;
@@ -14,15 +14,15 @@ pub(crate) async fn fetch(version: i16, link: &mut Link) {
     let part = fetch_one(link, version, &topic, 1, 3).await;
     let stable = if version >= 4 { 6 } else { -1 };
     assert_eq!(
-        (part.error_code, part.high_watermark, part.last_stable_offset),
+        (part.error_code, part.high_watermark.0, part.last_stable_offset.0),
         (ErrorCode::NONE, 6, stable),
         "Fetch {version}"
     );
-    assert_eq!(part.log_start_offset, if version >= 5 { 0 } else { -1 });
+    assert_eq!(part.log_start_offset, Offset(if version >= 5 { 0 } else { -1 }));
     if version >= 4 {
         assert_eq!(part.aborted_transactions, None, "the reader did not ask for committed records");
     }
-    assert_eq!(part.preferred_read_replica, -1);
+    assert_eq!(part.preferred_read_replica, NodeId::NONE);
     assert_eq!(read_back(version, part.records), (3, vec!["second".to_owned(); 3]));
     // The end is no error, and an offset in the middle brings the batch around it; messages are each by themselves.
     let part = fetch_one(link, version, &topic, 1, 6).await;
@@ -31,7 +31,7 @@ pub(crate) async fn fetch(version: i16, link: &mut Link) {
     assert_eq!(read_back(version, part.records).0, if version >= 4 { 3 } else { 4 });
     let part = fetch_one(link, version, &topic, 1, 7).await;
     assert_eq!(part.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
-    assert_eq!((part.high_watermark, part.last_stable_offset), (-1, -1), "unknown beside an error");
+    assert_eq!((part.high_watermark.0, part.last_stable_offset.0), (-1, -1), "unknown beside an error");
     let part = fetch_one(link, version, &topic, 2, 0).await;
     assert_eq!(part.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let nowhere = Topic { name: "nowhere".into(), id: Uuid([9; 16]) };

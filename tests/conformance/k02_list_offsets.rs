@@ -30,7 +30,7 @@ pub(crate) async fn list_offsets(version: i16, link: &mut Link) {
         let answer = link.call(version, &request).await.expect("is answered");
         assert_eq!(*answer.topics[0].name, *topic.name);
         let part = &answer.topics[0].partitions[0];
-        let found = (part.error_code, part.timestamp, part.offset, part.leader_epoch);
+        let found = (part.error_code, part.timestamp.0, part.offset.0, part.leader_epoch.0);
         assert_eq!(found, expected, "ListOffsets {version} for {timestamp}");
     }
     for (name, partitions, code) in [
@@ -79,11 +79,8 @@ pub(crate) async fn list_segments(link: &mut Link) {
         }
         let answer = link.call(0, &wanted(timestamp, count_max)).await.expect("is answered");
         let part = &answer.topics[0].partitions[0];
-        assert_eq!(
-            (part.error_code, &part.old_style_offsets[..]),
-            (ErrorCode::NONE, expected),
-            "{timestamp}, at most {count_max}"
-        );
+        let offsets: Vec<i64> = part.old_style_offsets.iter().map(|offset| offset.0).collect();
+        assert_eq!((part.error_code, &offsets[..]), (ErrorCode::NONE, expected), "{timestamp}, at most {count_max}");
     }
     let answer = link.call(0, &wanted(-3, 1)).await.expect("is answered");
     assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::UNSUPPORTED_VERSION);

@@ -1,6 +1,6 @@
 //! Metadata in each version.
 
-use corelane_core::base::Uuid;
+use corelane_core::base::{LeaderEpoch, NodeId, Uuid};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{MetadataRequest, metadata_request, metadata_response};
 use corelane_simulation::client::Link;
@@ -20,10 +20,10 @@ pub(crate) async fn metadata(version: i16, link: &mut Link) {
     assert_eq!(answer.brokers.len(), 1);
     let broker = &answer.brokers[0];
     assert_eq!((&*broker.host, broker.port), ("127.0.0.1", 9092));
-    assert_eq!(answer.controller_id, if version >= 1 { broker.node_id } else { -1 });
+    assert_eq!(answer.controller_id, if version >= 1 { broker.node_id } else { NodeId::NONE });
     assert_eq!(answer.cluster_id.is_some(), version >= 2);
     assert_eq!(answer.topics.len(), 1);
-    check_topic(version, &answer.topics[0], &topic, broker.node_id);
+    check_topic(version, &answer.topics[0], &topic, broker.node_id.0);
 
     // All topics; none; one that is made by asking for it; one that must not be.
     let all = if version == 0 { Some(Vec::new()) } else { None };
@@ -83,11 +83,12 @@ fn check_topic(version: i16, found: &metadata_response::MetadataResponseTopic, t
     );
     assert_eq!(found.topic_id, if version >= 10 { topic.id } else { Uuid::ZERO });
     assert_eq!(found.topic_authorized_operations, NO_OPERATIONS);
-    let indexes: Vec<i32> = found.partitions.iter().map(|partition| partition.partition_index).collect();
+    let indexes: Vec<i32> = found.partitions.iter().map(|partition| partition.partition_index.0).collect();
     assert_eq!(indexes, [0, 1]);
+    let node = NodeId(node);
     for partition in &found.partitions {
         assert_eq!((partition.error_code, partition.leader_id), (ErrorCode::NONE, node));
-        assert_eq!(partition.leader_epoch, if version >= 7 { 0 } else { -1 });
+        assert_eq!(partition.leader_epoch, LeaderEpoch(if version >= 7 { 0 } else { -1 }));
         assert_eq!((&*partition.replica_nodes, &*partition.isr_nodes), (&[node][..], &[node][..]));
         assert!(partition.offline_replicas.is_empty());
     }

@@ -32,6 +32,6 @@ pub(crate) async fn find_coordinator(version: i16, link: &mut Link) {
             (answer.error_code, answer.node_id, answer.host.clone())
         };
         assert_eq!(error, code);
-        assert_eq!((node, host.is_empty()), if code.is_none() { (NODE, false) } else { (-1, true) });
+        assert_eq!((node.0, host.is_empty()), if code.is_none() { (NODE, false) } else { (-1, true) });
     }
 }

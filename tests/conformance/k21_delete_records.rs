@@ -14,7 +14,7 @@ async fn first_offset(link: &mut Link, topic: &Topic) -> i64 {
         partitions: vec![list_offsets_request::ListOffsetsPartition { timestamp: -2, ..Default::default() }],
     };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![asked], ..Default::default() };
-    link.call(7, &request).await.expect("is answered").topics[0].partitions[0].offset
+    link.call(7, &request).await.expect("is answered").topics[0].partitions[0].offset.0
 }
 
 pub(crate) async fn delete_records(version: i16, link: &mut Link) {
@@ -35,7 +35,7 @@ pub(crate) async fn delete_records(version: i16, link: &mut Link) {
         let request = DeleteRecordsRequest { topics, timeout_ms: 1_000 };
         let answer = link.call(version, &request).await.expect("is answered");
         let found = &answer.topics[0].partitions[0];
-        assert_eq!((found.error_code, found.low_watermark), (code, low_watermark), "{name} {offset}");
+        assert_eq!((found.error_code, found.low_watermark.0), (code, low_watermark), "{name} {offset}");
     }
     assert_eq!(first_offset(link, &topic).await, 6);
     assert_eq!(append(link, &topic, 0, "goes on").await, 6);

@@ -31,7 +31,7 @@ pub(crate) async fn offset_for_leader_epoch(version: i16, link: &mut Link) {
         let request = OffsetForLeaderEpochRequest { replica_id: -1, topics };
         let answer = link.call(version, &request).await.expect("is answered");
         let part = &answer.topics[0].partitions[0];
-        let found = (part.error_code, part.leader_epoch, part.end_offset);
+        let found = (part.error_code, part.leader_epoch.0, part.end_offset.0);
         assert_eq!(found, expected, "{name}, epoch {leader_epoch} with {current_leader_epoch}");
     }
 }

@@ -1,5 +1,6 @@
 //! AddPartitionsToTxn in each version.
 
+use corelane_core::base::Offset;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::AddPartitionsToTxnRequest;
 use corelane_core::protocol::messages::add_partitions_to_txn_request::{
@@ -39,7 +40,7 @@ pub(crate) async fn add_partitions(version: i16, link: &mut Link) {
     }
     assert_eq!(write(link, PRODUCE_ADDED, &producer, &topic, 0).await, ErrorCode::NONE);
     assert_eq!(end(link, END_KEEPS_EPOCH, &producer, true).await.error_code, ErrorCode::NONE);
-    assert_eq!(read_committed(link, &topic).await.high_watermark, 2);
+    assert_eq!(read_committed(link, &topic).await.high_watermark, Offset(2));
 }
 
 /// What the leader of a partition asks for a producer that writes there.
@@ -58,7 +59,7 @@ async fn ask_as_leader(version: i16, link: &mut Link) {
     assert_eq!(asked(link, version, &producer, verify, &[(name, 0)]).await, answer(ErrorCode::NONE));
     assert_eq!(write(link, PRODUCE_ADDING, &producer, &topic, 0).await, ErrorCode::NONE);
     assert_eq!(end(link, END_RAISES_EPOCH, &producer, true).await.error_code, ErrorCode::NONE);
-    assert_eq!(read_committed(link, &topic).await.high_watermark, 2);
+    assert_eq!(read_committed(link, &topic).await.high_watermark, Offset(2));
 }
 
 async fn asked(

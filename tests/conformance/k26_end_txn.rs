@@ -1,5 +1,6 @@
 //! EndTxn in each version.
 
+use corelane_core::base::Offset;
 use corelane_core::protocol::ErrorCode;
 use corelane_simulation::client::Link;
 
@@ -37,13 +38,13 @@ pub(crate) async fn end_txn(version: i16, link: &mut Link) {
         let ended = end(link, version, &producer, committed).await;
         assert_eq!(ended.error_code, ErrorCode::NONE);
         if raises {
-            assert_eq!((ended.producer_id, ended.producer_epoch), (producer.id, producer.epoch + 1));
-            producer.epoch = ended.producer_epoch;
+            assert_eq!((ended.producer_id.0, ended.producer_epoch.0), (producer.id, producer.epoch + 1));
+            producer.epoch = ended.producer_epoch.0;
         } else {
-            assert_eq!((ended.producer_id, ended.producer_epoch), (-1, -1), "not told in this version");
+            assert_eq!((ended.producer_id.0, ended.producer_epoch.0), (-1, -1), "not told in this version");
         }
         let part = read_committed(link, &topic).await;
-        assert_eq!(part.high_watermark, offset + 2, "a record and a marker");
+        assert_eq!(part.high_watermark, Offset(offset + 2), "a record and a marker");
         assert_eq!(aborted(&part), if committed { vec![] } else { vec![(producer.id, offset)] });
     }
 }

@@ -37,5 +37,5 @@ pub(crate) async fn write_txn_markers(version: i16, link: &mut Link) {
         assert_eq!((part.partition_index, part.error_code), (index, code), "{epoch} {coordinator_epoch}");
     }
     let part = read_committed(link, &topic).await;
-    assert_eq!((part.high_watermark, aborted(&part)), (2, vec![(producer.id, 0)]));
+    assert_eq!((part.high_watermark.0, aborted(&part)), (2, vec![(producer.id, 0)]));
 }

@@ -20,7 +20,7 @@ pub(crate) async fn describe_log_dirs(version: i16, link: &mut Link) {
     assert!(directory.log_dir.starts_with('/'));
     assert_eq!(directory.topics.len(), 1);
     let [partition] = directory.topics[0].partitions.as_slice() else { panic!("one of the two exists") };
-    assert_eq!((partition.partition_index, partition.offset_lag, partition.is_future_key), (1, 0, false));
+    assert_eq!((partition.partition_index.0, partition.offset_lag, partition.is_future_key), (1, 0, false));
     assert!(partition.partition_size > 61, "a batch is there");
     let tells_space = version >= 4;
     assert_eq!((directory.total_bytes > 0, directory.usable_bytes > 0), (tells_space, tells_space));

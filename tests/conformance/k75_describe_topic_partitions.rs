@@ -1,5 +1,6 @@
 //! DescribeTopicPartitions in each version.
 
+use corelane_core::base::PartitionIndex;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{DescribeTopicPartitionsRequest, describe_topic_partitions_request};
 use corelane_simulation::client::Link;
@@ -20,7 +21,8 @@ pub(crate) async fn describe_topic_partitions(version: i16, link: &mut Link) {
         (ErrorCode::NONE, Some(&*topic.name), topic.id)
     );
     assert_eq!(found.topic_authorized_operations, TOPIC_OPERATIONS);
-    let leaders: Vec<_> = found.partitions.iter().map(|p| (p.partition_index, p.leader_id, p.leader_epoch)).collect();
+    let leaders: Vec<_> =
+        found.partitions.iter().map(|p| (p.partition_index.0, p.leader_id, p.leader_epoch.0)).collect();
     let node = found.partitions[0].leader_id;
     assert_eq!(leaders, [(0, node, 0), (1, node, 0)]);
     assert!(found.partitions.iter().all(|p| p.replica_nodes == [node] && p.isr_nodes == [node]));
@@ -31,7 +33,7 @@ pub(crate) async fn describe_topic_partitions(version: i16, link: &mut Link) {
         partition_index: cursor.partition_index,
     };
     let answer = link.call(version, &asked(&[&topic.name], 2, Some(cursor))).await.expect("is answered");
-    assert_eq!(answer.topics[0].partitions[0].partition_index, 2);
+    assert_eq!(answer.topics[0].partitions[0].partition_index, PartitionIndex(2));
     assert_eq!(answer.next_cursor, None);
     let answer = link.call(version, &asked(&["nowhere"], 2, None)).await.expect("is answered");
     assert_eq!(answer.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);

@@ -69,7 +69,7 @@ mod transactions;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use corelane_core::base::{Timestamp, Uuid};
+use corelane_core::base::{PartitionIndex, Timestamp, Uuid};
 use corelane_core::protocol::messages::{
     ApiVersionsRequest, CreateTopicsRequest, FetchRequest, ProduceRequest, create_topics_request, fetch_request,
     fetch_response, produce_request,
@@ -266,7 +266,7 @@ async fn append(link: &mut Link, topic: &Topic, index: i32, value: &str) -> i64 
     let answer = link.call(13, &produce_request(13, topic, index, batch(value), -1)).await.expect("is answered");
     let part = &answer.responses[0].partition_responses[0];
     assert_eq!(part.error_code, ErrorCode::NONE);
-    part.base_offset
+    part.base_offset.0
 }
 
 fn fetch_request(version: i16, topic: &Topic, index: i32, offset: i64) -> FetchRequest {
@@ -306,7 +306,7 @@ async fn fetch_one(
         assert_eq!(*found.topic, *topic.name);
     }
     assert_eq!(found.partitions.len(), 1);
-    assert_eq!(found.partitions[0].partition_index, index);
+    assert_eq!(found.partitions[0].partition_index, PartitionIndex(index));
     found.partitions[0].clone()
 }
 

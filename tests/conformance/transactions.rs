@@ -68,7 +68,7 @@ pub(crate) async fn producer(link: &mut Link, transactional_id: String) -> Produ
     found(link, &transactional_id).await;
     let answer = init(link, 5, &transactional_id, TIMEOUT_MS).await;
     assert_eq!(answer.error_code, ErrorCode::NONE);
-    Producer { transactional_id, id: answer.producer_id, epoch: answer.producer_epoch }
+    Producer { transactional_id, id: answer.producer_id.0, epoch: answer.producer_epoch.0 }
 }
 
 fn add_request(producer: &Producer, partitions: &[(&str, i32)]) -> AddPartitionsToTxnRequest {
@@ -147,14 +147,14 @@ pub(crate) async fn read_committed(link: &mut Link, topic: &Topic) -> fetch_resp
         let mut run = part.records.unwrap_or_default();
         while !run.is_empty() {
             let batch = Batch::split_from(&mut run).expect("a whole batch");
-            assert!(batch.header().last_offset().0 < part.last_stable_offset, "what is open is not read");
+            assert!(batch.header().last_offset().0 < part.last_stable_offset.0, "what is open is not read");
         }
     }
 }
 
 pub(crate) fn aborted(part: &fetch_response::PartitionData) -> Vec<(i64, i64)> {
     let aborted = part.aborted_transactions.iter().flatten();
-    aborted.map(|aborted| (aborted.producer_id, aborted.first_offset)).collect()
+    aborted.map(|aborted| (aborted.producer_id.0, aborted.first_offset.0)).collect()
 }
 
 fn commit_request(producer: &Producer, group: &str, topic: &Topic) -> TxnOffsetCommitRequest {

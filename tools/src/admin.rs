@@ -130,7 +130,7 @@ impl Admin {
             if !topic.error_code.is_none() {
                 return Err(Failure::of_topic(name, topic.error_code, ""));
             }
-            partitions.extend(topic.partitions.iter().map(|each| TopicPartition::new(name, each.partition_index)));
+            partitions.extend(topic.partitions.iter().map(|each| TopicPartition::new(name, each.partition_index.0)));
         }
         partitions.sort();
         Ok(partitions)
@@ -199,8 +199,8 @@ impl Admin {
             for topic in self.call(Destination::Node(node), request)?.topics {
                 for part in topic.partitions {
                     let code = part.error_code;
-                    let offset = (part.offset >= 0).then_some(Offset(part.offset));
-                    let offset = FoundOffset { offset, timestamp: Timestamp(part.timestamp) };
+                    let offset = (part.offset >= Offset(0)).then_some(part.offset);
+                    let offset = FoundOffset { offset, timestamp: part.timestamp };
                     let at = TopicPartition::new(&topic.name, part.partition_index);
                     found.insert(at, if code.is_none() { Ok(offset) } else { Err(code) });
                 }
@@ -208,4 +208,9 @@ impl Admin {
         }
         Ok(found)
     }
+}
+
+/// Node ids as the numbers that plans and JSON output hold.
+pub(crate) fn numbers(nodes: &[NodeId]) -> Vec<i32> {
+    nodes.iter().map(|node| node.0).collect()
 }

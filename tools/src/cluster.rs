@@ -151,13 +151,13 @@ fn describe(admin: &mut Admin, json: bool) -> Result<(), Failure> {
     }
     let response = ask_cluster(admin)?;
     let brokers = response.brokers.iter().map(|broker| Broker {
-        id: broker.broker_id,
+        id: broker.broker_id.0,
         host: broker.host.to_string(),
         port: broker.port,
         rack: broker.rack.as_ref().map(ToString::to_string),
     });
     if json {
-        let (cluster_id, controller) = (response.cluster_id.to_string(), response.controller_id);
+        let (cluster_id, controller) = (response.cluster_id.to_string(), response.controller_id.0);
         return print_json([Row { cluster_id, controller, brokers: brokers.collect() }]);
     }
     line(format!("Cluster ID: {}", response.cluster_id))?;
@@ -220,7 +220,7 @@ pub(crate) fn api_versions(admin: &mut Admin, json: bool) -> Result<(), Failure>
     }
     let metadata = admin.metadata(Some(&[]))?;
     for broker in metadata.brokers {
-        let mut served = ask_versions(admin, Destination::Node(NodeId(broker.node_id)))?.api_keys;
+        let mut served = ask_versions(admin, Destination::Node(broker.node_id))?.api_keys;
         served.sort_by_key(|api| api.api_key);
         let rows: Vec<Row> = served
             .iter()
@@ -231,7 +231,7 @@ pub(crate) fn api_versions(admin: &mut Admin, json: bool) -> Result<(), Failure>
                     (version >= api.min_version.max(*ours.start())).then_some(version)
                 });
                 Row {
-                    broker: broker.node_id,
+                    broker: broker.node_id.0,
                     key: api.api_key,
                     api: known.map(ApiKey::name),
                     min_version: api.min_version,
@@ -344,7 +344,7 @@ impl QuorumNode {
             false => format!("{name}://{host}:{port}"),
         };
         Self {
-            id: replica.replica_id,
+            id: replica.replica_id.0,
             directory_id: replica.replica_directory_id.to_string(),
             endpoints: listeners
                 .iter()
@@ -389,12 +389,12 @@ pub(crate) fn quorum_status(admin: &mut Admin, json: bool) -> Result<(), Failure
     };
     let row = Row {
         cluster_id,
-        leader_id: quorum.leader_id,
-        leader_epoch: quorum.leader_epoch,
-        high_watermark: quorum.high_watermark,
+        leader_id: quorum.leader_id.0,
+        leader_epoch: quorum.leader_epoch.0,
+        high_watermark: quorum.high_watermark.0,
         max_follower_lag: followers().map(|each| leader.log_end_offset - each.log_end_offset).max().unwrap_or(0),
         max_follower_lag_time_ms: followers()
-            .map(|each| leader.last_caught_up_timestamp - each.last_caught_up_timestamp)
+            .map(|each| leader.last_caught_up_timestamp.0 - each.last_caught_up_timestamp.0)
             .max()
             .unwrap_or(0),
         current_voters: quorum.current_voters.iter().map(voter).collect(),
@@ -433,14 +433,14 @@ pub(crate) fn quorum_replication(admin: &mut Admin, human_readable: bool, json: 
         status: &'static str,
     }
     let (quorum, _) = ask_quorum(admin)?;
-    let leader_end = leader_state(&quorum).map_or(0, |leader| leader.log_end_offset);
+    let leader_end = leader_state(&quorum).map_or(0, |leader| leader.log_end_offset.0);
     let row = |replica: &ReplicaState, status: &'static str| Row {
-        node_id: replica.replica_id,
+        node_id: replica.replica_id.0,
         directory_id: replica.replica_directory_id.to_string(),
-        log_end_offset: replica.log_end_offset,
-        lag: leader_end - replica.log_end_offset,
-        last_fetch_timestamp: replica.last_fetch_timestamp,
-        last_caught_up_timestamp: replica.last_caught_up_timestamp,
+        log_end_offset: replica.log_end_offset.0,
+        lag: leader_end - replica.log_end_offset.0,
+        last_fetch_timestamp: replica.last_fetch_timestamp.0,
+        last_caught_up_timestamp: replica.last_caught_up_timestamp.0,
         status,
     };
     let is_leader = |replica: &&ReplicaState| replica.replica_id == quorum.leader_id;

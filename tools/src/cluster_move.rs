@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde::Serialize;
 
-use crate::admin::{Admin, TopicPartition};
+use crate::admin::{Admin, TopicPartition, numbers};
 use crate::failure::Failure;
 use crate::output::{line, note, print_json, table};
 use crate::reassignment::plan::{Layout, NoPlace, Step};
@@ -186,9 +186,9 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout,
             return Err(Failure::of_topic(name, topic.error_code, ""));
         }
         let partitions = topic.partitions.into_iter();
-        before
-            .replicas
-            .extend(partitions.map(|each| (TopicPartition::new(name, each.partition_index), each.replica_nodes)));
+        before.replicas.extend(
+            partitions.map(|each| (TopicPartition::new(name, each.partition_index.0), numbers(&each.replica_nodes))),
+        );
     }
     let to: BTreeSet<i32> = if arguments.to.is_empty() { &there } else { &arguments.to }.iter().copied().collect();
     let from: BTreeSet<i32> = arguments.from.iter().copied().collect();

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use corelane_core::base::NodeId;
 use corelane_core::client::Destination;
 use corelane_core::protocol::messages::DescribeClusterRequest;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use serde::Serialize;
 
-use crate::admin::Admin;
+use crate::admin::{Admin, numbers};
 use crate::cluster::ask_quorum;
 use crate::failure::Failure;
 use crate::output::{line, print_json, table};
@@ -104,7 +105,7 @@ fn ask(admin: &mut Admin) -> Result<Status, Failure> {
     let (quorum, _) = ask_quorum(admin)?;
     let end = quorum.current_voters.iter().map(|voter| voter.log_end_offset).max().unwrap_or_default();
     let controllers = quorum.current_voters.iter().map(|voter| Controller {
-        id: voter.replica_id,
+        id: voter.replica_id.0,
         leads: voter.replica_id == quorum.leader_id,
         lag: end - voter.log_end_offset,
     });
@@ -116,21 +117,21 @@ fn ask(admin: &mut Admin) -> Result<Status, Failure> {
             for replica in &partition.replica_nodes {
                 *replicas.entry(*replica).or_insert(0) += 1;
             }
-            if partition.leader_id < 0 || partition.isr_nodes.len() < partition.replica_nodes.len() {
+            if partition.leader_id < NodeId(0) || partition.isr_nodes.len() < partition.replica_nodes.len() {
                 lacking.push(Lacking {
                     topic: topic.name.as_deref().unwrap_or_default().to_owned(),
-                    partition: partition.partition_index,
-                    leader: (partition.leader_id >= 0).then_some(partition.leader_id),
-                    replicas: partition.replica_nodes.clone(),
-                    in_sync: partition.isr_nodes.clone(),
+                    partition: partition.partition_index.0,
+                    leader: (partition.leader_id >= NodeId(0)).then_some(partition.leader_id.0),
+                    replicas: numbers(&partition.replica_nodes),
+                    in_sync: numbers(&partition.isr_nodes),
                 });
             }
         }
     }
     lacking.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    let count = |counts: &BTreeMap<i32, usize>, id: i32| counts.get(&id).copied().unwrap_or_default();
+    let count = |counts: &BTreeMap<NodeId, usize>, id: NodeId| counts.get(&id).copied().unwrap_or_default();
     let broker = |broker: &DescribeClusterBroker| Broker {
-        id: broker.broker_id,
+        id: broker.broker_id.0,
         host: broker.host.to_string(),
         port: broker.port,
         rack: broker.rack.as_ref().map(ToString::to_string),

@@ -101,7 +101,7 @@ impl Query {
         let mut wanted = BTreeMap::new();
         for topic in topics.iter().filter(|topic| !(self.exclude_internal_topics && topic.is_internal)) {
             for partition in &topic.partitions {
-                let at = TopicPartition::new(topic.name.as_deref().unwrap_or_default(), partition.partition_index);
+                let at = TopicPartition::new(topic.name.as_deref().unwrap_or_default(), partition.partition_index.0);
                 if is_wanted(&at) && (self.partitions.is_empty() || self.partitions.contains(&at.partition)) {
                     wanted.insert(at, self.time);
                 }

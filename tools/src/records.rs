@@ -126,7 +126,7 @@ pub(crate) fn delete(
         for topic in admin.call(Destination::Node(node), request)?.topics {
             for part in topic.partitions {
                 let code = part.error_code;
-                let outcome = if code.is_none() { Ok(part.low_watermark) } else { Err(code) };
+                let outcome = if code.is_none() { Ok(part.low_watermark.0) } else { Err(code) };
                 outcomes.insert(TopicPartition::new(&topic.name, part.partition_index), outcome);
             }
         }

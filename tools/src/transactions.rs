@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
-use corelane_core::base::NodeId;
+use corelane_core::base::{NodeId, Offset};
 use corelane_core::client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_producers_request::TopicRequest;
@@ -345,9 +345,9 @@ fn places_on(admin: &mut Admin, broker: NodeId) -> Result<Places, Failure> {
     known_broker(admin, broker)?;
     let topics = admin.topics(None)?;
     let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |each| (topic, each)));
-    let here = partitions.filter(|(_, each)| each.replica_nodes.contains(&broker.0));
+    let here = partitions.filter(|(_, each)| each.replica_nodes.contains(&broker));
     let name = |topic: &MetadataResponseTopic| topic.name.as_deref().unwrap_or_default().to_owned();
-    let here = here.map(|(topic, each)| TopicPartition::new(&name(topic), each.partition_index));
+    let here = here.map(|(topic, each)| TopicPartition::new(&name(topic), each.partition_index.0));
     Ok(BTreeMap::from([(broker, here.collect())]))
 }
 
@@ -405,13 +405,13 @@ fn print_producers(found: &Producers, json: bool) -> Result<(), Failure> {
         .map(|(at, producer)| ProducerRow {
             topic: &at.topic,
             partition: at.partition,
-            producer_id: producer.producer_id,
+            producer_id: producer.producer_id.0,
             producer_epoch: producer.producer_epoch,
             coordinator_epoch: (producer.coordinator_epoch >= 0).then_some(producer.coordinator_epoch),
-            last_sequence: producer.last_sequence,
-            last_timestamp: producer.last_timestamp,
-            transaction_start_offset: (producer.current_txn_start_offset >= 0)
-                .then_some(producer.current_txn_start_offset),
+            last_sequence: producer.last_sequence.0,
+            last_timestamp: producer.last_timestamp.0,
+            transaction_start_offset: (producer.current_txn_start_offset >= Offset(0))
+                .then_some(producer.current_txn_start_offset.0),
         })
         .collect();
     if json {
@@ -447,13 +447,13 @@ fn print_producers(found: &Producers, json: bool) -> Result<(), Failure> {
 /// there (KIP-664).
 fn hanging(admin: &mut Admin, places: &Places, age_ms: i64) -> Result<Producers, Failure> {
     let now = wall_clock().0;
-    let is_old = |producer: &ProducerState| now.saturating_sub(producer.last_timestamp) >= age_ms;
+    let is_old = |producer: &ProducerState| now.saturating_sub(producer.last_timestamp.0) >= age_ms;
     let mut candidates = producers(admin, places)?;
-    candidates.retain(|(_, producer)| producer.current_txn_start_offset >= 0 && is_old(producer));
+    candidates.retain(|(_, producer)| producer.current_txn_start_offset >= Offset(0) && is_old(producer));
     if candidates.is_empty() {
         return Ok(candidates);
     }
-    let ids: BTreeSet<i64> = candidates.iter().map(|(_, producer)| producer.producer_id).collect();
+    let ids: BTreeSet<i64> = candidates.iter().map(|(_, producer)| producer.producer_id.0).collect();
     let mut transactional_ids: BTreeMap<i64, String> = BTreeMap::new();
     for node in admin.brokers()? {
         let request = ListTransactionsRequest {
@@ -469,14 +469,14 @@ fn hanging(admin: &mut Admin, places: &Places, age_ms: i64) -> Result<Producers,
     }
     let mut found = Vec::new();
     for (at, producer) in candidates {
-        let known = match transactional_ids.get(&producer.producer_id) {
+        let known = match transactional_ids.get(&producer.producer_id.0) {
             None => None,
             Some(id) => Some(state_of(admin, id)?),
         };
         let is_known = known.is_some_and(|state| {
             let takes_part =
                 state.topics.iter().any(|topic| *topic.topic == *at.topic && topic.partitions.contains(&at.partition));
-            state.producer_id == producer.producer_id && takes_part
+            state.producer_id == producer.producer_id.0 && takes_part
         });
         if !is_known {
             found.push((at, producer));
@@ -504,7 +504,7 @@ struct Ended {
 fn who_began(admin: &mut Admin, at: &TopicPartition, offset: i64) -> Result<Ended, Failure> {
     let places = places(admin, std::slice::from_ref(at), None)?;
     let found = producers(admin, &places)?;
-    let begins_there = |(_, producer): &&(_, ProducerState)| producer.current_txn_start_offset == offset;
+    let begins_there = |(_, producer): &&(_, ProducerState)| producer.current_txn_start_offset == Offset(offset);
     let Some((_, producer)) = found.iter().find(begins_there) else {
         return Err(Failure::new(format!("{at}: no open transaction begins at offset {offset}")).remedy(format!(
             "`corelane transactions producers {}:{}` prints those that are open.",
@@ -512,7 +512,7 @@ fn who_began(admin: &mut Admin, at: &TopicPartition, offset: i64) -> Result<Ende
         )));
     };
     Ok(Ended {
-        id: producer.producer_id,
+        id: producer.producer_id.0,
         epoch: i16::try_from(producer.producer_epoch).unwrap_or(-1),
         // No coordinator has ended anything of it there yet: any may.
         coordinator_epoch: producer.coordinator_epoch.max(0),

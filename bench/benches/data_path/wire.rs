@@ -2,10 +2,10 @@
 //!
 //! Neither touches a payload, so the unit is partitions and not bytes.
 
-use corelane_core::base::Uuid;
 use std::hint::black_box;
 
 use bytes::Bytes;
+use corelane_core::base::{Offset, PartitionIndex, Uuid};
 use corelane_core::protocol::Message;
 use corelane_core::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -71,11 +71,11 @@ fn decode(bytes: &Bytes) -> ProduceRequest {
 }
 
 fn fetch_response(partitions: i32, records: &Bytes) -> FetchResponse {
-    let partition = |partition_index| PartitionData {
-        partition_index,
-        high_watermark: 1_000_000,
-        last_stable_offset: 1_000_000,
-        log_start_offset: 0,
+    let partition = |index| PartitionData {
+        partition_index: PartitionIndex(index),
+        high_watermark: Offset(1_000_000),
+        last_stable_offset: Offset(1_000_000),
+        log_start_offset: Offset(0),
         records: Some(records.clone()),
         ..Default::default()
     };

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::response::Response;
+use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 use super::settings::{self, Setting};
@@ -38,14 +39,14 @@ pub(super) async fn overview(context: Context) -> Result<Response> {
     let partitions: Vec<_> = topics.iter().flat_map(|topic| topic.partitions.values()).collect();
     let mut brokers = Vec::new();
     for broker in metadata.brokers {
-        let id = broker.node_id;
+        let id = broker.node_id.0;
         let directories = kafka::directories(&context.client, id).await;
         brokers.push(Broker {
             id,
             address: Text::new(&format!("{}:{}", broker.host, broker.port)),
             rack: Text::new(broker.rack.as_deref().unwrap_or(UNKNOWN)),
-            leaders: partitions.iter().filter(|partition| partition.leader_id == id).count(),
-            replicas: partitions.iter().filter(|partition| partition.replica_nodes.contains(&id)).count(),
+            leaders: partitions.iter().filter(|partition| partition.leader_id == NodeId(id)).count(),
+            replicas: partitions.iter().filter(|partition| partition.replica_nodes.contains(&broker.node_id)).count(),
             size: directories.map(|directories| Size(Some(directories.iter().map(log_bytes).sum()))),
         });
     }
@@ -80,7 +81,7 @@ struct Directory {
 
 pub(super) async fn show(context: Context) -> Result<Response> {
     let id: i32 = context.input.number("id")?;
-    if !context.client.metadata(Some(&[])).await?.brokers.iter().any(|broker| broker.node_id == id) {
+    if !context.client.metadata(Some(&[])).await?.brokers.iter().any(|broker| broker.node_id == NodeId(id)) {
         return Err(Failure::not_found(format!("The cluster has no running broker {id}.")));
     }
     let directory = |directory: DescribeLogDirsResult| Directory {

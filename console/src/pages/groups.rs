@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use askama::Template;
 use axum::response::Response;
 use corelane_client::Client;
-use corelane_core::base::NodeId;
 use corelane_core::client::{Destination, RequestError, decode_assignment};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
@@ -194,7 +193,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     let Context { client, input, .. } = &context;
     let (mut names, mut failures) = (BTreeSet::new(), Vec::new());
     for broker in client.metadata(Some(&[])).await?.brokers {
-        let response = client.call(Destination::Node(NodeId(broker.node_id)), ListGroupsRequest::default()).await;
+        let response = client.call(Destination::Node(broker.node_id), ListGroupsRequest::default()).await;
         match response.map_err(Failure::from).and_then(|it| check(it.error_code, None).map(|()| it.groups)) {
             Ok(groups) => names.extend(groups.iter().map(|group| Text::new(&group.group_id))),
             Err(failure) => failures.push(failure.about(format!("Groups of broker {} are missing", broker.node_id))),

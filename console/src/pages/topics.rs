@@ -73,7 +73,8 @@ pub(super) async fn list(context: Context) -> Result<Response> {
 async fn sizes(client: &Client, metadata: &MetadataResponse) -> Result<BTreeMap<Text, i64>> {
     let mut sizes = BTreeMap::new();
     for broker in &metadata.brokers {
-        for topic in kafka::directories(client, broker.node_id).await?.iter().flat_map(|directory| &directory.topics) {
+        for topic in kafka::directories(client, broker.node_id.0).await?.iter().flat_map(|directory| &directory.topics)
+        {
             let bytes: i64 = topic.partitions.iter().map(|partition| partition.partition_size).sum();
             *sizes.entry(Text::new(&topic.name)).or_default() += bytes;
         }
@@ -105,7 +106,7 @@ async fn describe(client: &Client, topic: &Topic) -> Vec<Partition> {
         let (start, end) = (starts.of(index).ok(), ends.of(index).ok());
         Partition {
             index,
-            leader: partition.leader_id,
+            leader: partition.leader_id.0,
             replicas: format::list(&partition.replica_nodes),
             in_sync: format::list(&partition.isr_nodes),
             start: Count(start),

@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
             self.pacer.charge(records.len()).await;
             if records.is_empty() {
                 // Compaction has left nothing between the offset and the end.
-                fetched.next = if self.is_committed { data.last_stable_offset } else { data.high_watermark };
+                fetched.next = if self.is_committed { data.last_stable_offset.0 } else { data.high_watermark.0 };
             }
             let mut aborted = Aborted::new(&data);
             for batch in Batches::new(records) {

@@ -13,6 +13,7 @@ const NEWTYPES: &[(&str, &str)] = &[
     ("i32", "PartitionIndex"),
     ("i16", "ProducerEpoch"),
     ("i64", "ProducerId"),
+    ("i32", "Sequence"),
     ("i64", "Timestamp"),
 ];
 

@@ -92,6 +92,11 @@ impl LeaderEpoch {
     pub const NONE: Self = Self(-1);
 }
 
+impl NodeId {
+    /// No node: the partition has no leader, or the field is not set.
+    pub const NONE: Self = Self(-1);
+}
+
 impl BrokerEpoch {
     /// No epoch: the broker was never registered, or the sender does not know.
     pub const NONE: Self = Self(-1);

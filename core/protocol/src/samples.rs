@@ -129,7 +129,7 @@ macro_rules! sample_newtypes {
 }
 
 sample_newtypes!(BrokerEpoch ErrorCode LeaderEpoch NodeId Offset PartitionEpoch PartitionIndex);
-sample_newtypes!(ProducerEpoch ProducerId Timestamp);
+sample_newtypes!(ProducerEpoch ProducerId Sequence Timestamp);
 
 impl Sample for bool {
     fn sample(source: &mut Source, _: i16) -> Self {

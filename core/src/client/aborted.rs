@@ -20,8 +20,7 @@ impl Aborted {
     #[must_use]
     pub fn new(part: &PartitionData) -> Self {
         let listed = part.aborted_transactions.as_deref().unwrap_or_default();
-        let mut upcoming: Vec<_> =
-            listed.iter().map(|entry| (Offset(entry.first_offset), ProducerId(entry.producer_id))).collect();
+        let mut upcoming: Vec<_> = listed.iter().map(|entry| (entry.first_offset, entry.producer_id)).collect();
         upcoming.sort_unstable_by(|a, b| b.cmp(a));
         Self { upcoming, open: BTreeSet::new() }
     }

@@ -208,8 +208,7 @@ pub(super) fn learn_coordinator(
     let refused =
         |code| RequestError::Refused { code, message: error_message.map_or_else(String::new, |m| m.to_string()) };
     check(error_code).map_err(refused)?;
-    let node = NodeId(node_id);
-    let port = u16::try_from(port).map_err(|_| RequestError::UnknownNode(node))?;
-    client.learn_broker(node, Address { host: host.to_string(), port });
-    Ok(node)
+    let port = u16::try_from(port).map_err(|_| RequestError::UnknownNode(node_id))?;
+    client.learn_broker(node_id, Address { host: host.to_string(), port });
+    Ok(node_id)
 }

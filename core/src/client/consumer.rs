@@ -349,10 +349,12 @@ impl Consumer {
             let Some(state) = self.partitions.get_mut(key) else { continue };
             state.position = match state.position {
                 Position::Start(StartOffset::BeforeEnd(records)) => {
-                    Position::At(Offset(part.offset.saturating_sub(records).max(0)))
+                    Position::At(Offset(part.offset.0.saturating_sub(records).max(0)))
                 }
-                Position::Start(StartOffset::Time(_)) if part.offset < 0 => Position::Start(StartOffset::Latest),
-                _ => Position::At(Offset(part.offset)),
+                Position::Start(StartOffset::Time(_)) if part.offset < Offset(0) => {
+                    Position::Start(StartOffset::Latest)
+                }
+                _ => Position::At(part.offset),
             };
         }
     }
@@ -383,7 +385,7 @@ impl Consumer {
             };
             let Some((name, _)) = asked.iter().find(|(name, _)| is_it(name)).cloned() else { continue };
             for part in topic.partitions {
-                let key = (name.clone(), PartitionIndex(part.partition_index));
+                let key = (name.clone(), part.partition_index);
                 if asked.contains(&key) {
                     self.handle_partition(now, client, &key, part);
                 }
@@ -400,8 +402,8 @@ impl Consumer {
         }
         state.unknown_since = None;
         state.end = Some(match self.options.isolation {
-            IsolationLevel::ReadUncommitted => Offset(part.high_watermark),
-            IsolationLevel::ReadCommitted => Offset(part.last_stable_offset),
+            IsolationLevel::ReadUncommitted => part.high_watermark,
+            IsolationLevel::ReadCommitted => part.last_stable_offset,
         });
         let mut aborted = Aborted::new(&part);
         let mut next = position;

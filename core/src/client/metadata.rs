@@ -129,24 +129,23 @@ impl ClusterMetadata {
             .iter()
             .filter_map(|broker| {
                 let port = u16::try_from(broker.port).ok()?;
-                Some((NodeId(broker.node_id), Address { host: broker.host.to_string(), port }))
+                Some((broker.node_id, Address { host: broker.host.to_string(), port }))
             })
             .collect();
-        self.controller = (response.controller_id >= 0).then_some(NodeId(response.controller_id));
+        self.controller = (response.controller_id >= NodeId(0)).then_some(response.controller_id);
         self.cluster_id = response.cluster_id.as_ref().map(ToString::to_string);
         for topic in &response.topics {
             let Some(name) = &topic.name else { continue };
             let known = check(topic.error_code).map(|()| {
-                let nodes = |ids: &[i32]| ids.iter().map(|id| NodeId(*id)).collect();
                 let mut partitions: Vec<PartitionMetadata> = topic
                     .partitions
                     .iter()
                     .map(|partition| PartitionMetadata {
-                        index: PartitionIndex(partition.partition_index),
-                        leader: (partition.leader_id >= 0).then_some(NodeId(partition.leader_id)),
-                        leader_epoch: LeaderEpoch(partition.leader_epoch),
-                        replicas: nodes(&partition.replica_nodes),
-                        in_sync: nodes(&partition.isr_nodes),
+                        index: partition.partition_index,
+                        leader: (partition.leader_id >= NodeId(0)).then_some(partition.leader_id),
+                        leader_epoch: partition.leader_epoch,
+                        replicas: partition.replica_nodes.clone(),
+                        in_sync: partition.isr_nodes.clone(),
                     })
                     .collect();
                 partitions.sort_by_key(|partition| partition.index);

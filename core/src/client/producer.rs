@@ -15,7 +15,7 @@ use super::partitioner::{StickyPartition, partition_of_key};
 use super::request::{RequestError, RequestId, Target};
 use super::shared_name::SharedName;
 use super::transactions::{Learned, TransactionOptions, Transactions};
-use crate::base::{Monotonic, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
+use crate::base::{Monotonic, NodeId, Offset, PartitionIndex, Uuid};
 use crate::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use crate::protocol::messages::produce_response::PartitionProduceResponse;
 use crate::protocol::messages::{InitProducerIdRequest, ProduceRequest};
@@ -525,8 +525,7 @@ impl Producer {
             });
         match response {
             Ok(response) => {
-                let id = ProducerId(response.producer_id);
-                let identity = ProducerIdentity { id, epoch: ProducerEpoch(response.producer_epoch) };
+                let identity = ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch };
                 for queue in self.queues.values_mut() {
                     queue.renumber(identity);
                 }
@@ -610,7 +609,7 @@ impl Producer {
             && code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
             && (queue.has_failed() || self.identity == Identity::Wanted);
         if code == ErrorCode::NONE || code == ErrorCode::DUPLICATE_SEQUENCE_NUMBER {
-            return self.deliver(key, batch, Ok(Offset(response.base_offset)));
+            return self.deliver(key, batch, Ok(response.base_offset));
         }
         if is_stale_metadata(code) {
             client.refresh_metadata();

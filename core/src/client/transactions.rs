@@ -13,7 +13,7 @@ use super::connection::Answer;
 use super::error::check;
 use super::request::{RequestError, RequestId, Target};
 use super::shared_name::SharedName;
-use crate::base::{Monotonic, NodeId, PartitionIndex, ProducerEpoch, ProducerId};
+use crate::base::{Monotonic, NodeId, PartitionIndex, ProducerId};
 use crate::protocol::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use crate::protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest};
 use crate::protocol::{ErrorCode, KafkaString};
@@ -240,7 +240,7 @@ impl Transactions {
         let decode = |answer: Answer| answer.decode::<InitProducerIdRequest>().map_err(RequestError::Malformed);
         let response = result.and_then(decode)?;
         check(response.error_code).map_err(refused)?;
-        let identity = identity(response.producer_id, response.producer_epoch);
+        let identity = ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch };
         self.identity = Some(identity);
         // The coordinator was asked, so its versions are known.
         self.is_new = client.feature_level(FEATURE) >= LEVEL_THAT_ADDS;
@@ -270,8 +270,8 @@ impl Transactions {
         self.taking_part.clear();
         self.ending = None;
         self.ends.push_back(Ok(()));
-        if self.is_new && response.producer_id >= 0 {
-            let identity = identity(response.producer_id, response.producer_epoch);
+        if self.is_new && response.producer_id >= ProducerId(0) {
+            let identity = ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch };
             self.identity = Some(identity);
             return Ok(Learned::Identity(identity));
         }
@@ -300,10 +300,6 @@ impl Transactions {
         }
         Learned::Nothing
     }
-}
-
-fn identity(id: i64, epoch: i16) -> ProducerIdentity {
-    ProducerIdentity { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
 
 fn refused(code: ErrorCode) -> RequestError {

@@ -274,7 +274,7 @@ impl MetadataFollower {
         }
         for node in response.node_endpoints {
             let port = u16::try_from(node.port).unwrap_or_default();
-            self.endpoints.insert(NodeId(node.node_id), (KafkaString::copied(&node.host), port));
+            self.endpoints.insert(node.node_id, (KafkaString::copied(&node.host), port));
         }
         let partition = response.responses.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
         let error = partition.as_ref().map_or(response.error_code, |partition| partition.error_code);
@@ -298,13 +298,12 @@ impl MetadataFollower {
     }
 
     /// Takes over who leads. False if the answer comes from an older epoch than the known one.
-    fn take_leader(&mut self, leader: i32, epoch: i32) -> bool {
-        let epoch = LeaderEpoch(epoch);
+    fn take_leader(&mut self, leader: NodeId, epoch: LeaderEpoch) -> bool {
         if epoch < self.epoch {
             return epoch == LeaderEpoch::NONE;
         }
-        if epoch > self.epoch || leader >= 0 {
-            self.leader = (leader >= 0).then_some(NodeId(leader));
+        if epoch > self.epoch || leader >= NodeId(0) {
+            self.leader = (leader >= NodeId(0)).then_some(leader);
         }
         self.epoch = epoch;
         true
@@ -316,17 +315,17 @@ impl MetadataFollower {
     }
 
     fn take_partition(&mut self, partition: PartitionData) -> Followed {
-        if partition.diverging_epoch.epoch >= 0 {
+        if partition.diverging_epoch.epoch >= LeaderEpoch(0) {
             return self.truncate(partition.diverging_epoch);
         }
-        if partition.snapshot_id.end_offset >= 0 {
-            let end_offset = Offset(partition.snapshot_id.end_offset);
-            let epoch = LeaderEpoch(partition.snapshot_id.epoch);
+        if partition.snapshot_id.end_offset >= Offset(0) {
+            let end_offset = partition.snapshot_id.end_offset;
+            let epoch = partition.snapshot_id.epoch;
             self.download = Some(Download { end_offset, epoch, bytes: BytesMut::new() });
             return Followed::Next;
         }
         self.append(partition.records.unwrap_or_default());
-        let high_watermark = Offset(partition.high_watermark);
+        let high_watermark = partition.high_watermark;
         if high_watermark >= Offset(0) {
             self.known_at_start.get_or_insert(high_watermark);
         }
@@ -394,8 +393,8 @@ impl MetadataFollower {
 
     /// Cuts off what the leader does not have.
     fn truncate(&mut self, leader: EpochEndOffset) -> Followed {
-        let own = self.epochs.end_of(LeaderEpoch(leader.epoch), self.log_end);
-        let to = own.map_or(self.log_end, |own| own.end_offset).min(Offset(leader.end_offset));
+        let own = self.epochs.end_of(leader.epoch, self.log_end);
+        let to = own.map_or(self.log_end, |own| own.end_offset).min(leader.end_offset);
         if to < self.applied_end() {
             return Followed::Broken(format!(
                 "the controllers lack committed records: their log agrees with this broker's up to offset {to}, and offset \

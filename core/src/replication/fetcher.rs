@@ -363,7 +363,7 @@ impl Fetcher {
         let mut answered: usize = 0;
         for topic in response.responses {
             for data in topic.partitions {
-                let key = PartitionKey { topic: topic.topic_id, index: PartitionIndex(data.partition_index) };
+                let key = PartitionKey { topic: topic.topic_id, index: data.partition_index };
                 answered = answered.saturating_add(1);
                 if let Some(leader_epoch) = self.current_answer(key) {
                     let step = self.step(key, data, now);
@@ -385,12 +385,8 @@ impl Fetcher {
     }
 
     fn step(&mut self, key: PartitionKey, data: PartitionData, now: Monotonic) -> Option<FollowerStep> {
-        let offsets =
-            LeaderOffsets { high_watermark: Offset(data.high_watermark), log_start: Offset(data.log_start_offset) };
-        let diverging = EpochEnd {
-            epoch: LeaderEpoch(data.diverging_epoch.epoch),
-            end_offset: Offset(data.diverging_epoch.end_offset),
-        };
+        let offsets = LeaderOffsets { high_watermark: data.high_watermark, log_start: data.log_start_offset };
+        let diverging = EpochEnd { epoch: data.diverging_epoch.epoch, end_offset: data.diverging_epoch.end_offset };
         match data.error_code {
             // Nothing else in such an answer counts: it may be about records that are not the leader's.
             ErrorCode::NONE if diverging.epoch > LeaderEpoch::NONE => {
@@ -459,7 +455,7 @@ impl Fetcher {
             return Some(self.refused(key, error, now));
         }
         let Followed { log, phase, .. } = self.partitions.get(&key)?;
-        let (offset, phase, log_end) = (Offset(data.offset), *phase, log.end);
+        let (offset, phase, log_end) = (data.offset, *phase, log.end);
         let step = match phase {
             Phase::ListingEnd if (Offset(0)..log_end).contains(&offset) => {
                 // After an unclean election. There is no epoch to compare: the log is cut at the leader's end.

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use corelane_core::base::{Offset, PartitionIndex};
 use corelane_core::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use corelane_core::protocol::messages::{FetchRequest, FetchResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -110,18 +111,18 @@ fn read(topics: &mut Topics, topic: &WantedTopic, wanted: &Wanted, bytes_max: us
     let partition_index = wanted.partition;
     match read {
         Ok(((first, next), records)) => PartitionData {
-            partition_index,
-            high_watermark: next,
-            last_stable_offset: next,
-            log_start_offset: first,
+            partition_index: PartitionIndex(partition_index),
+            high_watermark: Offset(next),
+            last_stable_offset: Offset(next),
+            log_start_offset: Offset(first),
             aborted_transactions: None,
             records: Some(records),
             ..Default::default()
         },
         Err(code) => PartitionData {
-            partition_index,
+            partition_index: PartitionIndex(partition_index),
             error_code: code,
-            high_watermark: -1,
+            high_watermark: Offset(-1),
             aborted_transactions: None,
             records: Some(Bytes::new()),
             ..Default::default()

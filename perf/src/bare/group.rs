@@ -1,5 +1,6 @@
 //! Groups, as far as consumers need one before they read: every member is told that it is the only one.
 
+use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::find_coordinator_response::Coordinator;
 use corelane_core::protocol::messages::join_group_response::JoinGroupResponseMember;
 use corelane_core::protocol::messages::leave_group_response::MemberResponse;
@@ -34,13 +35,13 @@ impl Cluster {
         if request.coordinator_keys.is_empty() {
             return match is_group {
                 true => FindCoordinatorResponse { node_id: NODE_ID, host, port, ..Default::default() },
-                false => FindCoordinatorResponse { error_code, node_id: -1, port: -1, ..Default::default() },
+                false => FindCoordinatorResponse { error_code, node_id: NodeId::NONE, port: -1, ..Default::default() },
             };
         }
         let keys = request.coordinator_keys.into_iter();
         let coordinators = keys.map(|key| match is_group {
             true => Coordinator { key, node_id: NODE_ID, host: host.clone(), port, ..Default::default() },
-            false => Coordinator { key, node_id: -1, port: -1, error_code, ..Default::default() },
+            false => Coordinator { key, node_id: NodeId::NONE, port: -1, error_code, ..Default::default() },
         });
         FindCoordinatorResponse { coordinators: coordinators.collect(), ..Default::default() }
     }

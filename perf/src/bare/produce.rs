@@ -1,6 +1,7 @@
 //! Produce: each batch to its partition.
 
 use bytes::Bytes;
+use corelane_core::base::Offset;
 use corelane_core::protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use corelane_core::protocol::messages::{ProduceRequest, ProduceResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -29,8 +30,8 @@ pub(super) fn serve(
             partition_responses.push(PartitionProduceResponse {
                 index: data.index,
                 error_code: appended.err().unwrap_or_default(),
-                base_offset,
-                log_start_offset,
+                base_offset: Offset(base_offset),
+                log_start_offset: Offset(log_start_offset),
                 ..Default::default()
             });
         }

@@ -1,9 +1,9 @@
 //! What clients ask before and beside produce and fetch, and how any request is taken apart and answered.
 
-use corelane_core::base::Uuid;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use corelane_core::base::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId, Uuid};
 use corelane_core::protocol::messages::api_versions_response::ApiVersion;
 use corelane_core::protocol::messages::create_topics_response::CreatableTopicResult;
 use corelane_core::protocol::messages::list_offsets_response::{
@@ -47,7 +47,7 @@ const LISTED: &[(ApiKey, RangeInclusive<i16>)] = &[
 pub(super) const OLDEST_PRODUCE: i16 = 3;
 
 /// The one broker there is.
-pub(super) const NODE_ID: i32 = 1;
+pub(super) const NODE_ID: NodeId = NodeId(1);
 const CLUSTER_ID: &str = "bare";
 /// First version of ListOffsets that can say under whose leadership a record was written.
 const VERSION_WITH_LEADER_EPOCH: i16 = 4;
@@ -157,11 +157,11 @@ impl Cluster {
     fn init_producer_id(&mut self, request: &InitProducerIdRequest) -> InitProducerIdResponse {
         if request.transactional_id.is_some() {
             let error_code = ErrorCode::UNSUPPORTED_VERSION;
-            return InitProducerIdResponse { error_code, producer_epoch: -1, ..Default::default() };
+            return InitProducerIdResponse { error_code, producer_epoch: ProducerEpoch(-1), ..Default::default() };
         }
         let producer_id = self.next_producer_id;
         self.next_producer_id += 1;
-        InitProducerIdResponse { producer_id, ..Default::default() }
+        InitProducerIdResponse { producer_id: ProducerId(producer_id), ..Default::default() }
     }
 }
 
@@ -174,7 +174,7 @@ fn described(name: KafkaString, number: Result<usize, ErrorCode>, topics: &Topic
         Err(code) => return MetadataResponseTopic { error_code: code, name: Some(name), ..Default::default() },
     };
     let partitions = (0_i32..).zip(&topic.partitions).map(|(partition_index, _)| MetadataResponsePartition {
-        partition_index,
+        partition_index: PartitionIndex(partition_index),
         leader_id: NODE_ID,
         leader_epoch: LEADER_EPOCH,
         replica_nodes: vec![NODE_ID],
@@ -204,8 +204,8 @@ fn list_offsets(request: ListOffsetsRequest, version: i16, topics: &mut Topics) 
             ListOffsetsPartitionResponse {
                 partition_index: asked.partition_index,
                 error_code: offset.err().unwrap_or_default(),
-                offset: offset.unwrap_or(-1),
-                leader_epoch: if version >= VERSION_WITH_LEADER_EPOCH { LEADER_EPOCH } else { -1 },
+                offset: Offset(offset.unwrap_or(-1)),
+                leader_epoch: if version >= VERSION_WITH_LEADER_EPOCH { LEADER_EPOCH } else { LeaderEpoch::NONE },
                 ..Default::default()
             }
         });

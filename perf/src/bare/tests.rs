@@ -107,7 +107,7 @@ fn listed(link: &mut Link, partition: i32, timestamp: i64) -> i64 {
     let partition = ListOffsetsPartition { partition_index: partition, timestamp, ..Default::default() };
     let topic = ListOffsetsTopic { name: "t".into(), partitions: vec![partition] };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    link.call(6, &request).unwrap().topics[0].partitions[0].offset
+    link.call(6, &request).unwrap().topics[0].partitions[0].offset.0
 }
 
 fn stamped(batch: &Batch, offset: i64) -> Bytes {
@@ -139,14 +139,17 @@ fn what_is_produced_is_fetched_with_its_offsets() {
 
     // Short ones, and one that does not fit into what is received at once.
     let batches = [batch(3, b"one"), batch(2, &[7; 900_000]), batch(1, b"three")];
-    let offsets = batches.iter().map(|batch| produce(&mut link, 1, batch.bytes().clone()).base_offset);
+    let offsets = batches.iter().map(|batch| produce(&mut link, 1, batch.bytes().clone()).base_offset.0);
     assert_eq!(offsets.collect::<Vec<_>>(), [0, 3, 5]);
     assert_eq!((listed(&mut link, 1, -2), listed(&mut link, 1, -1), listed(&mut link, 0, -1)), (0, 6, 0));
     let mut offset = 0;
     let mut read = Vec::new();
     while offset < 6 {
         let data = fetch(&mut link, 1, offset, 0);
-        assert_eq!((data.error_code, data.high_watermark, data.log_start_offset), (ErrorCode::NONE, 6, 0));
+        assert_eq!(
+            (data.error_code, data.high_watermark, data.log_start_offset),
+            (ErrorCode::NONE, Offset(6), Offset(0))
+        );
         let mut records = data.records.unwrap();
         read.extend_from_slice(&records);
         while !records.is_empty() {
@@ -168,16 +171,16 @@ fn appended_files_hold_stamped_batches_and_damage_is_refused() {
     let mut link = bare.link();
     let long: Vec<u8> = (0..300_000).map(|at| (at / 251) as u8).collect();
     let (first, second) = (batch(3, b"one"), batch(2, &long));
-    assert_eq!(produce(&mut link, 0, first.bytes().clone()).base_offset, 0);
+    assert_eq!(produce(&mut link, 0, first.bytes().clone()).base_offset, Offset(0));
     let mut damaged = second.bytes().to_vec();
     *damaged.last_mut().unwrap() ^= 1;
     for wrong in [damaged, second.bytes()[..100].to_vec()] {
         let refused = produce(&mut link, 0, wrong.into());
-        assert_eq!((refused.error_code, refused.base_offset), (ErrorCode::CORRUPT_MESSAGE, -1));
+        assert_eq!((refused.error_code, refused.base_offset), (ErrorCode::CORRUPT_MESSAGE, Offset(-1)));
     }
     let two = [first.bytes().clone(), first.bytes().clone()].concat();
     assert_eq!(produce(&mut link, 0, two.into()).error_code, ErrorCode::INVALID_RECORD);
-    assert_eq!(produce(&mut link, 0, second.bytes().clone()).base_offset, 3);
+    assert_eq!(produce(&mut link, 0, second.bytes().clone()).base_offset, Offset(3));
     assert_eq!(listed(&mut link, 0, -1), 5);
     let file = std::fs::read(directory.path().join("t-0")).unwrap();
     assert!(file == [stamped(&first, 0), stamped(&second, 3)].concat(), "the file holds something else");
@@ -187,7 +190,7 @@ fn appended_files_hold_stamped_batches_and_damage_is_refused() {
 fn what_is_discarded_is_counted_and_cannot_be_read() {
     let bare = Running::start(Mode::Discard);
     let mut link = bare.link();
-    assert_eq!(produce(&mut link, 0, batch(3, b"x").bytes().clone()).base_offset, 0);
+    assert_eq!(produce(&mut link, 0, batch(3, b"x").bytes().clone()).base_offset, Offset(0));
     assert_eq!((listed(&mut link, 0, -2), listed(&mut link, 0, -1)), (3, 3));
     assert_eq!(fetch(&mut link, 0, 0, 0).error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!(fetch(&mut link, 0, 3, 0).records.unwrap().len(), 0);

@@ -19,7 +19,7 @@ use super::memory::Ring;
 /// Partitions of all topics together.
 const PARTITIONS_MAX: usize = 100_000;
 /// The leadership that every batch is stamped with.
-pub(super) const LEADER_EPOCH: i32 = 0;
+pub(super) const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
 /// All topics; each has a number from 0 by which parked fetches know it.
 pub(super) struct Topics {
@@ -141,7 +141,7 @@ impl Partition {
         }
         let base_offset = self.next_offset;
         let mut header = *batch.header();
-        header.set_position(Offset(base_offset), LeaderEpoch(LEADER_EPOCH));
+        header.set_position(Offset(base_offset), LEADER_EPOCH);
         let front = header.bytes().get(..STAMP_BYTES).unwrap_or_default();
         let rest = batch.bytes().get(STAMP_BYTES..).unwrap_or_default();
         match &mut self.store {

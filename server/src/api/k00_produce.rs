@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::{Monotonic, PartitionIndex, ShardId};
+use corelane_core::base::{Monotonic, Offset, PartitionIndex, ShardId, Timestamp};
 use corelane_core::coordinator::Claim;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -95,8 +95,8 @@ fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut
             let index = PartitionIndex(answer.index);
             let leader = known.and_then(|known| view.leader(PartitionKey { topic: known.image.id, index }));
             if let Some((leader, epoch)) = leader {
-                answer.current_leader = LeaderIdAndEpoch { leader_id: leader.0, leader_epoch: epoch.0 };
-                leaders.push(leader.0);
+                answer.current_leader = LeaderIdAndEpoch { leader_id: leader, leader_epoch: epoch };
+                leaders.push(leader);
             }
         }
     }
@@ -185,7 +185,7 @@ fn check_batches<S: ShardSys>(
             lacks_transactional_id |= produce.lacks_transactional_id(&records);
             partition_responses.push(match produce.check(topic, index, records) {
                 // Kafka 3.9 accepts no records at all from old clients. Later versions of the request need a batch.
-                Ok(None) => PartitionProduceResponse { index, base_offset: -1, ..Default::default() },
+                Ok(None) => PartitionProduceResponse { index, base_offset: Offset(-1), ..Default::default() },
                 Ok(Some(item)) => match appends.add(view.route(item.partition), place, item) {
                     Ok(()) => PartitionProduceResponse::default(),
                     Err(code) => partition_response(index, Err(AppendError::new(code, ""))),
@@ -269,7 +269,7 @@ impl<S: ShardSys> Produce<'_, S> {
     fn check_topic(&self, topic: &Topic, partition: PartitionKey) -> Result<(), AppendError> {
         let name = &topic.image.name;
         if !self.catalog.has_partition(partition) {
-            let message = format!("topic {name} has no partition {}", partition.index.0);
+            let message = format!("topic {name} has no partition {}", partition.index);
             return Err(AppendError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
         }
         if is_internal_topic(name) && self.request.client_id.as_deref() != Some(ADMIN_CLIENT) {
@@ -342,17 +342,17 @@ fn partition_response(index: i32, result: AppendResult) -> PartitionProduceRespo
     match result {
         Ok(Appended { base_offset, log_append_time, log_start }) => PartitionProduceResponse {
             index,
-            base_offset: base_offset.0,
-            log_append_time_ms: log_append_time.0,
-            log_start_offset: log_start.0,
+            base_offset,
+            log_append_time_ms: log_append_time,
+            log_start_offset: log_start,
             ..Default::default()
         },
         Err(AppendError { code, message, record_errors }) => PartitionProduceResponse {
             index,
             error_code: code,
-            base_offset: -1,
-            log_append_time_ms: -1,
-            log_start_offset: -1,
+            base_offset: Offset(-1),
+            log_append_time_ms: Timestamp::NONE,
+            log_start_offset: Offset(-1),
             record_errors: record_errors
                 .into_iter()
                 .map(|fault| BatchIndexAndErrorMessage {

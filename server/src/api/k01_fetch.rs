@@ -248,7 +248,7 @@ fn respond<S: ShardSys>(
         }
     }
     let partitions = responses.iter().flat_map(|topic| &topic.partitions);
-    let leaders = partitions.map(|partition| partition.current_leader.leader_id).filter(|id| *id >= 0);
+    let leaders = partitions.map(|partition| partition.current_leader.leader_id).filter(|id| *id >= NodeId(0));
     let node_endpoints = leading_brokers(shard, request, leaders)
         .into_iter()
         .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
@@ -564,28 +564,28 @@ impl<S: ShardSys> ReadPartition<S> {
         };
         let hints = version >= VERSION_WITH_LEADER_HINTS && wants_leader(result.error);
         PartitionData {
-            partition_index: index.0,
+            partition_index: index,
             error_code: error,
-            high_watermark: result.high_watermark.0,
-            last_stable_offset: result.last_stable_offset.0,
-            log_start_offset: result.log_start.0,
+            high_watermark: result.high_watermark,
+            last_stable_offset: result.last_stable_offset,
+            log_start_offset: result.log_start,
             diverging_epoch: result
                 .diverging
-                .map(|(epoch, end)| EpochEndOffset { epoch: epoch.0, end_offset: end.0 })
+                .map(|(epoch, end)| EpochEndOffset { epoch, end_offset: end })
                 .unwrap_or_default(),
             current_leader: result
                 .leader
                 .filter(|_| hints)
-                .map(|(id, epoch)| LeaderIdAndEpoch { leader_id: id.0, leader_epoch: epoch.0 })
+                .map(|(id, epoch)| LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch })
                 .unwrap_or_default(),
             aborted_transactions: (read_committed && result.error == ErrorCode::NONE).then(|| {
                 let entry = |aborted: &Aborted| AbortedTransaction {
-                    producer_id: aborted.producer.0,
-                    first_offset: aborted.first_offset.0,
+                    producer_id: aborted.producer,
+                    first_offset: aborted.first_offset,
                 };
                 result.aborted.iter().map(entry).collect()
             }),
-            preferred_read_replica: result.preferred.map_or(-1, |replica| replica.0),
+            preferred_read_replica: result.preferred.unwrap_or(NodeId::NONE),
             records: Some(records),
             ..Default::default()
         }

@@ -135,7 +135,7 @@ async fn serve_by_segments<S: ShardSys>(
             ListOffsetsPartitionResponse {
                 partition_index,
                 error_code: error,
-                old_style_offsets: offsets.into_iter().map(|offset| offset.0).collect(),
+                old_style_offsets: offsets,
                 ..Default::default()
             }
         });
@@ -158,9 +158,9 @@ fn partition_response(
     ListOffsetsPartitionResponse {
         partition_index,
         error_code: error,
-        timestamp: timestamp.0,
-        offset: offset.0,
-        leader_epoch: if version >= VERSION_WITH_EPOCHS { epoch.0 } else { LeaderEpoch::NONE.0 },
+        timestamp,
+        offset,
+        leader_epoch: if version >= VERSION_WITH_EPOCHS { epoch } else { LeaderEpoch::NONE },
         ..Default::default()
     }
 }

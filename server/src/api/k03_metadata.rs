@@ -78,7 +78,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             .map(|Broker { id: node_id, host, port, rack }| MetadataResponseBroker { node_id, host, port, rack })
             .collect(),
         cluster_id: Some(shard.cluster_id().to_string().into()),
-        controller_id: view.this_broker().0,
+        controller_id: view.this_broker(),
         topics,
         cluster_authorized_operations: if asked.include_cluster_authorized_operations
             && (8..=10).contains(&request.version)
@@ -205,7 +205,7 @@ fn describe<S: ShardSys>(view: &ListenerView<'_, S>, topic: &Topic) -> MetadataR
             PartitionFields::new(view, key, partition);
         MetadataResponsePartition {
             error_code,
-            partition_index: index.0,
+            partition_index: index,
             leader_id,
             leader_epoch,
             replica_nodes: replicas,

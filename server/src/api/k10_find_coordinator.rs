@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use corelane_core::base::NodeId;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::messages::find_coordinator_response::Coordinator;
 use corelane_core::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -46,11 +47,11 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 async fn find<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request, key_type: i8, key: KafkaString) -> Coordinator {
     match locate(shard, request, key_type, &key).await {
         Ok(Endpoint { id, host, port, .. }) => {
-            Coordinator { key, node_id: id.0, host: host.into(), port: i32::from(port), ..Default::default() }
+            Coordinator { key, node_id: id, host: host.into(), port: i32::from(port), ..Default::default() }
         }
         Err((error, message)) => Coordinator {
             key,
-            node_id: -1,
+            node_id: NodeId::NONE,
             port: -1,
             error_code: error,
             error_message: Some(message.into()),

@@ -53,7 +53,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             let start = start.flatten().and_then(|start| written.map(|()| start));
             DeleteRecordsPartitionResult {
                 partition_index,
-                low_watermark: start.map_or(-1, |start| start.0),
+                low_watermark: start.unwrap_or(Offset(-1)),
                 error_code: start.err().unwrap_or(ErrorCode::NONE),
             }
         });

@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use corelane_core::base::{ProducerEpoch, ProducerId};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use corelane_core::security::acl::Operation;
@@ -47,12 +48,12 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     };
     request.respond(&match answer {
         Ok(ProducerIdAndEpoch { id, epoch }) => {
-            InitProducerIdResponse { producer_id: id.0, producer_epoch: epoch.0, ..Default::default() }
+            InitProducerIdResponse { producer_id: id, producer_epoch: epoch, ..Default::default() }
         }
         Err(code) => InitProducerIdResponse {
             error_code: transactions::known_fence(code, request.version, VERSION_WITH_FENCE),
-            producer_id: -1,
-            producer_epoch: -1,
+            producer_id: ProducerId::NONE,
+            producer_epoch: ProducerEpoch(-1),
             ..Default::default()
         },
     })

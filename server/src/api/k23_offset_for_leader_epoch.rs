@@ -39,7 +39,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let partitions = partitions.into_iter().map(|(partition, result)| {
             let EpochEndResult { error, epoch, end } =
                 result.unwrap_or_else(|error| EpochEndResult { error, epoch: LeaderEpoch::NONE, end: Offset(-1) });
-            EpochEndOffset { error_code: error, partition, leader_epoch: epoch.0, end_offset: end.0 }
+            EpochEndOffset { error_code: error, partition, leader_epoch: epoch, end_offset: end }
         });
         OffsetForLeaderTopicResult { topic: topic.clone(), partitions: partitions.collect() }
     });

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use corelane_core::base::{ProducerEpoch, ProducerId};
 use corelane_core::protocol::messages::{EndTxnRequest, EndTxnResponse};
 use corelane_core::security::acl::Operation;
 use corelane_core::transaction::{EndTxn, TransactionVersion};
@@ -30,12 +31,12 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     };
     request.respond(&match answer {
         Ok(producer) => {
-            EndTxnResponse { producer_id: producer.id.0, producer_epoch: producer.epoch.0, ..Default::default() }
+            EndTxnResponse { producer_id: producer.id, producer_epoch: producer.epoch, ..Default::default() }
         }
         Err(code) => EndTxnResponse {
             error_code: transactions::known_fence(code, request.version, VERSION_WITH_FENCE),
-            producer_id: -1,
-            producer_epoch: -1,
+            producer_id: ProducerId::NONE,
+            producer_epoch: ProducerEpoch(-1),
             ..Default::default()
         },
     })

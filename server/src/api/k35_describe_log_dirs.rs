@@ -33,7 +33,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             && let Some(topics) = topics.get_mut(marks.directory)
         {
             topics.entry(marks.topic).or_default().push(DescribeLogDirsPartition {
-                partition_index: marks.index.0,
+                partition_index: marks.index,
                 partition_size: i64::try_from(marks.bytes).unwrap_or(i64::MAX),
                 // A leader does not lag behind itself.
                 offset_lag: 0,

@@ -31,14 +31,14 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let catalog = shard.catalog();
     let node = shard.settings.config.node_id;
     let position = catalog.image.position;
-    let now = shard.sys.wall().0;
+    let now = shard.sys.wall();
     let with_nodes = request.version >= VERSION_WITH_NODES;
     let directory = catalog.image.broker(node).and_then(|broker| broker.log_dirs.first().copied());
     let directory = directory.filter(|_| with_nodes);
     let itself = ReplicaState {
-        replica_id: node.0,
+        replica_id: node,
         replica_directory_id: directory.unwrap_or(Uuid::ZERO),
-        log_end_offset: position.end_offset.0,
+        log_end_offset: position.end_offset,
         last_fetch_timestamp: now,
         last_caught_up_timestamp: now,
     };
@@ -53,9 +53,9 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             }
             PartitionData {
                 partition_index,
-                leader_id: node.0,
-                leader_epoch: position.epoch.0,
-                high_watermark: position.end_offset.0,
+                leader_id: node,
+                leader_epoch: position.epoch,
+                high_watermark: position.end_offset,
                 current_voters: vec![itself.clone()],
                 ..Default::default()
             }
@@ -69,7 +69,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let reached = shard.view(request.origin).endpoint(CONTROLLER_SHARD).filter(|_| with_nodes && answered);
     let nodes = reached.map(|Endpoint { host, port, .. }| {
         let name = controller_endpoint().listener.into();
-        Node { node_id: node.0, listeners: vec![Listener { name, host: host.into(), port }] }
+        Node { node_id: node, listeners: vec![Listener { name, host: host.into(), port }] }
     });
     let nodes = nodes.into_iter().collect();
     request.respond(&DescribeQuorumResponse { topics, nodes, ..Default::default() })

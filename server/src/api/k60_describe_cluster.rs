@@ -40,7 +40,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     request.respond(&DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: shard.cluster_id().to_owned().into(),
-        controller_id: shard.view(request.origin).this_broker().0,
+        controller_id: shard.view(request.origin).this_broker(),
         brokers: listed
             .map(|(Broker { id, host, port, rack }, is_fenced)| DescribeClusterBroker {
                 broker_id: id,

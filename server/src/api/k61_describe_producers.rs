@@ -65,12 +65,12 @@ fn partition_response(index: i32, producers: Result<Option<Vec<ActiveProducer>>,
         Err(error) => return refused(index, error),
     };
     let state = |ActiveProducer { id, entry }: ActiveProducer| ProducerState {
-        producer_id: id.0,
+        producer_id: id,
         producer_epoch: i32::from(entry.epoch.0),
-        last_sequence: entry.last_sequence().0,
-        last_timestamp: entry.last_timestamp.0,
+        last_sequence: entry.last_sequence(),
+        last_timestamp: entry.last_timestamp,
         coordinator_epoch: entry.coordinator_epoch,
-        current_txn_start_offset: entry.transaction_start.unwrap_or(Offset(-1)).0,
+        current_txn_start_offset: entry.transaction_start.unwrap_or(Offset(-1)),
     };
     PartitionResponse {
         partition_index: index,

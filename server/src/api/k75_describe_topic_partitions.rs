@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use corelane_core::base::PartitionIndex;
 use corelane_core::limits::DESCRIBE_PARTITIONS_MAX;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::ErrorCode;
@@ -103,7 +104,7 @@ fn describe<S: ShardSys>(
         };
         return (unknown, None);
     };
-    let mut partitions = partitions(view, topic).filter(|partition| partition.partition_index >= first);
+    let mut partitions = partitions(view, topic).filter(|partition| partition.partition_index >= PartitionIndex(first));
     let page = partitions.by_ref().take(room).collect();
     let described = DescribeTopicPartitionsResponseTopic {
         name: Some(name.to_owned().into()),
@@ -112,7 +113,7 @@ fn describe<S: ShardSys>(
         partitions: page,
         ..Default::default()
     };
-    (described, partitions.next().map(|partition| partition.partition_index))
+    (described, partitions.next().map(|partition| partition.partition_index.0))
 }
 
 fn partitions<S: ShardSys>(
@@ -123,7 +124,7 @@ fn partitions<S: ShardSys>(
         let row = PartitionFields::new(view, PartitionKey { topic: topic.image.id, index }, partition);
         DescribeTopicPartitionsResponsePartition {
             error_code: row.error_code,
-            partition_index: index.0,
+            partition_index: index,
             leader_id: row.leader_id,
             leader_epoch: row.leader_epoch,
             replica_nodes: row.replicas,

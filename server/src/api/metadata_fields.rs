@@ -1,6 +1,6 @@
 //! The fields on brokers and partitions that several responses have. Each response has its own type for them.
 
-use corelane_core::base::NodeId;
+use corelane_core::base::{LeaderEpoch, NodeId};
 use corelane_core::metadata::Partition;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
@@ -12,7 +12,7 @@ use crate::storage::PartitionKey;
 
 /// A broker at the address that the client of a listener can connect to.
 pub(super) struct Broker {
-    pub(super) id: i32,
+    pub(super) id: NodeId,
     pub(super) host: KafkaString,
     pub(super) port: i32,
     pub(super) rack: Option<KafkaString>,
@@ -20,7 +20,7 @@ pub(super) struct Broker {
 
 impl From<Endpoint> for Broker {
     fn from(Endpoint { id, host, port, rack }: Endpoint) -> Self {
-        Self { id: id.0, host: host.into(), port: i32::from(port), rack: rack.map(KafkaString::from) }
+        Self { id, host: host.into(), port: i32::from(port), rack: rack.map(KafkaString::from) }
     }
 }
 
@@ -34,9 +34,9 @@ pub(super) fn brokers<S: ShardSys>(shard: &Shard<S>, request: &Request) -> impl 
 pub(super) fn leading_brokers<S: ShardSys>(
     shard: &Shard<S>,
     request: &Request,
-    leaders: impl Iterator<Item = i32>,
+    leaders: impl Iterator<Item = NodeId>,
 ) -> Vec<Broker> {
-    let leaders: Vec<i32> = leaders.collect();
+    let leaders: Vec<NodeId> = leaders.collect();
     // This is nearly always so.
     if leaders.is_empty() {
         return Vec::new();
@@ -52,22 +52,22 @@ pub(super) fn wants_leader(error: ErrorCode) -> bool {
 /// The fields of a partition.
 pub(super) struct PartitionFields {
     pub(super) error_code: ErrorCode,
-    pub(super) leader_id: i32,
-    pub(super) leader_epoch: i32,
-    pub(super) replicas: Vec<i32>,
-    pub(super) isr: Vec<i32>,
-    pub(super) eligible_leader_replicas: Vec<i32>,
-    pub(super) last_known_elr: Vec<i32>,
-    pub(super) offline_replicas: Vec<i32>,
+    pub(super) leader_id: NodeId,
+    pub(super) leader_epoch: LeaderEpoch,
+    pub(super) replicas: Vec<NodeId>,
+    pub(super) isr: Vec<NodeId>,
+    pub(super) eligible_leader_replicas: Vec<NodeId>,
+    pub(super) last_known_elr: Vec<NodeId>,
+    pub(super) offline_replicas: Vec<NodeId>,
 }
 
 impl PartitionFields {
     pub(super) fn new<S: ShardSys>(view: &ListenerView<'_, S>, key: PartitionKey, partition: &Partition) -> Self {
-        let ids = |nodes: &[NodeId]| nodes.iter().map(|node| view.replica(key, *node).0).collect();
+        let ids = |nodes: &[NodeId]| nodes.iter().map(|node| view.replica(key, *node)).collect();
         Self {
             error_code: if partition.leader.is_some() { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE },
-            leader_id: partition.leader.map_or(-1, |leader| view.replica(key, leader).0),
-            leader_epoch: partition.leader_epoch.0,
+            leader_id: partition.leader.map_or(NodeId::NONE, |leader| view.replica(key, leader)),
+            leader_epoch: partition.leader_epoch,
             replicas: ids(&partition.replicas),
             isr: ids(&partition.isr),
             eligible_leader_replicas: ids(&partition.eligible_leader_replicas),

@@ -85,7 +85,7 @@ async fn honest_work_within(clients: &Clients, number: u8, ms: u64) {
                 let written = &answer.responses[0].partition_responses[0];
                 assert_eq!(written.error_code, ErrorCode::NONE, "{:?}", written.error_message);
                 let answer =
-                    link.call(FETCH_VERSION, &fetch(partition, written.base_offset)).await.expect("is answered");
+                    link.call(FETCH_VERSION, &fetch(partition, written.base_offset.0)).await.expect("is answered");
                 let read = &answer.responses[0].partitions[0];
                 assert_eq!(read.error_code, ErrorCode::NONE);
                 let read = read.records.clone().unwrap_or_default();

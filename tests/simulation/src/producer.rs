@@ -87,7 +87,7 @@ impl Producer {
                 let part = &response.responses[0].partition_responses[0];
                 let batch = unanswered.pop_front().expect("was in flight");
                 let (code, base_offset) = (part.error_code, part.base_offset);
-                match self.answered(&batch, code, base_offset, session.incarnation) {
+                match self.answered(&batch, code, base_offset.0, session.incarnation) {
                     Next::GoOn => {}
                     Next::Reconnect => {
                         if self.way == Way::Idempotent {
@@ -153,8 +153,8 @@ impl Producer {
             let Ok(response) = session.link.call(INIT_PRODUCER_ID_VERSION, &request).await else { continue };
             match response.error_code {
                 code if code.is_none() => {
-                    self.clients.promises.borrow_mut().given(response.producer_id);
-                    return Some((response.producer_id, response.producer_epoch));
+                    self.clients.promises.borrow_mut().given(response.producer_id.0);
+                    return Some((response.producer_id.0, response.producer_epoch.0));
                 }
                 _ if self.disk_fails && self.refusals > REFUSALS_MAX => return None,
                 code if code.is_retriable() || self.disk_fails => {

@@ -1,9 +1,9 @@
 //! How clients read: the topics that there are, and a partition's records with every check that a reader can make.
 
-use corelane_core::base::Uuid;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use corelane_core::base::{Offset, Uuid};
 use corelane_core::protocol::messages::{
     FetchRequest, MetadataRequest, fetch_request, fetch_response, metadata_request,
 };
@@ -45,11 +45,11 @@ pub(crate) async fn read_partition(link: &mut Link, partition: Partition) -> (Ve
         if !part.error_code.is_none() {
             return (read, Some(format!("fetch at {offset} says {}", part.error_code)));
         }
-        if part.log_start_offset != 0 {
+        if part.log_start_offset != Offset(0) {
             return (read, Some(format!("the log starts at {}", part.log_start_offset)));
         }
         match values(&part, offset) {
-            Ok(values) if values.is_empty() && part.high_watermark <= offset => return (read, None),
+            Ok(values) if values.is_empty() && part.high_watermark <= Offset(offset) => return (read, None),
             Ok(values) if values.is_empty() => {
                 return (read, Some(format!("nothing at {offset} below the high watermark {}", part.high_watermark)));
             }
@@ -150,9 +150,10 @@ impl FetchSession {
         (self.id, self.epoch) = (response.session_id, if response.session_id == 0 { 0 } else { self.epoch + 1 });
         self.offset = (self.id != 0).then_some(offset);
         if let Some(part) = &part {
-            self.high_watermark = part.high_watermark;
+            self.high_watermark = part.high_watermark.0;
         }
-        let unchanged = fetch_response::PartitionData { high_watermark: self.high_watermark, ..Default::default() };
+        let unchanged =
+            fetch_response::PartitionData { high_watermark: Offset(self.high_watermark), ..Default::default() };
         Ok(part.unwrap_or(unchanged))
     }
 }
@@ -186,7 +187,7 @@ pub(crate) fn values(part: &fetch_response::PartitionData, from: i64) -> Result<
                 values.push(Bytes::copy_from_slice(record.value.unwrap_or_default()));
             }
         }
-        if base > part.high_watermark || next.is_some_and(|next| next > part.high_watermark) {
+        if base > part.high_watermark.0 || next.is_some_and(|next| next > part.high_watermark.0) {
             return Err(format!("the batch at {base} is beyond the high watermark {}", part.high_watermark));
         }
     }

@@ -123,7 +123,7 @@ impl Transactor {
                 code => {
                     self.expect("InitProducerId", code)?;
                     let sequences = [0; PARTITIONS as usize];
-                    return Ok(Identity { id: answer.producer_id, epoch: answer.producer_epoch, sequences });
+                    return Ok(Identity { id: answer.producer_id.0, epoch: answer.producer_epoch.0, sequences });
                 }
             }
         }
@@ -183,7 +183,7 @@ impl Transactor {
         self.expect("EndTxn", answer.error_code)?;
         if self.is_new {
             let sequences = [0; PARTITIONS as usize];
-            *identity = Identity { id: answer.producer_id, epoch: answer.producer_epoch, sequences };
+            *identity = Identity { id: answer.producer_id.0, epoch: answer.producer_epoch.0, sequences };
         }
         Ok(())
     }
@@ -343,13 +343,13 @@ async fn read_committed(link: &mut Link, index: i32) -> Result<Result<Vec<String
             .aborted_transactions
             .iter()
             .flatten()
-            .map(|transaction| (transaction.first_offset, transaction.producer_id))
+            .map(|transaction| (transaction.first_offset.0, transaction.producer_id.0))
             .collect();
         beginnings.sort_unstable();
         let mut beginnings = beginnings.into_iter().peekable();
         let mut run = part.records.unwrap_or_default();
         if run.is_empty() {
-            let is_all = part.last_stable_offset == part.high_watermark && offset == part.high_watermark;
+            let is_all = part.last_stable_offset == part.high_watermark && offset == part.high_watermark.0;
             let stands = format!("{} of {} are stable", part.last_stable_offset, part.high_watermark);
             return Ok(if is_all { Ok(values) } else { Err(stands) });
         }

@@ -287,7 +287,7 @@ impl Clients {
                     code if code.is_none() => {
                         let mut promises = self.promises.borrow_mut();
                         match values(&part, offset) {
-                            Ok(values) if values.is_empty() && offset < part.high_watermark => {
+                            Ok(values) if values.is_empty() && offset < part.high_watermark.0 => {
                                 let end = part.high_watermark;
                                 promises
                                     .violation(format!("{partition:?} from {offset}: nothing is shown below {end}"));

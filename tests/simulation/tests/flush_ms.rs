@@ -72,7 +72,7 @@ async fn visible_end(link: &mut Link) -> i64 {
         list_offsets_request::ListOffsetsPartition { partition_index: 0, timestamp: -1, ..Default::default() };
     let topic = list_offsets_request::ListOffsetsTopic { name: TOPIC.into(), partitions: vec![partition] };
     let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-    link.call(7, &request).await.expect("the broker is there").topics[0].partitions[0].offset
+    link.call(7, &request).await.expect("the broker is there").topics[0].partitions[0].offset.0
 }
 
 /// How many records are left when power is lost so long after the acknowledgement.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Bootstrap;
 use super::telling::{exception, words};
-use crate::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic};
+use crate::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic, numbers};
 use crate::arguments::read_text;
 use crate::failure::Failure;
 use crate::output::line;
@@ -234,7 +234,7 @@ fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Fai
     for topic in admin.topics(Some(&names.into_iter().collect::<Vec<_>>()))? {
         let name = topic.name.as_deref().unwrap_or_default();
         for each in topic.partitions {
-            replicas.insert(TopicPartition::new(name, each.partition_index), each.replica_nodes);
+            replicas.insert(TopicPartition::new(name, each.partition_index.0), numbers(&each.replica_nodes));
         }
     }
     let stored = stored(admin)?;

@@ -33,7 +33,7 @@ pub(crate) fn stored(admin: &mut Admin) -> Result<BTreeMap<(TopicPartition, i32)
         for result in admin.call(Destination::Node(node), DescribeLogDirsRequest { topics: None })?.results {
             for topic in &result.topics {
                 for each in &topic.partitions {
-                    let at = TopicPartition::new(&topic.name, each.partition_index);
+                    let at = TopicPartition::new(&topic.name, each.partition_index.0);
                     let bytes = u64::try_from(each.partition_size).unwrap_or_default();
                     stored.insert((at, node.0), StoredReplica { log_dir: result.log_dir.to_string(), bytes });
                 }
@@ -112,5 +112,5 @@ pub(crate) fn reassign<'a>(
 /// The brokers that are up, with their racks.
 pub(crate) fn racks(admin: &mut Admin) -> Result<BTreeMap<NodeId, Option<String>>, Failure> {
     let brokers = admin.metadata(Some(&[]))?.brokers.into_iter();
-    Ok(brokers.map(|broker| (NodeId(broker.node_id), broker.rack.map(|rack| rack.to_string()))).collect())
+    Ok(brokers.map(|broker| (broker.node_id, broker.rack.map(|rack| rack.to_string()))).collect())
 }

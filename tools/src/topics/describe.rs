@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use corelane_core::base::NodeId;
 use corelane_core::client::{Destination, RequestError};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -14,7 +15,7 @@ use corelane_core::protocol::messages::{DescribeConfigsRequest, DescribeTopicPar
 use serde::Serialize;
 
 use super::outcome;
-use crate::admin::Admin;
+use crate::admin::{Admin, numbers};
 use crate::failure::{Failure, first_of};
 use crate::output::{line, print_json};
 
@@ -55,8 +56,8 @@ impl Filter {
         match self {
             Self::All => true,
             Self::UnderReplicated => partition.isr_nodes.len() < partition.replica_nodes.len(),
-            Self::Unavailable => partition.leader_id < 0,
-            Self::UnderMinIsr => partition.leader_id < 0 || partition.isr_nodes.len() < min_in_sync,
+            Self::Unavailable => partition.leader_id < NodeId(0),
+            Self::UnderMinIsr => partition.leader_id < NodeId(0) || partition.isr_nodes.len() < min_in_sync,
             Self::AtMinIsr => partition.isr_nodes.len() == min_in_sync,
             Self::WithOverrides => false,
         }
@@ -207,10 +208,10 @@ fn row(name: &str, topic: Topic, configs: Settings) -> TopicRow {
             .partitions
             .into_iter()
             .map(|partition| PartitionRow {
-                partition: partition.partition_index,
-                leader: (partition.leader_id >= 0).then_some(partition.leader_id),
-                replicas: partition.replica_nodes,
-                in_sync: partition.isr_nodes,
+                partition: partition.partition_index.0,
+                leader: (partition.leader_id >= NodeId(0)).then_some(partition.leader_id.0),
+                replicas: numbers(&partition.replica_nodes),
+                in_sync: numbers(&partition.isr_nodes),
             })
             .collect(),
     }
@@ -228,7 +229,7 @@ fn print(name: &str, topic: &Topic, configs: &Settings, filter: Filter) -> Resul
         ))?;
     }
     for partition in topic.partitions.iter().filter(|partition| filter.admits(partition, configs.min_in_sync)) {
-        let leader = if partition.leader_id < 0 { "none".to_owned() } else { partition.leader_id.to_string() };
+        let leader = if partition.leader_id < NodeId(0) { "none".to_owned() } else { partition.leader_id.to_string() };
         line(format!(
             "\tTopic: {name}\tPartition: {}\tLeader: {leader}\tReplicas: {}\tIsr: {}\tElr: {}\tLastKnownElr: {}",
             partition.partition_index,
@@ -242,6 +243,6 @@ fn print(name: &str, topic: &Topic, configs: &Settings, filter: Filter) -> Resul
 }
 
 /// Ids with commas between; the broker may not tell of some.
-fn ids(nodes: Option<&Vec<i32>>) -> String {
+fn ids(nodes: Option<&Vec<NodeId>>) -> String {
     nodes.map_or_else(|| "N/A".to_owned(), |nodes| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
 }

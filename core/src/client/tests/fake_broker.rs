@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::fake_group::FakeGroup;
-use crate::base::{LeaderEpoch, Offset, Uuid};
+use crate::base::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Uuid};
 use crate::protocol::messages::api_versions_response::ApiVersion;
 use crate::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use crate::protocol::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -124,9 +124,13 @@ impl FakeBroker {
                 assert_eq!(request.transactional_id, None);
                 self.next_producer += 1;
                 let error_code = refusal.unwrap_or_default();
-                InitProducerIdResponse { error_code, producer_id: self.next_producer, ..Default::default() }
-                    .encode(&mut writer, version)
-                    .unwrap();
+                InitProducerIdResponse {
+                    error_code,
+                    producer_id: ProducerId(self.next_producer),
+                    ..Default::default()
+                }
+                .encode(&mut writer, version)
+                .unwrap();
             }
             ApiKey::Produce => {
                 let request = ProduceRequest::decode(&mut reader, version).unwrap();
@@ -175,11 +179,11 @@ impl FakeBroker {
         let exists = self.topic_appears_after == 0 && !self.is_deleted;
         self.topic_appears_after = self.topic_appears_after.saturating_sub(1);
         let partition = |index: usize| MetadataResponsePartition {
-            partition_index: i32::try_from(index).unwrap(),
-            leader_id: NODE,
-            leader_epoch: 0,
-            replica_nodes: vec![NODE],
-            isr_nodes: vec![NODE],
+            partition_index: PartitionIndex(i32::try_from(index).unwrap()),
+            leader_id: NodeId(NODE),
+            leader_epoch: LeaderEpoch(0),
+            replica_nodes: vec![NodeId(NODE)],
+            isr_nodes: vec![NodeId(NODE)],
             ..Default::default()
         };
         let topic = |name: KafkaString| {
@@ -194,12 +198,12 @@ impl FakeBroker {
         };
         MetadataResponse {
             brokers: vec![MetadataResponseBroker {
-                node_id: NODE,
+                node_id: NodeId(NODE),
                 host: "broker".into(),
                 port: 9092,
                 ..Default::default()
             }],
-            controller_id: NODE,
+            controller_id: NodeId(NODE),
             topics: request.topics.iter().flatten().map(|wanted| topic(wanted.name.clone().unwrap())).collect(),
             ..Default::default()
         }
@@ -224,7 +228,7 @@ impl FakeBroker {
                 answers.push(PartitionProduceResponse {
                     index: data.index,
                     error_code: outcome.err().unwrap_or_default(),
-                    base_offset: outcome.unwrap_or(-1),
+                    base_offset: Offset(outcome.unwrap_or(-1)),
                     ..Default::default()
                 });
             }
@@ -250,7 +254,7 @@ impl FakeBroker {
                 };
                 answers.push(ListOffsetsPartitionResponse {
                     partition_index: asked.partition_index,
-                    offset,
+                    offset: Offset(offset),
                     ..Default::default()
                 });
             }
@@ -276,11 +280,11 @@ impl FakeBroker {
                 };
                 let records = if code.is_none() { partition.read(asked.fetch_offset, max_bytes) } else { Vec::new() };
                 answers.push(PartitionData {
-                    partition_index: asked.partition,
+                    partition_index: PartitionIndex(asked.partition),
                     error_code: code,
-                    high_watermark: partition.end,
-                    last_stable_offset: partition.end,
-                    log_start_offset: partition.start,
+                    high_watermark: Offset(partition.end),
+                    last_stable_offset: Offset(partition.end),
+                    log_start_offset: Offset(partition.start),
                     records: Some(records.into()),
                     aborted_transactions: None,
                     ..Default::default()

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::fake_broker::NODE;
+use crate::base::NodeId;
 use crate::client::assignor::{Subscription, encode_subscription};
 use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::offset_commit_response::{OffsetCommitResponsePartition, OffsetCommitResponseTopic};
@@ -50,7 +51,8 @@ impl FakeGroup {
             ApiKey::FindCoordinator => {
                 FindCoordinatorRequest::decode(reader, version).unwrap();
                 let (host, port) = (KafkaString::from("broker"), 9092);
-                let response = FindCoordinatorResponse { error_code, node_id: NODE, host, port, ..Default::default() };
+                let response =
+                    FindCoordinatorResponse { error_code, node_id: NodeId(NODE), host, port, ..Default::default() };
                 response.encode(writer, version).unwrap();
             }
             ApiKey::JoinGroup => {

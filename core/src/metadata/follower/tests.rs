@@ -1,7 +1,7 @@
 //! A follower against a leader that the tests play.
 
 use super::*;
-use crate::base::Timestamp;
+use crate::base::{LeaderEpoch, Offset, Timestamp};
 use crate::metadata::batches::{control_batch, data_batch};
 use crate::metadata::{ControlRecord, MetadataRecord, encode_record, encode_snapshot};
 use crate::protocol::messages::fetch_response::{self, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint};
@@ -16,10 +16,10 @@ fn follower() -> MetadataFollower {
 }
 
 fn answer(partition: PartitionData, epoch: i32) -> FetchResponse {
-    let current_leader = LeaderIdAndEpoch { leader_id: LEADER.0, leader_epoch: epoch };
+    let current_leader = LeaderIdAndEpoch { leader_id: LEADER, leader_epoch: LeaderEpoch(epoch) };
     let partition = PartitionData { current_leader, ..partition };
     let topic = FetchableTopicResponse { partitions: vec![partition], ..Default::default() };
-    let node = NodeEndpoint { node_id: LEADER.0, host: "c1".into(), port: 9093, rack: None };
+    let node = NodeEndpoint { node_id: LEADER, host: "c1".into(), port: 9093, rack: None };
     FetchResponse { responses: vec![topic], node_endpoints: vec![node], ..Default::default() }
 }
 
@@ -30,7 +30,7 @@ fn records(base: i64, epoch: i32, records: &[MetadataRecord]) -> Bytes {
 }
 
 fn sent(records: Bytes, high_watermark: i64) -> PartitionData {
-    PartitionData { records: Some(records), high_watermark, ..Default::default() }
+    PartitionData { records: Some(records), high_watermark: Offset(high_watermark), ..Default::default() }
 }
 
 fn topic(number: u8) -> MetadataRecord {
@@ -96,7 +96,7 @@ fn rights_users_and_kept_records_are_published_by_themselves() {
 fn an_uncommitted_tail_gives_way_to_that_of_another_leader() {
     let mut follower = begun();
     follower.fetched(answer(sent(records(3, 1, &[topic(2)]), 3), 1));
-    let diverging_epoch = fetch_response::EpochEndOffset { epoch: 1, end_offset: 3 };
+    let diverging_epoch = fetch_response::EpochEndOffset { epoch: LeaderEpoch(1), end_offset: Offset(3) };
     let diverging = PartitionData { diverging_epoch, ..Default::default() };
     assert_eq!(follower.fetched(answer(diverging, 2)), Followed::Next);
     assert_eq!((asked(&follower).fetch_offset, asked(&follower).last_fetched_epoch), (3, 1));
@@ -104,7 +104,7 @@ fn an_uncommitted_tail_gives_way_to_that_of_another_leader() {
     let (image, _) = follower.publish().unwrap();
     assert!(image.topic("t3").is_some() && image.topic("t2").is_none());
 
-    let diverging_epoch = fetch_response::EpochEndOffset { epoch: 1, end_offset: 1 };
+    let diverging_epoch = fetch_response::EpochEndOffset { epoch: LeaderEpoch(1), end_offset: Offset(1) };
     let diverging = PartitionData { diverging_epoch, ..Default::default() };
     assert!(
         matches!(follower.fetched(answer(diverging, 3)), Followed::Broken(_)),
@@ -132,7 +132,7 @@ fn a_snapshot_replaces_everything() {
     image.unknown_records = Arc::new(vec![Bytes::from_static(&[1, 99, 0, 7])]);
     let snapshot = Bytes::from(encode_snapshot(&image, &[], Timestamp(5)).unwrap().concat());
 
-    let snapshot_id = fetch_response::SnapshotId { end_offset: 50, epoch: 4 };
+    let snapshot_id = fetch_response::SnapshotId { end_offset: Offset(50), epoch: LeaderEpoch(4) };
     follower.fetched(answer(PartitionData { snapshot_id, ..Default::default() }, 4));
     let size = i64::try_from(snapshot.len()).unwrap();
     for part in [snapshot.slice(..40), snapshot.slice(40..)] {

@@ -254,10 +254,10 @@ impl Broker {
         let read = fetch.wanted.iter().map(|(_, wanted)| self.read(wanted, follower, random, now));
         let read: Vec<PartitionData> = read.collect();
         let outcome = |data: &PartitionData| Outcome {
-            high_watermark: Offset(data.high_watermark),
-            log_start: Offset(data.log_start_offset),
+            high_watermark: data.high_watermark,
+            log_start: data.log_start_offset,
             has_records: data.records.as_ref().is_some_and(|records| !records.is_empty()),
-            must_tell: !data.error_code.is_none() || data.diverging_epoch.epoch >= 0,
+            must_tell: !data.error_code.is_none() || data.diverging_epoch.epoch >= LeaderEpoch(0),
         };
         let told: Vec<_> = read.iter().map(|data| (PARTITION, outcome(data))).collect();
         let random_id = i32::try_from(random.below(1_000_000)).unwrap();
@@ -280,8 +280,8 @@ impl Broker {
     ) -> PartitionData {
         let refused = |code: ErrorCode| PartitionData {
             error_code: code,
-            high_watermark: -1,
-            log_start_offset: -1,
+            high_watermark: Offset(-1),
+            log_start_offset: Offset(-1),
             ..Default::default()
         };
         if let Err(code) = self.check_epoch(wanted.current_epoch) {
@@ -290,8 +290,8 @@ impl Broker {
         let Some(leading) = &mut self.leading else { return refused(ErrorCode::NOT_LEADER_OR_FOLLOWER) };
         let log = &self.log;
         let mut data = PartitionData {
-            high_watermark: self.high_watermark.0,
-            log_start_offset: log.start.0,
+            high_watermark: self.high_watermark,
+            log_start_offset: log.start,
             ..PartitionData::default()
         };
         if wanted.last_fetched_epoch != LeaderEpoch::NONE {
@@ -299,7 +299,7 @@ impl Broker {
                 return refused(ErrorCode::OFFSET_OUT_OF_RANGE);
             };
             if end.epoch < wanted.last_fetched_epoch || end.end_offset < wanted.offset {
-                data.diverging_epoch = EpochEndOffset { epoch: end.epoch.0, end_offset: end.end_offset.0 };
+                data.diverging_epoch = EpochEndOffset { epoch: end.epoch, end_offset: end.end_offset };
                 return data;
             }
         }
@@ -338,7 +338,7 @@ impl Broker {
                 ListOffsetsPartitionResponse {
                     partition_index: asked.partition_index,
                     error_code: error,
-                    offset: offset.0,
+                    offset,
                     ..Default::default()
                 }
             });

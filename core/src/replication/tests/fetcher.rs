@@ -55,7 +55,12 @@ fn asked(request: &FetchRequest) -> (Vec<(i32, i64)>, Vec<i32>) {
 }
 
 fn quiet(index: i32) -> PartitionData {
-    PartitionData { partition_index: index, high_watermark: 100, log_start_offset: 10, ..Default::default() }
+    PartitionData {
+        partition_index: PartitionIndex(index),
+        high_watermark: Offset(100),
+        log_start_offset: Offset(10),
+        ..Default::default()
+    }
 }
 
 fn with_records(index: i32) -> PartitionData {
@@ -63,7 +68,7 @@ fn with_records(index: i32) -> PartitionData {
 }
 
 fn refused(index: i32, code: ErrorCode) -> PartitionData {
-    PartitionData { partition_index: index, error_code: code, ..Default::default() }
+    PartitionData { partition_index: PartitionIndex(index), error_code: code, ..Default::default() }
 }
 
 fn response(session_id: i32, partitions: Vec<PartitionData>) -> FetchResponse {
@@ -198,8 +203,10 @@ fn errors_stop_one_partition_and_no_other() {
 fn a_log_that_differs_is_cut_before_anything_else() {
     let mut fetcher = fetcher(2);
     next_fetch(&mut fetcher, NOW);
-    let differs =
-        |epoch, end_offset| PartitionData { diverging_epoch: EpochEndOffset { epoch, end_offset }, ..with_records(0) };
+    let differs = |epoch, end| PartitionData {
+        diverging_epoch: EpochEndOffset { epoch: LeaderEpoch(epoch), end_offset: Offset(end) },
+        ..with_records(0)
+    };
     let tasks = steps(fetcher.fetched(response(7, vec![differs(3, 50), quiet(1)]), NOW));
     assert_eq!(tasks[0], (0, FollowerStep::Truncate(EpochEnd { epoch: LeaderEpoch(3), end_offset: Offset(50) })));
     fetcher.performed(key(0), EPOCH, log(50));
@@ -217,7 +224,7 @@ fn out_of_range(start: i64, end: i64) -> Option<FollowerStep> {
     for (timestamp, offset) in [(-1, end), (-2, start)] {
         let asked = next_list(&mut fetcher);
         assert_eq!((asked.replica_id, asked.topics[0].partitions[0].timestamp), (2, timestamp));
-        let partition = ListOffsetsPartitionResponse { offset, ..Default::default() };
+        let partition = ListOffsetsPartitionResponse { offset: Offset(offset), ..Default::default() };
         let topic = ListOffsetsTopicResponse { name: "orders".into(), partitions: vec![partition] };
         let tasks = fetcher.listed(ListOffsetsResponse { topics: vec![topic], ..Default::default() }, NOW);
         if let Some((_, step)) = steps(tasks).pop() {

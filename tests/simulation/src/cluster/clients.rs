@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{Monotonic, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use corelane_core::base::{Monotonic, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
     CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest, create_topics_request,
@@ -93,7 +93,7 @@ impl Clients {
             MetadataRequest { topics: Some(vec![asked]), allow_auto_topic_creation: false, ..Default::default() };
         let metadata = self.executor().within(ANSWER_MS, link.call(METADATA_VERSION, &request)).await?.ok()?;
         let topic = metadata.topics.iter().find(|found| found.name.as_deref() == Some(topic))?;
-        let partition = topic.partitions.iter().find(|partition| partition.partition_index == index)?;
+        let partition = topic.partitions.iter().find(|partition| partition.partition_index == PartitionIndex(index))?;
         let id = if any {
             partition.replica_nodes[random.index(partition.replica_nodes.len())]
         } else {
@@ -208,7 +208,7 @@ impl Clients {
                 let answer = self.executor().within(ANSWER_MS, link.answer::<ProduceRequest>()).await;
                 let Some(Ok(response)) = answer else { continue 'connections };
                 let part = &response.responses[0].partition_responses[0];
-                match judge(part.error_code, part.base_offset) {
+                match judge(part.error_code, part.base_offset.0) {
                     Answer::Written(offset) => {
                         let (batch, asked_at) = unanswered.pop_front().expect("was in flight");
                         self.note_written(partition, &batch, offset, asked_at);
@@ -254,7 +254,7 @@ impl Clients {
                 if let Some(Ok(response)) = answer
                     && response.error_code.is_none()
                 {
-                    return (response.producer_id, response.producer_epoch);
+                    return (response.producer_id.0, response.producer_epoch.0);
                 }
             }
             self.executor().sleep_ms(RETRY_MS).await;
@@ -295,7 +295,7 @@ impl Clients {
     pub(super) async fn high_watermark(&self, random: &mut Random, partition: Partition, offset: i64) -> Option<i64> {
         let mut link = self.find(random, partition, false).await?;
         let part = self.executor().within(ANSWER_MS, fetch(&mut link, partition, offset, 1)).await?.ok()?;
-        (part.error_code.is_none()).then_some(part.high_watermark)
+        (part.error_code.is_none()).then_some(part.high_watermark.0)
     }
 
     /// Reads a partition from its beginning on, and remembers all that it is shown.
@@ -319,7 +319,7 @@ impl Clients {
                     }
                     let image = self.controller.image();
                     let mut told = self.told.borrow_mut();
-                    told.saw_high_watermark(partition, part.high_watermark, asked_at, &image);
+                    told.saw_high_watermark(partition, part.high_watermark.0, asked_at, &image);
                     match values(&part, offset) {
                         Ok(values) => {
                             for value in values {

@@ -3,7 +3,7 @@
 //! Records are shown before they are committed. A broker that takes part in nothing else finds the leader by these
 //! answers alone.
 
-use corelane_core::base::Uuid;
+use corelane_core::base::{LeaderEpoch, NodeId, Offset, Uuid};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
     FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, fetch_response, fetch_snapshot_response,
@@ -38,10 +38,10 @@ impl State {
             return fail(ErrorCode::INVALID_REQUEST);
         }
         let mut part = fetch_response::PartitionData {
-            high_watermark: -1,
+            high_watermark: Offset(-1),
             current_leader: fetch_response::LeaderIdAndEpoch {
-                leader_id: Self::node_id(self.active),
-                leader_epoch: self.epoch,
+                leader_id: NodeId(Self::node_id(self.active)),
+                leader_epoch: LeaderEpoch(self.epoch),
             },
             records: Some(Default::default()),
             ..Default::default()
@@ -50,8 +50,8 @@ impl State {
         part.error_code = error;
         let mut is_ready = !error.is_none();
         if error.is_none() {
-            part.high_watermark = self.high_watermark;
-            part.log_start_offset = self.log.start_offset();
+            part.high_watermark = Offset(self.high_watermark);
+            part.log_start_offset = Offset(self.log.start_offset());
             is_ready = self.high_watermark > asked.high_watermark;
             match self.log.standing(asked.fetch_offset, asked.last_fetched_epoch) {
                 Standing::Agrees => {
@@ -61,13 +61,16 @@ impl State {
                     part.records = Some(records);
                 }
                 Standing::Diverges { epoch, end_offset } => {
-                    part.diverging_epoch = fetch_response::EpochEndOffset { epoch, end_offset };
+                    part.diverging_epoch =
+                        fetch_response::EpochEndOffset { epoch: LeaderEpoch(epoch), end_offset: Offset(end_offset) };
                     is_ready = true;
                 }
                 Standing::NeedsSnapshot => {
                     let snapshot = self.log.snapshot.as_ref().expect("it is needed because it is there");
-                    part.snapshot_id =
-                        fetch_response::SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch };
+                    part.snapshot_id = fetch_response::SnapshotId {
+                        end_offset: Offset(snapshot.end_offset),
+                        epoch: LeaderEpoch(snapshot.epoch),
+                    };
                     is_ready = true;
                 }
             }
@@ -87,7 +90,7 @@ impl State {
     fn endpoints(&self) -> Vec<fetch_response::NodeEndpoint> {
         let address = self.addresses[self.active];
         vec![fetch_response::NodeEndpoint {
-            node_id: Self::node_id(self.active),
+            node_id: NodeId(Self::node_id(self.active)),
             host: address.ip().to_string().into(),
             port: address.port().into(),
             rack: None,

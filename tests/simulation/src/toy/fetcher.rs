@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::{Bytes, BytesMut};
-use corelane_core::base::LeaderEpoch;
+use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{FetchRequest, fetch_request, fetch_response};
 use corelane_core::record::Batches;
@@ -69,16 +69,16 @@ impl Toy {
         }
         if part.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
             // The leader has nothing from before this epoch, or less than we have.
-            log.truncate(part.high_watermark.max(0).min(fetch_offset)).await.ok()?;
+            log.truncate(part.high_watermark.0.max(0).min(fetch_offset)).await.ok()?;
             return None;
         }
         if !part.error_code.is_none() {
             return None;
         }
-        if part.diverging_epoch.end_offset >= 0 {
+        if part.diverging_epoch.end_offset >= Offset(0) {
             let fetch_response::EpochEndOffset { epoch, end_offset } = part.diverging_epoch;
-            let (_, own_end) = log.end_of_epoch(epoch);
-            log.truncate(end_offset.min(own_end).min(fetch_offset)).await.ok()?;
+            let (_, own_end) = log.end_of_epoch(epoch.0);
+            log.truncate(end_offset.0.min(own_end).min(fetch_offset)).await.ok()?;
             let mut role = replica.role.borrow_mut();
             role.high_watermark = role.high_watermark.min(log.end_offset());
             return Some(());
@@ -88,7 +88,7 @@ impl Toy {
             records = stamped(records, epoch);
         }
         log.append_as_is(records).await.ok()?;
-        replica.role.borrow_mut().high_watermark = part.high_watermark.min(log.end_offset());
+        replica.role.borrow_mut().high_watermark = part.high_watermark.0.min(log.end_offset());
         Some(())
     }
 }

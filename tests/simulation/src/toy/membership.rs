@@ -102,19 +102,19 @@ impl Toy {
         let response = self.sys.executor().within(ANSWER_MS, link.call(18, &request)).await?.ok()?;
         let part = response.responses.first()?.partitions.first()?.clone();
         if !part.error_code.is_none() {
-            fetched.leader_epoch = part.current_leader.leader_epoch.max(fetched.leader_epoch);
+            fetched.leader_epoch = part.current_leader.leader_epoch.0.max(fetched.leader_epoch);
             let endpoint = response.node_endpoints.first()?;
             let address = SocketAddr::new(endpoint.host.parse().ok()?, u16::try_from(endpoint.port).ok()?);
             self.controller.set(Some(address));
             return None;
         }
-        if part.snapshot_id.end_offset >= 0 {
+        if part.snapshot_id.end_offset >= Offset(0) {
             return self.fetch_snapshot(link, fetched, &part.snapshot_id).await;
         }
-        if part.diverging_epoch.end_offset >= 0 {
-            let own = fetched.ends.iter().rev().find(|(_, epoch)| *epoch <= part.diverging_epoch.epoch);
+        if part.diverging_epoch.end_offset >= Offset(0) {
+            let own = fetched.ends.iter().rev().find(|(_, epoch)| *epoch <= part.diverging_epoch.epoch.0);
             let own_end = own.map_or(0, |(end, _)| *end);
-            fetched.truncate(part.diverging_epoch.end_offset.min(own_end));
+            fetched.truncate(part.diverging_epoch.end_offset.0.min(own_end));
             return Some(());
         }
         for batch in Batches::new(part.records.unwrap_or_default()).map_while(Result::ok) {
@@ -122,7 +122,7 @@ impl Toy {
             fetched.ends.push((fetched.end_offset, batch.header().leader_epoch().0));
             fetched.waiting.push(batch);
         }
-        fetched.high_watermark = fetched.high_watermark.max(part.high_watermark.min(fetched.end_offset));
+        fetched.high_watermark = fetched.high_watermark.max(part.high_watermark.0.min(fetched.end_offset));
         self.fetched.set(fetched.end_offset);
         self.apply_committed(fetched).await;
         Some(())
@@ -162,7 +162,7 @@ impl Toy {
                     partitions: vec![PartitionSnapshot {
                         partition: 0,
                         current_leader_epoch: fetched.leader_epoch,
-                        snapshot_id: SnapshotId { end_offset: id.end_offset, epoch: id.epoch },
+                        snapshot_id: SnapshotId { end_offset: id.end_offset.0, epoch: id.epoch.0 },
                         position: i64::try_from(bytes.len()).ok()?,
                         ..Default::default()
                     }],
@@ -180,14 +180,14 @@ impl Toy {
         for batch in Batches::new(Bytes::from(bytes)).map_while(Result::ok) {
             apply_batch(&mut image, &batch, adds);
         }
-        image.position.end_offset = Offset(id.end_offset);
+        image.position.end_offset = id.end_offset;
         self.take_over(image).await;
-        self.applied.set(id.end_offset);
+        self.applied.set(id.end_offset.0);
         *fetched = Fetched {
             leader_epoch: fetched.leader_epoch,
-            end_offset: id.end_offset,
-            high_watermark: id.end_offset,
-            ends: vec![(id.end_offset, id.epoch)],
+            end_offset: id.end_offset.0,
+            high_watermark: id.end_offset.0,
+            ends: vec![(id.end_offset.0, id.epoch.0)],
             waiting: Vec::new(),
         };
         Some(())

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{NodeId, PartitionIndex};
+use corelane_core::base::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerEpoch, ProducerId};
 use corelane_core::protocol::messages::{
     FetchRequest, FetchResponse, InitProducerIdResponse, MetadataResponse, ProduceRequest, ProduceResponse,
     fetch_request, fetch_response, metadata_response, produce_response,
@@ -50,7 +50,11 @@ impl Toy {
             ApiKey::Metadata => asked.answer(&self.metadata()),
             ApiKey::InitProducerId => {
                 let producer_id = i64::try_from(self.sys.random() >> 1).ok()?;
-                asked.answer(&InitProducerIdResponse { producer_id, producer_epoch: 0, ..Default::default() })
+                asked.answer(&InitProducerIdResponse {
+                    producer_id: ProducerId(producer_id),
+                    producer_epoch: ProducerEpoch(0),
+                    ..Default::default()
+                })
             }
             ApiKey::Produce => asked.answer(&self.produce(&asked.decode().ok()?).await?),
             ApiKey::Fetch => asked.answer(&self.serve_fetch(&asked.decode().ok()?).await?),
@@ -64,7 +68,7 @@ impl Toy {
         let brokers = live.filter_map(|broker| {
             let endpoint = broker.end_points.first()?;
             Some(metadata_response::MetadataResponseBroker {
-                node_id: broker.broker_id.0,
+                node_id: broker.broker_id,
                 host: endpoint.host.clone(),
                 port: endpoint.port.into(),
                 rack: None,
@@ -76,11 +80,11 @@ impl Toy {
             partitions: topic
                 .partitions()
                 .map(|(index, partition)| metadata_response::MetadataResponsePartition {
-                    partition_index: index.0,
-                    leader_id: partition.leader.map_or(-1, |leader| leader.0),
-                    leader_epoch: partition.leader_epoch.0,
-                    replica_nodes: partition.replicas.iter().map(|id| id.0).collect(),
-                    isr_nodes: partition.isr.iter().map(|id| id.0).collect(),
+                    partition_index: index,
+                    leader_id: partition.leader.map_or(NodeId::NONE, |leader| leader),
+                    leader_epoch: partition.leader_epoch,
+                    replica_nodes: partition.replicas.to_vec(),
+                    isr_nodes: partition.isr.to_vec(),
                     ..Default::default()
                 })
                 .collect(),
@@ -105,7 +109,7 @@ impl Toy {
         let part = produce_response::PartitionProduceResponse {
             index: asked.index,
             error_code: appended.as_ref().err().copied().unwrap_or_default(),
-            base_offset: appended.unwrap_or(-1),
+            base_offset: Offset(appended.unwrap_or(-1)),
             ..Default::default()
         };
         let response = produce_response::TopicProduceResponse {
@@ -166,7 +170,7 @@ impl Toy {
             Some(replica) => self.read(&replica, request, asked).await,
             None => failed(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         };
-        part.partition_index = asked.partition;
+        part.partition_index = PartitionIndex(asked.partition);
         let response = fetch_response::FetchableTopicResponse {
             topic: topic.topic.clone(),
             topic_id: topic.topic_id,
@@ -208,7 +212,7 @@ impl Toy {
                     replica.note_progress(follower, sent, end_offset, self.sys.now());
                 }
                 return fetch_response::PartitionData {
-                    high_watermark,
+                    high_watermark: Offset(high_watermark),
                     records: Some(records),
                     ..failed(ErrorCode::NONE)
                 };
@@ -235,12 +239,15 @@ impl Toy {
         let end_offset = log.end_offset();
         let (known, end) = log.end_of_epoch(asked.last_fetched_epoch);
         if asked.last_fetched_epoch >= 0 && (known != asked.last_fetched_epoch || end < asked.fetch_offset) {
-            let diverging_epoch = fetch_response::EpochEndOffset { epoch: known, end_offset: end };
+            let diverging_epoch = fetch_response::EpochEndOffset { epoch: LeaderEpoch(known), end_offset: Offset(end) };
             return Some(fetch_response::PartitionData { diverging_epoch, ..failed(ErrorCode::NONE) });
         }
         if asked.fetch_offset > end_offset {
             let high_watermark = end_offset;
-            return Some(fetch_response::PartitionData { high_watermark, ..failed(ErrorCode::OFFSET_OUT_OF_RANGE) });
+            return Some(fetch_response::PartitionData {
+                high_watermark: Offset(high_watermark),
+                ..failed(ErrorCode::OFFSET_OUT_OF_RANGE)
+            });
         }
         replica.note_progress(follower, (epoch, asked.fetch_offset), end_offset, self.sys.now());
         if self.is_active(follower, epoch) {
@@ -287,7 +294,7 @@ impl Toy {
 fn failed(code: ErrorCode) -> fetch_response::PartitionData {
     fetch_response::PartitionData {
         error_code: code,
-        high_watermark: -1,
+        high_watermark: Offset(-1),
         records: Some(Bytes::new()),
         ..Default::default()
     }
