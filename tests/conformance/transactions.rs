@@ -147,7 +147,7 @@ pub(crate) async fn read_committed(link: &mut Link, topic: &Topic) -> fetch_resp
         let mut run = part.records.unwrap_or_default();
         while !run.is_empty() {
             let batch = Batch::split_from(&mut run).expect("a whole batch");
-            assert!(batch.header().last_offset().0 < part.last_stable_offset.0, "what is open is not read");
+            assert!(batch.header().last_offset() < part.last_stable_offset, "what is open is not read");
         }
     }
 }

@@ -51,6 +51,15 @@ impl Default for ConnectionLimits {
     }
 }
 
+/// What one client address may have.
+#[derive(Clone, Copy, Debug)]
+pub struct AddressLimit {
+    /// Open connections.
+    pub count: usize,
+    /// New connections each second, if the address has a quota.
+    pub per_second: Option<f64>,
+}
+
 /// Whether a new connection stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
@@ -117,17 +126,17 @@ impl ConnectionCounts {
         on_listener < limits.of_listener(listener).count && (limits.spares(listener) || self.total < limits.node.count)
     }
 
-    /// Admits a connection that came, unless its address has too many. `address_limit` is how many that may have, and
-    /// `per_second` its quota for new ones.
+    /// Admits a connection that came, unless its address is over its limit.
     pub fn admit(
         &mut self,
         limits: &ConnectionLimits,
         window: Window,
-        (listener, address): (usize, IpAddr),
-        (address_limit, per_second): (usize, Option<f64>),
+        listener: usize,
+        address: IpAddr,
+        address_limit: AddressLimit,
         now: Monotonic,
     ) -> Admission {
-        if let Some(per_second) = per_second {
+        if let Some(per_second) = address_limit.per_second {
             let of_address = rate(address.to_string(), per_second);
             let granted = self.rates.grant(window, &of_address, 1.0, now);
             if !granted.is_granted {
@@ -136,7 +145,7 @@ impl ConnectionCounts {
             }
         }
         let of_address = self.by_address.get(&address).copied().unwrap_or(0);
-        if of_address >= address_limit {
+        if of_address >= address_limit.count {
             return Admission::TooMany;
         }
         self.by_address.insert(address, of_address + 1);
@@ -200,7 +209,8 @@ mod tests {
                     continue;
                 }
                 let of_address = open.iter().filter(|(_, address)| *address == came.1).count();
-                let admission = counts.admit(&limits, WINDOW, came, (address_limit, None), Monotonic(0));
+                let limit = AddressLimit { count: address_limit, per_second: None };
+                let admission = counts.admit(&limits, WINDOW, came.0, came.1, limit, Monotonic(0));
                 assert_eq!(admission == Admission::Admitted, of_address < address_limit, "seed {seed}: {came:?}");
                 if admission == Admission::Admitted {
                     open.push(came);
@@ -218,7 +228,7 @@ mod tests {
         limits.node.per_second = 3.0;
         let mut admit = |address| {
             assert_eq!(counts.come(&limits, WINDOW, 0, now), 0);
-            counts.admit(&limits, WINDOW, (0, address), (usize::MAX, Some(2.0)), now)
+            counts.admit(&limits, WINDOW, 0, address, AddressLimit { count: usize::MAX, per_second: Some(2.0) }, now)
         };
         for _ in 0..20 {
             assert_eq!(admit(address(1)), Admission::Admitted);

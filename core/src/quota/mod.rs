@@ -14,6 +14,6 @@ mod rate;
 
 pub use accounts::{AccountKey, Accounts, Granted, Permits};
 pub use client_quotas::{CONNECTION_CREATION_RATE, ClientLimit, ClientQuotas, QuotaKind};
-pub use connections::{Admission, ConnectionCounts, ConnectionLimit, ConnectionLimits};
+pub use connections::{AddressLimit, Admission, ConnectionCounts, ConnectionLimit, ConnectionLimits};
 pub use entity::{EntityName, QuotaEntity, UnknownEntityType};
 pub use rate::{SampledRate, Window};

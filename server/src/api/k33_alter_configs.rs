@@ -23,7 +23,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let set = resource.configs.iter().map(|config| (&*config.name, ConfigOperation::Set(config.value.as_deref())));
         let mut name = resource.resource_name.clone();
         name_node(shard, request, resource.resource_type, &mut name);
-        *denied = renewal::refusal(shard, (resource.resource_type, &name), &set.collect::<Vec<_>>(), false).await;
+        *denied = renewal::refusal(shard, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
     }
     let mut command = asked.clone();
     let mut is_denied = denied.iter().map(Option::is_some);

@@ -24,7 +24,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         });
         let mut name = resource.resource_name.clone();
         name_node(shard, request, resource.resource_type, &mut name);
-        *denied = renewal::refusal(shard, (resource.resource_type, &name), &changes.collect::<Vec<_>>(), true).await;
+        *denied = renewal::refusal(shard, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
     }
     let mut command = asked.clone();
     let mut is_denied = denied.iter().map(Option::is_some);

@@ -17,7 +17,8 @@ const OF_LISTENERS: &str = "listener.name.";
 /// that are not named stay.
 pub(super) async fn refusal<S: ShardSys>(
     shard: &Shard<S>,
-    (kind, name): (i8, &str),
+    kind: i8,
+    name: &str,
     operations: &[(&str, ConfigOperation<'_>)],
     is_incremental: bool,
 ) -> Option<(ErrorCode, Option<KafkaString>)> {

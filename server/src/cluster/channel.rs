@@ -62,7 +62,8 @@ impl<S: Sys> Channel<S> {
     /// Nobody answers, or one side does not trust the other: the cause and the remedy.
     pub(crate) async fn open(
         sys: &S,
-        (host, port): (&str, u16),
+        host: &str,
+        port: u16,
         client_id: KafkaString,
         access: &NodeAccess,
     ) -> io::Result<Self> {

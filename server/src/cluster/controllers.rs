@@ -112,9 +112,9 @@ impl<S: Sys> ControllerChannel<S> {
         let mut channel = match known {
             Some((_, channel)) => channel,
             None => {
-                let (to, client_id) = ((&*leader.host, leader.port), self.client_id.clone());
+                let client_id = self.client_id.clone();
                 let access = self.access.borrow().clone();
-                let mut channel = Channel::open(&self.sys, to, client_id, &access).await?;
+                let mut channel = Channel::open(&self.sys, &leader.host, leader.port, client_id, &access).await?;
                 channel.negotiate().await?;
                 channel
             }

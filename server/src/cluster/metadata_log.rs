@@ -96,7 +96,7 @@ async fn connect<S: ShardSys>(
     access: &NodeAccess,
 ) -> io::Result<Channel<S>> {
     let open = async {
-        let mut channel = Channel::open(sys, (host, *port), client_id.clone(), access).await?;
+        let mut channel = Channel::open(sys, host, *port, client_id.clone(), access).await?;
         channel.negotiate().await?;
         Ok(channel)
     };

@@ -50,7 +50,8 @@ impl<S: Sys> Peers<S> {
         sys: &S,
         access: &NodeAccess,
         client_id: &str,
-        (id, address): (NodeId, Address),
+        id: NodeId,
+        address: Address,
         request: &R,
     ) -> io::Result<R::Response> {
         let peer = Rc::clone(self.0.borrow_mut().entry(id).or_default());
@@ -62,7 +63,7 @@ impl<S: Sys> Peers<S> {
                 Some((_, channel)) => channel,
                 None => {
                     let client_id = KafkaString::copied(client_id);
-                    let mut channel = Channel::open(sys, (&address.0, address.1), client_id, access).await?;
+                    let mut channel = Channel::open(sys, &address.0, address.1, client_id, access).await?;
                     channel.negotiate().await?;
                     channel
                 }

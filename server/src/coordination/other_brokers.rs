@@ -87,7 +87,7 @@ impl<S: ShardSys> Shard<S> {
         let address = self.inter_broker_address(id)?;
         let client_id = format!("broker-{}", self.settings.config.node_id);
         let access = self.catalog().access.brokers.clone();
-        self.peers.ask(&self.sys, &access, &client_id, (id, address), request).await
+        self.peers.ask(&self.sys, &access, &client_id, id, address, request).await
     }
 
     /// The broker that leads a partition, if it is not this one.

@@ -47,7 +47,7 @@ use crate::metrics::questions::Phase;
 use crate::node::data_directory::{
     CLEAN_SHUTDOWN, claim, claim_further, failed, note_recovered, put_strays_aside, remove_deleted,
 };
-use crate::node::listeners::{Door, accept, listen};
+use crate::node::listeners::{Door, OpenListener, accept, listen};
 use crate::node::settings::Settings;
 use crate::replication::leading;
 use crate::security::key_renewal;
@@ -180,22 +180,7 @@ async fn lead<S: ShardSys>(
     }
 
     let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard))).collect();
-    for (index, listener) in listeners.into_iter().enumerate() {
-        for Door { to, sockets } in listener.doors {
-            for socket in sockets {
-                shard.sys.spawn("accept", accept(Rc::clone(shard), socket, index, to));
-            }
-        }
-    }
-    shard.sys.spawn("tell", tell(Rc::clone(shard)));
-    shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(shard)));
-    let config = &shard.settings.config;
-    for listener in (0..config.listeners.len()).filter(|listener| config.key_source(*listener).is_some()) {
-        shard.sys.spawn("token keys", key_renewal::keep(Rc::clone(shard), listener));
-    }
-    if config.token_rules().is_some() && !shard.is_in_cluster() {
-        shard.sys.spawn("delegation tokens", remove_expired_tokens(Rc::clone(shard)));
-    }
+    start_tasks(shard, listeners);
     let partitions = shard.catalog().held_partitions();
     shard.phase.set(Phase::Running);
     ready(Ready { listening, cluster_id: claimed.meta.cluster_id, partitions });
@@ -220,6 +205,26 @@ async fn lead<S: ShardSys>(
     match failure {
         Some(failure) => Err(failure),
         None => closed.map_err(|error| failed(&root, "could not be closed cleanly", &error)),
+    }
+}
+
+/// Starts the tasks that run until the node stops: those that accept connections, and the periodic ones.
+fn start_tasks<S: ShardSys>(shard: &Rc<Shard<S>>, listeners: Vec<OpenListener<S>>) {
+    for (index, listener) in listeners.into_iter().enumerate() {
+        for Door { to, sockets } in listener.doors {
+            for socket in sockets {
+                shard.sys.spawn("accept", accept(Rc::clone(shard), socket, index, to));
+            }
+        }
+    }
+    shard.sys.spawn("tell", tell(Rc::clone(shard)));
+    shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(shard)));
+    let config = &shard.settings.config;
+    for listener in (0..config.listeners.len()).filter(|listener| config.key_source(*listener).is_some()) {
+        shard.sys.spawn("token keys", key_renewal::keep(Rc::clone(shard), listener));
+    }
+    if config.token_rules().is_some() && !shard.is_in_cluster() {
+        shard.sys.spawn("delegation tokens", remove_expired_tokens(Rc::clone(shard)));
     }
 }
 

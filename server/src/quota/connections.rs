@@ -11,7 +11,7 @@ use std::sync::Arc;
 use corelane_core::base::ShardId;
 use corelane_core::limits::{HELD_CONNECTIONS_MAX, LOGGED_CONNECTIONS_MS};
 use corelane_core::protocol::KafkaString;
-use corelane_core::quota::{Admission, CONNECTION_CREATION_RATE, EntityName, QuotaEntity};
+use corelane_core::quota::{AddressLimit, Admission, CONNECTION_CREATION_RATE, EntityName, QuotaEntity};
 
 use super::state::Connections;
 use crate::metadata::catalog::Catalog;
@@ -29,16 +29,19 @@ impl Connections {
     }
 
     /// How many connections an address may have, and its quota for new ones.
-    fn limits_of(&self, catalog: &Catalog, address: IpAddr) -> (usize, Option<f64>) {
+    fn limits_of(&self, catalog: &Catalog, address: IpAddr) -> AddressLimit {
         let (limits, quotas) = (&catalog.broker.connection_limits, &catalog.image.quotas);
         if limits.of_hosts.is_empty() && quotas.is_empty() {
-            return (limits.per_address, None);
+            return AddressLimit { count: limits.per_address, per_second: None };
         }
         let names = self.names_of(address);
         let own = limits.of_hosts.iter().find(|(host, _)| names.contains(host)).map(|(_, count)| *count);
         let quota = |name| quotas.get(&QuotaEntity { ip: Some(name), ..Default::default() }, CONNECTION_CREATION_RATE);
         let own_quota = names.iter().find_map(|name| quota(EntityName::Name(KafkaString::copied(name))));
-        (own.unwrap_or(limits.per_address), own_quota.or_else(|| quota(EntityName::Default)))
+        AddressLimit {
+            count: own.unwrap_or(limits.per_address),
+            per_second: own_quota.or_else(|| quota(EntityName::Default)),
+        }
     }
 }
 
@@ -58,8 +61,7 @@ impl<S: ShardSys> Shard<S> {
         }
         let (catalog, now) = (self.catalog(), self.sys.now());
         let (of_node, of_address) = (&catalog.broker.connection_limits, connections.limits_of(&catalog, address));
-        let came = (listener, address);
-        let admission = connections.counts.borrow_mut().admit(of_node, window, came, of_address, now);
+        let admission = connections.counts.borrow_mut().admit(of_node, window, listener, address, of_address, now);
         let is_news = connections.logged_at.get().is_none_or(|at| at.plus_ms(LOGGED_CONNECTIONS_MS) < now);
         if admission != Admission::Admitted && is_news {
             connections.logged_at.set(Some(now));

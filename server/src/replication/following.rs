@@ -125,7 +125,7 @@ async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>, leader: Rc<Leader>) {
                 None => {
                     let (host, port) = shard.inter_broker_address(leader.id)?;
                     let access = shard.catalog().access.brokers.clone();
-                    Channel::open(&shard.sys, (&host, port), client_id.clone(), &access).await?
+                    Channel::open(&shard.sys, &host, port, client_id.clone(), &access).await?
                 }
             };
             let now = || shard.sys.now();

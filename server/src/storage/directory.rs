@@ -21,7 +21,8 @@ const PARTITION_METADATA: &str = "partition.metadata";
 /// time.
 pub(super) async fn claim<S: Sys>(
     sys: &S,
-    (root, root_syncs): (&Path, &GroupCommit),
+    root: &Path,
+    root_syncs: &GroupCommit,
     topic: &str,
     key: PartitionKey,
     directory: &Path,

@@ -74,7 +74,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
 pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Result<Rc<PartitionLog<S>>> {
     let OpenOptions { root, root_syncs, topic, key, settings, checkpoints, .. } = options;
     let directory = root.join(PartitionDirectory::live(topic, key.index).name());
-    directory::claim(sys, (root, root_syncs), topic, key, &directory).await?;
+    directory::claim(sys, root, root_syncs, topic, key, &directory).await?;
     let recovery_point = checkpoints.recovery_point(topic, key.index);
     let log = recover(sys, &directory, &settings, checkpoints.previous, recovery_point).await?;
     let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file } = log;

@@ -81,7 +81,7 @@ impl Toy {
                 .partitions()
                 .map(|(index, partition)| metadata_response::MetadataResponsePartition {
                     partition_index: index,
-                    leader_id: partition.leader.map_or(NodeId::NONE, |leader| leader),
+                    leader_id: partition.leader.unwrap_or(NodeId::NONE),
                     leader_epoch: partition.leader_epoch,
                     replica_nodes: partition.replicas.to_vec(),
                     isr_nodes: partition.isr.to_vec(),
