@@ -22,7 +22,7 @@ def pytest_generate_tests(metafunc):
     kinds = list(getattr(metafunc.module, "CLUSTERS", ["mixed"]))
     if option.broker:
         kinds = kinds if any(kind != "kafka" for kind in option.broker) else []
-    if option.reference or "kafka" in (option.broker or []):
+    if (option.reference or "kafka" in (option.broker or [])) and getattr(metafunc.module, "ASKS_KAFKA", True):
         kinds.append("reference")
     metafunc.parametrize("cluster_kind", kinds, scope="session")
 

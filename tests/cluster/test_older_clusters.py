@@ -7,7 +7,7 @@ from harness.cluster import Cluster, until
 from harness.drivers import Confluent
 from harness.errors import NOT_ENOUGH_REPLICAS
 from harness.records import assert_same, by_partition, numbered
-from harness.session import Session
+from harness.session import PRODUCE_VERSION, Session, produce_values
 
 KINDS = {"mixed": ["corelane", "kafka"], "reference": ["kafka", "kafka"]}
 
@@ -36,7 +36,8 @@ def lower_min_isr(cluster):
     cluster.create_topic("lowered", [1, 2], min_insync_replicas=2)
     cluster.kill(2)
     cluster.await_isr("lowered", 1)
-    assert produce(cluster) == NOT_ENOUGH_REPLICAS
+    # Kafka may still accept a write when its metadata shows the smaller ISR. That write times out.
+    until("one replica is too few", lambda: produce(cluster) == NOT_ENOUGH_REPLICAS)
     change = ["--alter", "--topic", "lowered", "--add-config", "min.insync.replicas=1"]
     cluster.tool("kafka-configs", *change, through=1)
     until("one replica is enough", lambda: produce(cluster) == 0)
@@ -45,4 +46,5 @@ def lower_min_isr(cluster):
 def produce(cluster):
     """The error."""
     with Session(cluster.brokers[1].address) as session:
-        return session.produce("lowered", small(b"value")).error
+        values = produce_values("lowered", [small(b"value")], 0, -1, None) | {"timeout_ms": 1_000}
+        return session.call("Produce", PRODUCE_VERSION, **values).topics[0].partitions[0].error

@@ -8,6 +8,8 @@ from harness.monitoring import ask, scraped
 from harness.records import numbered
 
 CLUSTERS = ["corelane"]
+# Kafka has no admin port.
+ASKS_KAFKA = False
 TOPIC = "watched"
 REPLICAS = "kafka_server_replicamanager_"
 

@@ -18,6 +18,7 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaExcepti
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from harness.broker import ApacheKafka, Corelane
+from harness.cluster import until
 
 pytestmark = pytest.mark.in_turn
 
@@ -103,6 +104,8 @@ def test_a_released_directory_opens_whole(brokers, broker_kind, tmp_path, reques
         kafka = ApacheKafka.on_copy_of(broker, tmp_path / "copy")
         kafka.start()
         try:
+            # Kafka lists no group of a partition that it is still loading.
+            until("Kafka has loaded all groups", lambda: len(groups(kafka.address)) == len(GROUPS))
             assert_whole(kafka.address)
         finally:
             kafka.end()

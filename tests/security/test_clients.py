@@ -25,7 +25,9 @@ def secured_broker(request, module_brokers, broker_kind):
 
 
 @pytest.mark.in_turn
-def test_records_and_transactions(secured_broker, client: Client):
+def test_records_and_transactions(secured_broker, client: Client, request):
+    if secured_broker.is_reference and client.name == "kcat" and "scram" in request.node.callspec.id:
+        pytest.skip("Kafka 4 refuses the SCRAM of librdkafka before 2.6.1, which Debian's kcat has")
     topic = f"{client.name.replace('/', '-')}-{os.urandom(4).hex()}"
     create_topic(secured_broker, topic)
     address = secured_broker.address
