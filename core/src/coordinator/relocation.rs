@@ -8,6 +8,9 @@
 //! An id can have state in both places, for example if Kafka used the directory in between. The newer one wins, by the
 //! timestamps of the records: per offset for committed offsets, as a whole for the other records of a group, because
 //! they only make sense together.
+//!
+//! The tombstones of the originals have a header. Without it, a second attempt after a crash would take them for the
+//! newest state of their keys, and would delete the copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +20,13 @@ use super::{LoadError, coordinator_partition, open};
 use crate::base::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 use crate::group::OFFSETS_TOPIC_NAME;
 use crate::limits::{RELOCATION_BATCH_BYTES, RELOCATION_BYTES_MAX};
-use crate::protocol::records::{OffsetCommitKey, TransactionLogValue};
+use crate::protocol::records::{GroupMetadataKey, OffsetCommitKey, TransactionLogValue};
 use crate::protocol::wire::{DecodeError, Reader};
-use crate::protocol::{Message, Record};
-use crate::record::{Batch, BatchBuilder, BatchOptions, CodecError, EndMarker};
+use crate::protocol::{KafkaString, Message, Record};
+use crate::record::{Batch, BatchBuilder, BatchOptions, CodecError, EndMarker, Header};
+
+/// The header of a tombstone whose key lives on in another partition. Coordinators ignore headers, also Kafka's.
+const LEFT: Header<'static> = Header { key: b"corelane.moved", value: None };
 
 /// Which internal topic a partition belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +114,10 @@ impl<'a> Survey<'a> {
                 self.shared.extend(producer);
                 continue;
             }
+            if record.value.is_none() && record.headers.into_iter().any(|header| header == LEFT) {
+                self.bytes -= self.settled.remove(key).map_or(0, |old| old.bytes() + key.len());
+                continue;
+            }
             // Copies: a slice would keep the whole batch in memory.
             let latest = Latest {
                 offset: base.plus(i64::from(record.offset_delta)),
@@ -193,6 +203,14 @@ pub struct Moved {
     pub key: Bytes,
     /// Value; `None` deletes.
     pub value: Option<Bytes>,
+    /// It deletes an original that was copied, and says nothing about the key's state.
+    pub has_left: bool,
+}
+
+impl Moved {
+    fn new(producer: Option<Producer>, at: Timestamp, key: &Bytes, value: Option<Bytes>) -> Self {
+        Self { producer, at, key: key.clone(), value, has_left: false }
+    }
 }
 
 /// What `target` lacks of the ids in `source` that belong there, in the order of the log. Copying twice changes nothing.
@@ -216,7 +234,7 @@ pub fn copies(
             changed_there.get(id) <= changed.get(id)
         };
         if is_newer && (latest.value.is_some() || there.is_some_and(|there| there.value.is_some())) {
-            let moved = Moved { producer: None, at: latest.at, key: key.clone(), value: latest.value.clone() };
+            let moved = Moved::new(None, latest.at, key, latest.value.clone());
             copies.push((latest.offset, moved));
         }
     }
@@ -225,7 +243,7 @@ pub fn copies(
         let Some((kind, id)) = subject(key) else { continue };
         let is_part = topic == Coordinated::Groups && !is_offset(kind) && !source.settled.contains_key(key);
         if let Some(at) = changed.get(id).filter(|at| is_part && changed_there.get(id) < Some(at)) {
-            copies.push((Offset(-1), Moved { producer: None, at: *at, key: key.clone(), value: None }));
+            copies.push((Offset(-1), Moved::new(None, *at, key, None)));
         }
     }
     for (producer, pending) in &source.pending {
@@ -233,7 +251,7 @@ pub fn copies(
         for (key, latest) in pending.records.iter().filter(|(key, _)| is_here(key)) {
             if there.is_none_or(|there| !there.records.contains_key(key)) {
                 let producer = Some((*producer, pending.epoch));
-                let moved = Moved { producer, at: latest.at, key: key.clone(), value: latest.value.clone() };
+                let moved = Moved::new(producer, latest.at, key, latest.value.clone());
                 copies.push((latest.offset, moved));
             }
         }
@@ -245,11 +263,29 @@ pub fn copies(
 /// Deletes what a survey found, except records of open transactions. Offsets go first and a group's own record last:
 /// otherwise a reader would take the rest for a group of its own.
 #[must_use]
-pub fn tombstones(survey: &Survey<'_>, at: Timestamp) -> Vec<Moved> {
+pub fn tombstones(topic: Coordinated, survey: &Survey<'_>, at: Timestamp) -> Vec<Moved> {
     let alive = survey.settled.iter().filter(|(_, latest)| latest.value.is_some());
-    let mut keys: Vec<(i16, &Bytes)> = alive.filter_map(|(key, _)| Some((subject(key)?.0, key))).collect();
-    keys.sort_by_key(|(kind, _)| (!is_offset(*kind), std::cmp::Reverse(*kind)));
-    keys.into_iter().map(|(_, key)| Moved { producer: None, at, key: key.clone(), value: None }).collect()
+    let mut keys: Vec<Bytes> = alive.map(|(key, _)| key.clone()).collect();
+    if topic == Coordinated::Groups {
+        keys.extend(implied_groups(&keys));
+    }
+    keys.sort_by_key(|key| subject(key).map(|(kind, _)| (!is_offset(kind), std::cmp::Reverse(kind))));
+    keys.into_iter().map(|key| Moved { producer: None, at, key, value: None, has_left: true }).collect()
+}
+
+/// The keys of the groups that have offsets but no record of their own. Kafka makes a group for an offset, and lists it
+/// until it reads the group's tombstone.
+fn implied_groups(keys: &[Bytes]) -> Vec<Bytes> {
+    let ids = |of_offsets: bool| -> BTreeSet<&str> {
+        let subjects = keys.iter().filter_map(|key| subject(key));
+        subjects.filter(|(kind, _)| is_offset(*kind) == of_offsets).map(|(_, id)| id).collect()
+    };
+    let key = |id: &&str| {
+        let key = GroupMetadataKey { group: KafkaString::copied(id) };
+        // The id was read from a key, so it fits into one.
+        super::record_bytes(&key, GroupMetadataKey::ID, 0).ok()
+    };
+    ids(true).difference(&ids(false)).filter_map(key).collect()
 }
 
 /// Records as batches. Neighbours of the same transaction share one.
@@ -268,7 +304,8 @@ pub fn batches(records: &[Moved]) -> Result<Vec<Batch>, CodecError> {
             if builder.size_bytes() >= RELOCATION_BATCH_BYTES {
                 batches.push(std::mem::replace(&mut builder, BatchBuilder::new(options)).build()?);
             }
-            builder.append(record.at, Some(&record.key), record.value.as_deref(), &[]);
+            let headers: &[Header<'_>] = if record.has_left { &[LEFT] } else { &[] };
+            builder.append(record.at, Some(&record.key), record.value.as_deref(), headers);
         }
         batches.push(builder.build()?);
     }
@@ -319,7 +356,7 @@ pub fn follow_offsets(survey: &mut Survey<'_>, moved: &MovedOffsets) -> Result<B
 pub fn records(survey: &Survey<'_>, keys: &BTreeSet<Bytes>, wanted: &dyn Fn(&str) -> bool) -> Vec<Moved> {
     let named = survey.settled.iter().filter(|(key, _)| keys.contains(*key));
     let wanted = named.filter(|(key, _)| subject(key).is_some_and(|(_, id)| wanted(id)));
-    wanted.map(|(key, l)| Moved { producer: None, at: l.at, key: key.clone(), value: l.value.clone() }).collect()
+    wanted.map(|(key, l)| Moved::new(None, l.at, key, l.value.clone())).collect()
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@
 //! | --- | --- | --- |
 //! | copies appended to the right partition | the originals | the next start copies again; equal records change nothing |
 //! | these logs synced | originals and copies | the same |
-//! | originals deleted | the copies | what is left of the originals is compared, found not to be newer, and deleted |
+//! | originals deleted | the copies | remaining originals are not newer, and are deleted; marked tombstones are not copied |
 //! | transactions told where their open offsets went | | the same |
 //! | the open originals aborted | the copies, pending | nothing is left to do |
 //! | run file replaced | it says that all is in place | the next start does not look |
@@ -182,7 +182,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
             self.append(*target, &copies).await?;
             self.sync(*target).await?;
         }
-        self.append(source, &tombstones(&found, self.shard.sys.wall())).await?;
+        self.append(source, &tombstones(self.kind, &found, self.shard.sys.wall())).await?;
         self.sync(source).await?;
         let follower = |(producer, is_alone)| Follower { producer, targets: targets.clone(), is_alone };
         Ok(found.open_producers().map(follower).collect())

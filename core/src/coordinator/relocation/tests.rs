@@ -2,9 +2,8 @@
 
 use super::*;
 use crate::base::{LeaderEpoch, Sequence};
+use crate::protocol::records::TransactionLogKey;
 use crate::protocol::records::transaction_log_value::PartitionsSchema;
-use crate::protocol::records::{GroupMetadataKey, TransactionLogKey};
-use crate::protocol::{KafkaString, Record};
 
 /// A producer with an open transaction.
 const PRODUCER: Producer = (ProducerId(7), ProducerEpoch(3));
@@ -35,7 +34,7 @@ impl Log {
 
     fn write(&mut self, at: i64, producer: Option<Producer>, key: Bytes, value: Option<&'static str>) -> &mut Self {
         let value = value.map(|value| Bytes::from_static(value.as_bytes()));
-        self.take(&[Moved { producer, at: Timestamp(at), key, value }])
+        self.take(&[Moved::new(producer, Timestamp(at), &key, value)])
     }
 
     fn take(&mut self, moved: &[Moved]) -> &mut Self {
@@ -129,13 +128,40 @@ fn open_offsets_stay_open_and_count_when_their_transaction_ends() {
 fn nothing_is_left_of_what_was_moved() {
     let mut log = Log::default();
     log.write(1, None, group_key("g"), Some("group")).write(2, None, offset_key("g", 0), Some("offset"));
-    let tombstones = tombstones(&log.survey(&|_| true), Timestamp(3));
+    let tombstones = tombstones(Coordinated::Groups, &log.survey(&|_| true), Timestamp(3));
     assert_eq!(
         tombstones.iter().map(|moved| moved.key.clone()).collect::<Vec<_>>(),
         [offset_key("g", 0), group_key("g")]
     );
     log.take(&tombstones);
     assert!(log.survey(&|_| true).is_empty());
+}
+
+#[test]
+fn a_group_of_only_offsets_gets_a_tombstone_too() {
+    let mut log = Log::default();
+    log.write(1, None, offset_key("g", 0), Some("offset")).write(1, None, offset_key("g", 1), Some("offset"));
+    let tombstones = tombstones(Coordinated::Groups, &log.survey(&|_| true), Timestamp(3));
+    let keys: Vec<Bytes> = tombstones.into_iter().map(|moved| moved.key).collect();
+    assert_eq!(keys, [offset_key("g", 0), offset_key("g", 1), group_key("g")]);
+}
+
+#[test]
+fn a_second_attempt_keeps_the_copies_however_many_originals_are_deleted() {
+    for deleted in 0..=3 {
+        let (mut source, mut target) = (Log::default(), Log::default());
+        source.write(1, None, group_key("g"), Some("group"));
+        source.write(2, None, offset_key("g", 0), Some("a")).write(2, None, offset_key("g", 1), Some("b"));
+        // An open transaction makes the second attempt look at this partition even if all originals are deleted.
+        source.write(3, Some(PRODUCER), offset_key("g", 2), Some("open"));
+        let whole = source.live();
+        target.take(&moved(Coordinated::Groups, &source, &target));
+        let tombstones = tombstones(Coordinated::Groups, &source.survey(&|_| true), Timestamp(9));
+        source.take(&tombstones[..deleted]);
+
+        target.take(&moved(Coordinated::Groups, &source, &target));
+        assert_eq!(target.live(), whole, "after {deleted} tombstones");
+    }
 }
 
 #[test]
@@ -153,11 +179,11 @@ fn a_transaction_ends_where_its_offsets_went() {
     let key = TransactionLogKey { transactional_id: "copier".into() };
     let key = super::super::record_bytes(&key, TransactionLogKey::ID, 0).unwrap();
     let mut log = Log::default();
-    log.take(&[Moved { producer: None, at: Timestamp(1), key: key.clone(), value: Some(value(vec![8])) }]);
+    log.take(&[Moved::new(None, Timestamp(1), &key, Some(value(vec![8])))]);
     let mut survey = log.survey(&|_| true);
     let went = MovedOffsets::from([(PRODUCER.0, BTreeSet::from([(PartitionIndex(8), PartitionIndex(40))]))]);
     let changed = follow_offsets(&mut survey, &went).unwrap();
     let written = records(&survey, &changed, &|id| id == "copier");
-    assert_eq!(written, [Moved { producer: None, at: Timestamp(1), key, value: Some(value(vec![8, 40])) }]);
+    assert_eq!(written, [Moved::new(None, Timestamp(1), &key, Some(value(vec![8, 40])))]);
     assert!(follow_offsets(&mut survey, &went).unwrap().is_empty(), "a second time changes nothing");
 }
