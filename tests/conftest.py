@@ -63,6 +63,8 @@ def pytest_generate_tests(metafunc):
         # Tests of what Kafka 4 dropped name an older release as their reference.
         reference = getattr(metafunc.module, "REFERENCE", "kafka")
         kinds = [reference if kind == "kafka" else kind for kind in kinds]
+        if not getattr(metafunc.module, "ASKS_KAFKA", True):
+            kinds = [kind for kind in kinds if kind != reference]
         # Whole stories of clients are told on core-direct listeners as well.
         if getattr(metafunc.module, "CORE_DIRECT", False) and metafunc.config.option.full:
             kinds = [*kinds, "direct-2"]

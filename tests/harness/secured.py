@@ -144,6 +144,12 @@ class Secured:
             "listener.security.protocol.map": f"PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CLIENTS:{way.protocol}",
             "inter.broker.listener.name": "PLAINTEXT",
         }
+        if isinstance(broker, ApacheKafka) and way.mechanism == "OAUTHBEARER":
+            # Without these, Kafka expects unsigned tokens and opens no URL.
+            handler = f"{MODULES}.oauthbearer.OAuthBearerValidatorCallbackHandler"
+            broker.settings["listener.name.clients.oauthbearer.sasl.server.callback.handler.class"] = handler
+            allowed = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file://{way.token[2]}"
+            broker.before = ["env", f"JDK_JAVA_OPTIONS={allowed}"]
         self.listeners[broker.address] = f"127.0.0.1:{ports['CLIENTS']}", way
 
     def reach(self, address: str, lacks: dict[str, str] | None = None) -> tuple[str, dict[str, Any] | None]:

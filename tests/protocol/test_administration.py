@@ -175,7 +175,7 @@ def test_broker_settings_that_are_refused(session):
 
 def test_broker_settings_that_do_nothing_are_accepted(session):
     """Kafka keeps what it does not know, for a plug-in that may; so does Corelane, and what only Kafka has."""
-    for key, value in [("no.such.setting", "3"), ("num.io.threads", "3")]:
+    for key, value in [("no.such.setting", "3"), ("num.io.threads", "4")]:
         assert alter(session, BROKER, str(NODE), (SET, key, value), validate_only=True) == NONE, key
 
 

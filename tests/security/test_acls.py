@@ -171,6 +171,9 @@ class Secured:
             with self.connect() as session:
                 for version in (version for version in api.versions if fits(probe, version)):
                     told[version] = outcome(api.response, session.call(api.name, version, **request))
+                    if (probe, version) == ("Metadata", 0) and self.broker.is_reference:
+                        # This version creates the missing topic. Kafka does that in the background.
+                        time.sleep(2)
             for said, group in groupby(told, key=lambda version: told[version]):
                 versions = list(group)
                 found[f"{probe} {versions[0]}-{versions[-1]}"] = said

@@ -100,6 +100,8 @@ def test_certificates_are_added_and_never_replaced(certificates, tmp_path):
 @pytest.fixture
 def users(module_brokers, broker_kind):
     """A broker with a listener for logins, and its address."""
+    if broker_kind == "kafka":
+        pytest.skip("Kafka 4 refuses the SCRAM of librdkafka before 2.6.1, which Debian's kcat has")
     if broker_kind not in module_brokers.shared:
         broker, port = module_brokers.create(broker_kind), free_port()
         broker.settings |= listeners(broker, port) | ANONYMOUS_MAY | {

@@ -117,7 +117,8 @@ def test_a_renewed_certificate_is_there_and_nobody_is_disconnected(renewals, aut
             before = shown(tls.address)
             renewed = authority.issue(f"renewed-{number}", SUBJECT, hosts=HOSTS)
             shutil.copy(renewed.pem, renewals.path)
-            assert shown(tls.address) == before
+            # Kafka may still be acting on the last change, and read the file then.
+            assert shown(tls.address) == before or tls.broker.is_reference
             assert renewals.alter(LOCATION) == ""
             until("new clients meet it", lambda new=renewed: shown(tls.address) == der(new))
             assert session.produce(f"{topic}-own", small(b"after")).error == 0

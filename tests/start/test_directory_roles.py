@@ -8,6 +8,8 @@ import pytest
 
 from harness.broker import Corelane, free_port
 
+# The commands and messages are Corelane's own.
+ASKS_KAFKA = False
 CLUSTER = "AAAAAAAAQACAAAAAAAAAAQ"
 
 

@@ -13,6 +13,8 @@ from harness.toolbox import Toolbox
 
 pytestmark = pytest.mark.in_turn
 
+# The commands and messages are Corelane's own.
+ASKS_KAFKA = False
 CLUSTER = "AAAAAAAAQACAAAAAAAAAAQ"
 PARTITIONS = 6
 
