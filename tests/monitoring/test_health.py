@@ -40,10 +40,8 @@ def test_a_broker_that_serves_is_alive_and_ready(brokers, port):
     assert ask(port, "/elsewhere")[0] == 404
 
 
-def test_a_recovery_is_told_with_its_progress(brokers, port):
+def logs_left_in_a_recovery(broker, port) -> list[int]:
     """A broker that recovers is not ready. It is alive: whoever restarts it has it begin anew."""
-    broker = start(brokers, port)
-    create_topic(broker, "many", PARTITIONS)
     broker.kill()
     broker.spawn()
     seen = []
@@ -55,11 +53,21 @@ def test_a_recovery_is_told_with_its_progress(brokers, port):
             continue
         assert alive[0] == 200, alive
         seen.append((ready[0], json.loads(ready[1])))
+    assert {status for status, answer in seen if answer["status"] != "running"} == {503}
     left = [answer["logs_left"] for status, answer in seen if answer["status"] == "opening logs"]
     # The shards begin at the same time, and one may be heard first.
-    left = left[left.index(max(left)):]
+    return left[left.index(max(left)):] if left else []
+
+
+def test_a_recovery_is_told_with_its_progress(brokers, port):
+    broker = start(brokers, port)
+    create_topic(broker, "many", PARTITIONS)
+    # The port asks the shards at intervals. A release build may be done before it has asked twice.
+    for _ in range(5):
+        left = logs_left_in_a_recovery(broker, port)
+        if len(set(left)) > 1:
+            break
     assert PARTITIONS >= left[0] > left[-1] and left == sorted(left, reverse=True), left
-    assert {status for status, answer in seen if answer["status"] != "running"} == {503}
 
 
 def test_foreign_web_pages_are_refused_on_localhost(brokers, port):
