@@ -159,7 +159,7 @@ class Brokers:
 
 
 def pytest_runtest_logreport(report):
-    """What failed is said at once, as well as at the end: a whole run takes an hour."""
+    """What failed is said at once, as well as at the end: a run can take an hour."""
     if report.failed:
         print(f"\n{report.nodeid} failed:\n{report.longreprtext[-4_000:]}", flush=True)
 
