@@ -165,12 +165,17 @@ fn many_connections_send_in_pieces_and_pipelined() {
 }
 
 /// Echoes `frames` frames, then hands the connection to the other of two shards with what was received beyond them; whoever
-/// sees its end tells `ended`.
-async fn echo_and_pass_on(sys: RealSys, socket: Socket, mut pending: BytesMut, ended: mpsc::Sender<()>) {
+/// sees its end tells both shards to exit.
+async fn echo_and_pass_on(sys: RealSys, socket: Socket, mut pending: BytesMut) {
     const FRAMES: usize = 3;
     let connection = sys.adopt(socket).unwrap();
     for _ in 0..FRAMES {
-        let Some(frame) = receive_frame(&sys, &connection, &mut pending).await else { return ended.send(()).unwrap() };
+        let Some(frame) = receive_frame(&sys, &connection, &mut pending).await else {
+            for shard in [ShardId(0), ShardId(1)] {
+                assert!(sys.post(shard, Letter::Exit).is_ok(), "there is room");
+            }
+            return;
+        };
         sys.send(&connection, vec![frame.freeze()]).await.expect("the client reads");
     }
     let Some(socket) = sys.release(&connection) else {
@@ -195,27 +200,15 @@ fn a_connection_goes_from_shard_to_shard_and_loses_nothing() {
     run_shards(&cores(2), ShardOptions::default(), move |sys| {
         let address_sender = address_sender.clone();
         async move {
-            let (ended_sender, ended) = mpsc::channel();
             if sys.shard() == ShardId(0) {
                 let listener = sys.listen(LOOPBACK.parse().unwrap()).unwrap();
                 address_sender.send(sys.local_address(&listener)).unwrap();
                 let (socket, _) = sys.accept(&listener).await.unwrap();
-                sys.spawn("echo", echo_and_pass_on(sys.clone(), socket, BytesMut::new(), ended_sender.clone()));
+                sys.spawn("echo", echo_and_pass_on(sys.clone(), socket, BytesMut::new()));
             }
-            let (mailed, sender) = (sys.clone(), ended_sender.clone());
-            sys.spawn("mail", async move {
-                loop {
-                    match mailed.mail().await.1 {
-                        Letter::Connection(socket, pending) => {
-                            mailed.spawn("echo", echo_and_pass_on(mailed.clone(), socket, pending, sender.clone()));
-                        }
-                        Letter::Exit => sender.send(()).unwrap(),
-                    }
-                }
-            });
-            received(&sys, &ended).await;
-            // The other shard ends too; twice is no harm.
-            let _ = sys.post(ShardId(1 - sys.shard().0), Letter::Exit);
+            while let (_, Letter::Connection(socket, pending)) = sys.mail().await {
+                sys.spawn("echo", echo_and_pass_on(sys.clone(), socket, pending));
+            }
         }
     })
     .unwrap();
