@@ -44,6 +44,8 @@ pub(crate) struct Readers {
     by_partition: BTreeMap<i32, usize>,
     /// Members that stay.
     staying: usize,
+    /// All members stay, and each has read a part. They end together: one that ended alone would lose its session.
+    is_settled: bool,
 }
 
 /// One client.
@@ -198,9 +200,12 @@ impl Member {
         for _ in 0..SETTLING_BEATS_MAX {
             self.beat(link, &mut life).await;
             self.pause().await;
-            let readers = self.readers.borrow();
+            let mut readers = self.readers.borrow_mut();
             let all = usize::try_from(PARTITIONS).expect("is small");
-            if readers.staying == self.count && readers.by_partition.len() == all && !life.reads.is_empty() {
+            let reading = readers.by_partition.values().collect::<BTreeSet<_>>().len();
+            readers.is_settled |=
+                readers.staying == self.count && readers.by_partition.len() == all && reading == self.count;
+            if readers.is_settled {
                 return;
             }
         }

@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{Monotonic, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
+use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
     CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest, create_topics_request,
@@ -84,8 +85,18 @@ impl Clients {
         self.executor().now()
     }
 
-    /// A connection to the leader of a partition, or to one of its replicas; `None` if it is not found at the moment.
-    async fn find(&self, random: &mut Random, (topic, index): Partition, any: bool) -> Option<Link> {
+    /// Reviews what is promised at every change of the metadata. Never returns.
+    pub(super) async fn review(self) {
+        let review = |image: &MetadataImage| {
+            self.told.borrow_mut().review(self.now(), image);
+            false
+        };
+        self.controller.until(review).await;
+    }
+
+    /// A connection to the leader of a partition, or to one of its replicas, and the leader epoch by which it was chosen;
+    /// `None` if it is not found at the moment.
+    async fn find(&self, random: &mut Random, (topic, index): Partition, any: bool) -> Option<(Link, LeaderEpoch)> {
         let mut link =
             Link::over(&self.network, self.network.connect(self.brokers[random.index(self.brokers.len())]).ok()?);
         let asked = metadata_request::MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
@@ -102,7 +113,7 @@ impl Clients {
         let broker: &metadata_response::MetadataResponseBroker =
             metadata.brokers.iter().find(|broker| broker.node_id == id)?;
         let address = SocketAddr::new(broker.host.parse().ok()?, u16::try_from(broker.port).ok()?);
-        Some(Link::over(&self.network, self.network.connect(address).ok()?))
+        Some((Link::over(&self.network, self.network.connect(address).ok()?), partition.leader_epoch))
     }
 
     /// Makes a topic with so many replicas of each partition, of which two have to be in sync.
@@ -169,17 +180,18 @@ impl Clients {
     ) -> Result<(), ()> {
         let mut unsent = VecDeque::new();
         let mut unanswered: VecDeque<(Batch, Monotonic)> = VecDeque::new();
-        let (mut sequence, mut is_known) = (0, false);
+        let (mut sequence, mut is_known, mut newest_epoch) = (0, false, LeaderEpoch::NONE);
         'connections: loop {
             // In the order in which they were sent first.
             unanswered.drain(..).rev().for_each(|(batch, _)| unsent.push_front(batch));
             if unsent.is_empty() && self.finish.is_raised() {
                 return Ok(());
             }
-            let Some(mut link) = self.find(random, partition, false).await else {
+            let Some((mut link, epoch)) = self.find(random, partition, false).await else {
                 self.executor().sleep_ms(RETRY_MS).await;
                 continue;
             };
+            newest_epoch = newest_epoch.max(epoch);
             loop {
                 if unsent.is_empty() && !self.finish.is_raised() && random.chance(700) {
                     self.executor().sleep_ms(random.below(PAUSE_MS_MAX)).await;
@@ -214,16 +226,17 @@ impl Clients {
                         self.note_written(partition, &batch, offset, asked_at);
                         is_known = true;
                     }
-                    Answer::NotNow => {
-                        self.executor().sleep_ms(RETRY_MS).await;
-                        continue 'connections;
-                    }
-                    Answer::Forgotten(code) => {
+                    // A deposed leader lacks what its successors took. Real clients do not even ask it (KIP-320).
+                    Answer::Forgotten(code) if epoch == newest_epoch => {
                         let mut told = self.told.borrow_mut();
                         if !told.may_have_lost(partition) {
                             told.violation(format!("{name} on {partition:?} was refused: {code}"));
                         }
                         return Err(());
+                    }
+                    Answer::NotNow | Answer::Forgotten(_) => {
+                        self.executor().sleep_ms(RETRY_MS).await;
+                        continue 'connections;
                     }
                 }
             }
@@ -293,7 +306,7 @@ impl Clients {
 
     /// The high watermark of a partition, as its leader tells consumers that wait at an offset.
     pub(super) async fn high_watermark(&self, random: &mut Random, partition: Partition, offset: i64) -> Option<i64> {
-        let mut link = self.find(random, partition, false).await?;
+        let (mut link, _) = self.find(random, partition, false).await?;
         let part = self.executor().within(ANSWER_MS, fetch(&mut link, partition, offset, 1)).await?.ok()?;
         (part.error_code.is_none()).then_some(part.high_watermark.0)
     }
@@ -303,7 +316,7 @@ impl Clients {
         let mut offset = 0;
         while !self.finish.is_raised() {
             let any = random.chance(FETCHES_FROM_ANY_PER_MILLE);
-            if let Some(mut link) = self.find(&mut random, partition, any).await {
+            if let Some((mut link, _)) = self.find(&mut random, partition, any).await {
                 for _ in 0..random.between(1, 50) {
                     let asked_at = self.now();
                     let fetched = fetch(&mut link, partition, offset, FETCH_WAIT_MS);

@@ -207,6 +207,7 @@ impl Cluster {
         for node in &self.nodes {
             executor.spawn_client("broker", node.clone().run());
         }
+        executor.spawn_client("review", clients.clone().review());
         let count = case.brokers;
         let all_live = |image: &MetadataImage| image.brokers.values().filter(|broker| !broker.fenced).count() == count;
         if executor.within(START_MS, clients.controller.until(all_live)).await.is_none() {

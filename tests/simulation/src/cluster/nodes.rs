@@ -1,6 +1,7 @@
 //! The brokers of a cluster: each on its machine, and started again after every end.
 
 use std::cell::{Cell, RefCell};
+use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -21,6 +22,8 @@ use crate::{broker, case};
 
 const PORT: u16 = 9092;
 const DIRECTORY: &str = "/data/corelane";
+/// Least time from an end with an error to the next start.
+const AFTER_FAILURE_MS: u64 = 1000;
 
 /// What runs on the brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,6 +54,10 @@ struct Inner {
     down_ms: Cell<u64>,
     /// The disk is replaced before the next start.
     gets_empty_disk: Cell<bool>,
+    /// Raised once the running process serves clients.
+    ready: RefCell<Signal>,
+    /// The process has ended with an error.
+    has_failed: Cell<bool>,
     /// It runs, and nobody has asked it to stop.
     runs: Cell<bool>,
 }
@@ -81,6 +88,8 @@ impl Node {
             stop: RefCell::default(),
             down_ms: Cell::new(0),
             gets_empty_disk: Cell::new(false),
+            ready: RefCell::default(),
+            has_failed: Cell::new(false),
             runs: Cell::new(false),
         }));
         node.format();
@@ -109,12 +118,14 @@ impl Node {
     pub(super) async fn run(self) {
         loop {
             self.0.stop.replace(Signal::default());
+            self.0.ready.replace(Signal::default());
             let process = self.start();
             self.0.runs.set(true);
             let ended = process.ended().await;
             self.0.runs.set(false);
+            let has_failed = self.0.has_failed.take();
             let loss = match ended {
-                Ended::Clean => None,
+                Ended::Clean => has_failed.then_some(Loss::Nothing),
                 Ended::Crashed(Crash::Kill) => Some(Loss::Nothing),
                 Ended::Crashed(Crash::PowerLoss) => Some(Loss::PageCache),
             };
@@ -127,7 +138,10 @@ impl Node {
             };
             if let Some(loss) = loss {
                 let (controller, now) = (&self.0.controller, self.0.machine.0.executor.now());
-                controller.note_unclean_stop(self.0.id);
+                // A start that is refused may leave the mark of the last clean stop, which is still true.
+                if !has_failed || self.0.ready.borrow().is_raised() {
+                    controller.note_unclean_stop(self.0.id);
+                }
                 self.0.told.borrow_mut().stopped(self.0.id, loss, now, &controller.image());
             }
             self.0.machine.0.executor.sleep_ms(self.0.down_ms.get().max(1)).await;
@@ -157,19 +171,31 @@ impl Node {
         ];
         let further: Vec<(&str, &str)> = further.into_iter().chain(self.0.settings.iter().copied()).collect();
         let settings = Arc::new(case::settings(&self.0.machine, self.address(), &further));
-        let told = Rc::clone(&self.0.told);
+        let node = self.clone();
         self.0.machine.start(self.0.shards, move |sys| {
-            let (settings, stop, told, id) = (Arc::clone(&settings), stop.clone(), Rc::clone(&told), id.clone());
+            let (settings, stop, node) = (Arc::clone(&settings), stop.clone(), node.clone());
             async move {
                 let leads = sys.shard() == ShardId(0);
-                let ended = broker::run(sys, settings, stop, Signal::default()).await;
+                let ready = node.0.ready.borrow().clone();
+                let ended = broker::run(sys, settings, stop, ready).await;
                 if let Err(error) = ended
                     && leads
                 {
-                    told.borrow_mut().violation(format!("broker {id} ended: {error}"));
+                    node.failed(&error.to_string());
                 }
             }
         })
+    }
+
+    /// The process has ended with an error. A disk without any free space is the only excuse: the broker can neither start
+    /// nor stop cleanly on it. It is started again, as by a service manager.
+    fn failed(&self, error: &str) {
+        if error.contains(&io::ErrorKind::StorageFull.to_string()) {
+            self.0.has_failed.set(true);
+            self.0.down_ms.set(self.0.down_ms.get().max(AFTER_FAILURE_MS));
+        } else {
+            self.0.told.borrow_mut().violation(format!("broker {} ended: {error}", self.0.id));
+        }
     }
 
     pub(super) fn runs(&self) -> bool {

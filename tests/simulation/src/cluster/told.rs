@@ -140,6 +140,12 @@ impl Told {
         let Some(epoch) = image.broker(broker).map(|registration| registration.broker_epoch) else { return };
         let known = self.stopped.get(&broker).filter(|(known, _)| *known == epoch).map(|(_, loss)| *loss);
         self.stopped.insert(broker, (epoch, loss.max(known.unwrap_or(loss))));
+        self.review(now, image);
+    }
+
+    /// Looks which partitions may lose records now. That also changes with the metadata: the last whole replica can leave
+    /// the ISR while the controllers still count on replicas that are dead.
+    pub fn review(&mut self, now: Monotonic, image: &MetadataImage) {
         let partitions: Vec<Partition> = self
             .topics
             .keys()
