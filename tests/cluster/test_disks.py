@@ -71,3 +71,25 @@ def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
         cluster.corelane("move", "--from", str(NEW))
         cluster.remove_broker(NEW)
         cluster.delete_topic(TOPIC)
+
+
+@pytest.mark.alone
+def test_a_broker_that_is_elected_on_a_full_disk_hands_over(cluster, small_disk):
+    """No record is written, so the file of the leader epochs is the first to find the disk full."""
+    disk = small_disk(DISK_BYTES)
+    cluster.add_broker(NEW, "corelane", lambda broker: broker.live_on(disk))
+    try:
+        cluster.create_topic(IDLE, [NEW, 1, 2])
+        cluster.brokers[NEW].stop()
+        cluster.start_broker(NEW)
+        cluster.await_isr(IDLE, NEW, 1, 2)
+        cluster.await_leader(IDLE, 1, 2)
+        disk.fill()
+        cluster.elect_preferred_leaders()
+        cluster.await_isr(IDLE, 1, 2)
+        cluster.await_leader(IDLE, 1, 2)
+    finally:
+        disk.free()
+        cluster.delete_topic(IDLE)
+        cluster.corelane("move", "--from", str(NEW))
+        cluster.remove_broker(NEW)

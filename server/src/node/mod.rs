@@ -271,11 +271,12 @@ async fn remove_expired_tokens<S: ShardSys>(shard: Rc<Shard<S>>) {
     }
 }
 
-/// Tries to open what could not be opened, as on a disk that was full, and forgets what was deleted.
+/// Tries again to open and to lead partitions, as after a full disk, and forgets what was deleted.
 async fn open_unopened<S: ShardSys>(shard: Rc<Shard<S>>) {
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
         shard.open_unopened().await;
+        shard.lead_delayed().await;
         shard.forget_stale_marks().await;
     }
 }
@@ -285,7 +286,7 @@ fn look_at_directories<S: ShardSys>(shard: &Shard<S>, logs: &[Rc<PartitionLog<S>
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
     let mut failing = vec![0; directories.0.len()];
-    for log in logs.iter().filter(|log| log.is_failing()) {
+    for log in logs.iter().filter(|log| log.is_failing() || shard.leading.delayed.borrow().contains(&log.key)) {
         failing[directories.place_of(log)] += 1;
     }
     directories.note_failing(&shard.directories, &failing);

@@ -1,7 +1,7 @@
 //! The roles of a shard's partitions in the cluster: which it leads and who follows them, and which it fetches from others.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::NodeId;
@@ -31,6 +31,8 @@ pub(crate) struct Leading {
     pub(super) fetched: Signal,
     /// How often replicas were asked to leave, and to come back.
     pub(crate) isr_changes: Cell<IsrChanges>,
+    /// Partitions that this broker is to lead, but whose new leader epoch could not be written to disk.
+    pub(crate) delayed: RefCell<BTreeSet<PartitionKey>>,
 }
 
 impl Leading {
@@ -51,6 +53,7 @@ impl Leading {
     /// Forgets the followers of a partition that this broker no longer leads.
     pub(crate) fn resign(&self, key: PartitionKey) {
         self.replicas.borrow_mut().remove(&key);
+        self.delayed.borrow_mut().remove(&key);
     }
 }
 

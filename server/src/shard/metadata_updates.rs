@@ -155,7 +155,13 @@ impl<S: ShardSys> Shard<S> {
             self.following.unfollow(key);
             // A coordinator belongs to one leader epoch: others may have decided in between.
             self.stop_coordinating(&log);
-            if let Err(error) = log.set_leadership(leadership).await {
+            let written = log.set_leadership(leadership).await;
+            let is_delayed = log.machine.borrow().leadership() != leadership;
+            let mut delayed = self.leading.delayed.borrow_mut();
+            let was_delayed = if is_delayed { !delayed.insert(key) } else { delayed.remove(&key) };
+            if let Err(error) = written
+                && !was_delayed
+            {
                 tracing::error!(partition = %log.name, %error, "leader epoch could not be written down");
             }
         }
@@ -350,6 +356,20 @@ impl<S: ShardSys> Shard<S> {
             }
         } else {
             self.start_coordinators(&unopened);
+        }
+    }
+
+    /// Tries again to lead the partitions whose leader epoch could not be written. The controllers do not repeat an election.
+    pub(crate) async fn lead_delayed(self: &Rc<Self>) {
+        if self.leading.delayed.borrow().is_empty() {
+            return;
+        }
+        let _guard = self.publishing.lock().await;
+        let (catalog, delayed) = (self.catalog(), self.leading.delayed.borrow().clone());
+        for key in delayed {
+            if let Some(topic) = catalog.topic_by_id(key.topic).filter(|_| !self.stopping.get()) {
+                self.take_role(&catalog, key, topic).await;
+            }
         }
     }
 

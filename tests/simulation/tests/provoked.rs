@@ -114,3 +114,11 @@ fn a_follower_whose_disk_was_full() {
     let fill = |broker| (8000, Fault::FillDisk { broker, ms: 6000 });
     withstands(&[], &[fill(1), fill(2), fill(1), fill(0)]);
 }
+
+/// The last replica in sync is elected while it cannot write the new leader epoch. It has to lead once there is room, though
+/// the metadata does not change again.
+#[test]
+fn a_leader_that_is_elected_on_a_full_disk() {
+    let restart = |broker| (2000, Fault::Restart { broker, down_ms: 100 });
+    withstands(&[], &[(2000, Fault::FillDisk { broker: 1, ms: 20_000 }), restart(2), restart(0)]);
+}
