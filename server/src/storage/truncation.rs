@@ -5,7 +5,11 @@
 //! | later segments are removed, the newest first | gone | there or gone | a log that ends earlier, or a gap, behind which a start cuts |
 //! | producer snapshots beyond the cut are removed, and the indexes of the cut segment | gone | there or gone | the same |
 //! | the `.log` is cut | the good part | any length | the uncut log: the next fetch finds the same cut |
-//! | the state is made anew from the files, indexes too | | | the same |
+//! | the `.log` is synced | the good part | the good part | the cut log |
+//! | the state is made anew from the files, indexes and leader epochs too | | | the same |
+//!
+//! Without the sync, a loss of power could bring removed batches back in front of later ones. The leader compares only the
+//! last epoch of a log, so it would not notice them. Only a kill between the cut and its sync leaves that possible.
 //!
 //! The recovery point in the checkpoint file may lie beyond the cut. Other records will stand there, so the caller has the
 //! checkpoints written before it appends any.
@@ -88,7 +92,11 @@ impl<S: Sys> PartitionLog<S> {
         let end = first.map_or(FilePosition(segment.bytes), |batch| batch.position);
         // A start makes them anew. Entries beyond the cut would point at records that come later.
         remove_all(&self.sys, [path(SegmentFileKind::OffsetIndex), path(SegmentFileKind::TimeIndex)]).await?;
-        self.sys.truncate(&log, end.0).await
+        self.sys.truncate(&log, end.0).await?;
+        if end.0 == segment.bytes {
+            return Ok(());
+        }
+        self.sys.sync_data(&log).await.inspect_err(|error| self.fence("sync", error))
     }
 
     /// Removes the producer snapshots that know of records from `offset` on.

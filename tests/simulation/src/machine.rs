@@ -259,6 +259,12 @@ impl Machine {
         self.0.disk.borrow().contents(path.as_ref())
     }
 
+    /// A file as it was last synced.
+    #[must_use]
+    pub fn synced_file(&self, path: impl AsRef<std::path::Path>) -> Option<Bytes> {
+        self.0.disk.borrow().synced_contents(path.as_ref())
+    }
+
     /// Writes a file, or removes it if there are no contents, durably, as the machine's owner does beside the broker.
     ///
     /// # Panics

@@ -122,3 +122,12 @@ fn a_leader_that_is_elected_on_a_full_disk() {
     let restart = |broker| (2000, Fault::Restart { broker, down_ms: 100 });
     withstands(&[], &[(2000, Fault::FillDisk { broker: 1, ms: 20_000 }), restart(2), restart(0)]);
 }
+
+/// A deposed leader has synced records that nobody has copied. It removes them, and fetches others for their offsets.
+#[test]
+fn removed_batches_are_gone_from_the_device() {
+    withstands(
+        &[],
+        &[(2000, Fault::CutFromBrokers { broker: 0, ms: 5000 }), (1000, Fault::Restart { broker: 0, down_ms: 100 })],
+    );
+}

@@ -18,11 +18,23 @@ const OPENED_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub(super) type ReplicaLog = BTreeMap<i64, (i32, Bytes)>;
 
 /// Reads the segments of a partition; empty if there are none.
-pub(super) fn read(machine: &Machine, (topic, index): Partition) -> ReplicaLog {
+pub(super) fn read(machine: &Machine, partition: Partition) -> ReplicaLog {
+    read_by(machine, partition, |path| machine.file(path))
+}
+
+/// Where the device still holds a batch that the replica has replaced. A loss of power could bring it back.
+pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
+    read_by(machine, partition, |path| machine.synced_file(path)).iter().find_map(|(offset, (old, _))| {
+        let (new, _) = log.get(offset).filter(|(new, _)| new != old)?;
+        Some(format!("offset {offset} has epoch {new}, and on the device still epoch {old}"))
+    })
+}
+
+fn read_by(machine: &Machine, (topic, index): Partition, file: impl Fn(String) -> Option<Bytes>) -> ReplicaLog {
     let directory = format!("/data/corelane/{topic}-{index}");
     let mut log = ReplicaLog::new();
     for name in machine.names(&directory).into_iter().filter(|name| name.ends_with(".log")) {
-        let segment = machine.file(format!("{directory}/{name}")).unwrap_or_default();
+        let segment = file(format!("{directory}/{name}")).unwrap_or_default();
         // Behind the last batch may be blocks without data, or half a batch that is being written.
         for batch in Batches::new(segment).map_while(Result::ok).take_while(|batch| batch.is_crc_valid()) {
             let header = batch.header();

@@ -8,6 +8,7 @@
 //! | no consumer has seen a higher high watermark than there is | `told` |
 //! | replicas are equal, byte for byte | `logs` |
 //! | each leader epoch had one leader: where two logs have a batch of one epoch at one offset, it is the same one, at any time | `logs` |
+//! | a batch that a follower has replaced is gone from its device too | `logs` |
 //! | every replica is in sync again within minutes | |
 //! | no broker has asked the controller for what it must not | `controller` |
 
@@ -300,11 +301,14 @@ impl Cluster {
         })
     }
 
-    /// That each leader epoch has had one leader so far.
+    /// That each leader epoch has had one leader so far, and that no device holds a batch which its replica has replaced.
     fn compare_logs(&self, case: &ClusterCase) {
         for partition in case.partitions() {
             let logs: Vec<_> = self.nodes.iter().map(|node| logs::read(node.machine(), partition)).collect();
             for (at, one) in logs.iter().enumerate() {
+                if let Some(what) = logs::stale_on_device(self.nodes[at].machine(), partition, one) {
+                    self.clients.told.borrow_mut().violation(format!("{partition:?} on broker {}: {what}", at + 1));
+                }
                 for other in &logs[at + 1..] {
                     if let Some(what) = logs::contradiction(one, other) {
                         self.clients.told.borrow_mut().violation(format!("{partition:?}: {what}"));

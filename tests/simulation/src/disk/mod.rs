@@ -527,6 +527,13 @@ impl Disk {
         let inode = self.names.find(path).ok()?;
         Some(self.read(inode, 0, usize::MAX))
     }
+
+    /// The same file as it was last synced.
+    #[must_use]
+    pub fn synced_contents(&self, path: &Path) -> Option<Bytes> {
+        let inode = self.names.find(path).ok()?;
+        Some(Bytes::copy_from_slice(self.files.get(&inode)?.durable()))
+    }
 }
 
 fn device_error() -> io::Error {
