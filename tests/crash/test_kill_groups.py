@@ -17,6 +17,8 @@ CYCLES_DEFAULT = 3
 CYCLES_FULL = 20
 RECORDS_PER_SECOND = 400
 SESSION_MS = 6_000
+# A start of Apache Kafka takes longer than that session, so its members would be expelled at every kill.
+SESSION_MS_OF_REFERENCE = 45_000
 PROGRESS_SECONDS_MAX = 180
 TOPIC = "orders"
 # A client for each implementation of the protocol that people run most.
@@ -52,7 +54,7 @@ def committed(broker, group: str, partitions: int) -> dict[int, int]:
 SETTINGS = {
     "classic": {"group.min.session.timeout.ms": 1_000, "group.initial.rebalance.delay.ms": 0},
     "consumer": {
-        "group.consumer.min.session.timeout.ms": 1_000, "group.consumer.session.timeout.ms": SESSION_MS,
+        "group.consumer.min.session.timeout.ms": 1_000,
         "group.consumer.min.heartbeat.interval.ms": 500, "group.consumer.heartbeat.interval.ms": 500,
     },
 }  # fmt: skip
@@ -64,12 +66,14 @@ def test_kills_with_groups(brokers, broker_kind, tmp_path, groups, full, capsys,
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)
     print(f"seed {seed}")
-    broker = brokers.create(broker_kind, **SETTINGS[protocol]).start()
+    session_ms = SESSION_MS_OF_REFERENCE if broker_kind == "kafka" else SESSION_MS
+    settings = SETTINGS[protocol] | ({"group.consumer.session.timeout.ms": session_ms} if protocol == "consumer" else {})
+    broker = brokers.create(broker_kind, **settings).start()
     partitions = create_topics(broker)[TOPIC]
     load = Load(broker, tmp_path, {TOPIC: partitions}, RECORDS_PER_SECOND)
     try:
         for client in CLIENTS:
-            how = {"assignor": ASSIGNORS[protocol], "protocol": protocol, "session_ms": SESSION_MS}
+            how = {"assignor": ASSIGNORS[protocol], "protocol": protocol, "session_ms": session_ms}
             groups.append(Group(broker.address, client, f"of-{client}", TOPIC, **how))
             for _ in range(2):
                 groups[-1].join()
@@ -99,18 +103,20 @@ def test_kills_with_groups(brokers, broker_kind, tmp_path, groups, full, capsys,
         load.end()
 
     acknowledged = read_acknowledged(load.path)
-    values = {(record.partition, record.offset): (record.producer, record.sequence) for record in acknowledged}
+    # The offset is None where the broker has recognised a repeated batch and has not said where it is.
+    places = {(record.partition, record.producer, record.sequence): record.offset for record in acknowledged}
     for group in groups:
-        group.wait("everything is read", lambda group=group: group.records_read() >= len(values), PROGRESS_SECONDS_MAX)
+        group.wait("everything is read", lambda group=group: group.records_read() >= len(places), PROGRESS_SECONDS_MAX)
         group.check_story()
         for partition, offsets in group.read().items():
             for offset, value in offsets.items():
                 producer, sequence, _ = value.split(":", 2)
-                assert values[partition, offset] == (producer, int(sequence)), f"{group.name} {partition} {offset}"
+                assert places[partition, producer, int(sequence)] in (offset, None), f"{group.name} {partition} {offset}"
+        assert group.records_read() == len(places), f"{group.name}: a record is in the log twice"
         for member in group.members:
             member.leave()
         ends = {partition: len(offsets) for partition, offsets in group.read().items()}
         assert committed(broker, group.name, partitions) == ends
     with capsys.disabled():
         told = ", ".join(f"{group.client} {len(group.events)} events" for group in groups)
-        print(f"\n{broker_kind}, {protocol}: {cycles} kills, {len(values)} records acknowledged, {told}")
+        print(f"\n{broker_kind}, {protocol}: {cycles} kills, {len(places)} records acknowledged, {told}")
