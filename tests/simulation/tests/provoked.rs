@@ -1,7 +1,7 @@
 //! Faults among which the costliest mistakes of replication do harm. The broker makes none of them, so it withstands all.
 //!
-//! `plant.py` makes each mistake, and shows that these tests find it. In each plan the brokers are numbered so that one
-//! partition has the replicas 0, 1 and 2, in this order: when 0 is gone, 1 leads.
+//! `plant.py` makes the mistakes that it lists, and shows which of these tests find them. In each plan the brokers are numbered
+//! so that one partition has the replicas 0, 1 and 2, in this order: when 0 is gone, 1 leads.
 
 use corelane_simulation::cluster::faults::{Fault, Planned};
 use corelane_simulation::cluster::{ClusterCase, Software, run_all};
