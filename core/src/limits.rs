@@ -529,11 +529,11 @@ pub const OPENED_SEGMENTS_MAX: usize = 256;
 /// Such segments that each of many shards may have, at least.
 pub const OPENED_SEGMENTS_OF_A_SHARD_MIN: usize = 16;
 
-/// Wait before a file is tried again for which there was no descriptor.
-pub const OPEN_RETRY_MS: u64 = 100;
+/// Longest wait between two tries to open a file while the process has no descriptor left. The first waits are shorter.
+pub const OPEN_RETRY_MS_MAX: u64 = 100;
 
-/// Tries after which a file that could not be opened for want of descriptors is an error.
-pub const OPEN_TRIES_MAX: usize = 50;
+/// Time after which a file that cannot be opened for lack of descriptors is an error.
+pub const OPEN_WAIT_MS_MAX: u64 = 5_000;
 
 /// Refusals of the authorizer that a shard logs in a second. A client that is refused again and again must not fill the log,
 /// nor have the shard wait for it.

@@ -15,6 +15,13 @@ impl std::fmt::Display for StartError {
 
 impl std::error::Error for StartError {}
 
+/// Whether an operation failed because the process has as many open files as it may.
+pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
+    /// EMFILE as Linux numbers it.
+    const TOO_MANY_OPEN_FILES: i32 = 24;
+    error.raw_os_error() == Some(TOO_MANY_OPEN_FILES)
+}
+
 /// An error of the disk, followed by what mends it where that is known.
 pub(crate) struct WithRemedy<'a>(pub(crate) &'a io::Error);
 
@@ -28,6 +35,7 @@ impl fmt::Display for WithRemedy<'_> {
             io::ErrorKind::ReadOnlyFilesystem => {
                 "; mount that file system for writing, or name another directory with log.dirs"
             }
+            _ if lacks_descriptors(error) => "; raise the limit: LimitNOFILE in systemd, `ulimit -Hn` in a shell",
             _ => "",
         };
         write!(f, "{error}{remedy}")

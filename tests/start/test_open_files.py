@@ -1,7 +1,9 @@
 """How many files a broker holds open, and what it does when it may not open more."""
 
 import os
+import resource
 import time
+from contextlib import ExitStack, contextmanager
 
 import pytest
 
@@ -30,6 +32,20 @@ def limited(brokers, kind: str):
 
 def open_files(broker) -> int:
     return len(os.listdir(f"/proc/{broker.process.pid}/fd"))
+
+
+def allow_files(broker, count: int) -> None:
+    resource.prlimit(broker.process.pid, resource.RLIMIT_NOFILE, (count, FILES_MAX))
+
+
+@contextmanager
+def no_descriptor_left(broker):
+    """As if connections held all of them."""
+    allow_files(broker, 0)
+    try:
+        yield
+    finally:
+        allow_files(broker, FILES_MAX)
 
 
 def test_an_empty_partition_holds_one_file(brokers, broker_kind):
@@ -62,9 +78,9 @@ def test_partitions_that_roll_together(brokers, kind):
     assert "Too many open files" not in broker.output_tail(1000)
 
 
-def write_to_each(session: Session, partitions: int) -> None:
+def write_to_each(session: Session, partitions: int, **batch: int) -> None:
     """One batch for each partition. After a start, Kafka refuses those that have no leader yet."""
-    records = Batch([(None, b"x")]).encode()
+    records = Batch([(None, b"x")], **batch).encode()
     missing = set(range(partitions))
     deadline = time.monotonic() + LEADERS_SECONDS_MAX
     while missing:
@@ -96,6 +112,51 @@ def test_partitions_outlive_starts_with_twice_as_many_files(brokers, broker_kind
         broker.start()
     with Session(broker.address) as session:
         assert read_all(session, partitions) == {(0, 3)}
+
+
+@CORELANE
+def test_a_clean_stop_needs_few_descriptors(brokers, kind):
+    broker = limited(brokers, kind)
+    create_topic(broker, "t", partitions=PARTITIONS)
+    with Session(broker.address) as session:
+        write_to_each(session, PARTITIONS)
+    allow_files(broker, open_files(broker) + 16)
+    broker.stop()
+
+
+@CORELANE
+def test_logs_give_up_files_for_connections(brokers, kind):
+    """The first shard accepts connections, and needs the files of the other shard too."""
+    broker = limited(brokers, kind)
+    needed = open_files(broker) + PARTITIONS
+    create_topic(broker, "t", partitions=PARTITIONS, segment_ms=1000)
+    now_ms = int(time.time() * 1000)
+    with ExitStack() as stack:
+        session = stack.enter_context(Session(broker.address))
+        write_to_each(session, PARTITIONS, base_timestamp=now_ms - 5_000)
+        write_to_each(session, PARTITIONS, base_timestamp=now_ms)
+        assert read_all(session, PARTITIONS) == {(0, 1)}
+        assert open_files(broker) >= needed + PARTITIONS, "the segments that have ended are open"
+        allow_files(broker, needed + PARTITIONS)
+        for _ in range(PARTITIONS - OTHER_FILES_MAX):
+            assert stack.enter_context(Session(broker.address)).end_offset("t") == 2
+
+
+def test_a_sync_waits_for_descriptors_and_does_not_fence_the_log(brokers):
+    broker = limited(brokers, "corelane-1")
+    create_topic(broker, "t", flush_ms=100)
+    with Session(broker.address) as session:
+        assert session.end_offset("t") == 0
+        with no_descriptor_left(broker):
+            # The first sync of a log opens its directory.
+            assert session.produce("t", Batch([(None, b"x")])).error == 0
+            deadline = time.monotonic() + LEADERS_SECONDS_MAX
+            while "a sync waits until files can be opened" not in broker.output_tail():
+                assert "fenced" not in broker.output_tail() and time.monotonic() < deadline, broker.output_tail()
+                time.sleep(0.1)
+        assert session.produce("t", Batch([(None, b"x")])).error == 0
+    # It fails if the log is fenced.
+    broker.stop()
 
 
 @CORELANE

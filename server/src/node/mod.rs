@@ -309,6 +309,7 @@ async fn run_housekeeping<S: ShardSys>(shard: Rc<Shard<S>>) {
             controller.run_housekeeping();
         }
         shard.look_at_load();
+        shard.report_file_shortage();
     }
 }
 
@@ -342,10 +343,11 @@ async fn close<S: ShardSys>(shard: &Rc<Shard<S>>, membership: &Membership<S>) ->
         }
     };
     let start = Arc::clone(&shard.catalog().start);
-    start.directories.write_checkpoints(&shard.sys, marks).await?;
+    start.directories.write_checkpoints(&shard.sys, &shard.open_files, marks).await?;
     let clean = CleanShutdown { broker_epoch: broker_epoch.0 };
     for directory in shard.settings.directories() {
-        shard.sys.replace_file(&directory.join(CLEAN_SHUTDOWN), Bytes::from(clean.to_text())).await?;
+        let path = directory.join(CLEAN_SHUTDOWN);
+        shard.open_files.retry(&shard.sys, || shard.sys.replace_file(&path, Bytes::from(clean.to_text()))).await?;
     }
     Ok(())
 }

@@ -76,6 +76,8 @@ pub enum Mail<File, Socket> {
     Ended(Origin),
     /// Whether the posting shard is busy, which has changed.
     Busy(bool),
+    /// The process has run out of descriptors: the receiving shard closes the files that it can do without.
+    CloseFiles,
     /// The memory for large requests that all shards share.
     RequestPool(Arc<RequestPool>),
     /// A call, and the number that its reply will carry.

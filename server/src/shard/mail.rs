@@ -26,6 +26,7 @@ pub(crate) async fn deliver<S: ShardSys>(shard: Rc<Shard<S>>) {
             Mail::Moves(to, handover) => shard.connection_moves(from, to, handover),
             Mail::Ended(origin) => shard.connection_ended(from, origin),
             Mail::Busy(is_busy) => shard.connections.placement.heard(from, is_busy),
+            Mail::CloseFiles => shard.open_files.close_unneeded(),
             Mail::RequestPool(pool) => shard.request_budget.share(pool),
             Mail::Reply(ticket, reply) => shard.pending.replied(ticket, reply),
             Mail::Notice(watch) => shard.pending.noticed(from, watch),

@@ -316,6 +316,7 @@ impl<S: ShardSys> Shard<S> {
 
     /// Says it once: it is tried again every second.
     fn log_not_opened(&self, key: PartitionKey, topic: &Topic, error: &io::Error) {
+        self.open_files.make_room_after(error);
         if self.partitions.not_opened(key) {
             let error = WithRemedy(error);
             tracing::error!(partition = %topic.partition_name(key.index), %error, "log could not be opened");
@@ -407,6 +408,7 @@ impl<S: ShardSys> Shard<S> {
         // Behind a log that is just being opened.
         let _guard = self.publishing.lock().await;
         let logs = self.partitions.all();
+        self.open_files.close_unneeded();
         for part in logs.chunks(LOGS_AT_ONCE_MAX) {
             let closed = all_of(part.iter().map(|log| log.close()).collect()).await;
             for (log, result) in part.iter().zip(closed) {

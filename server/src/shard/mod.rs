@@ -254,6 +254,15 @@ impl<S: ShardSys> Shard<S> {
         }
     }
 
+    /// Has the other shards close files if this one has lacked descriptors. All shards share one limit.
+    pub(crate) fn report_file_shortage(self: &Rc<Self>) {
+        if self.open_files.take_shortage() {
+            for other in self.everybody().filter(|other| *other != self.sys.shard()) {
+                self.post(other, Mail::CloseFiles);
+            }
+        }
+    }
+
     /// Shard 0 says that the node has stopped.
     pub(crate) fn end(&self) {
         self.exit.fill(());
@@ -316,6 +325,6 @@ impl<S: ShardSys> Shard<S> {
         }
         let marks = self.marks(self.everybody()).await;
         let start = Arc::clone(&self.catalog().start);
-        start.directories.write_checkpoints(&self.sys, marks).await.map_err(|error| error.to_string())
+        start.directories.write_checkpoints(&self.sys, &self.open_files, marks).await.map_err(|error| error.to_string())
     }
 }

@@ -423,7 +423,7 @@ impl<S: Sys> PartitionLog<S> {
 
     async fn create_cleaned(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
         let path = staged_path_of(&self.directory, base, kind, FileStage::Cleaned);
-        let file = self.sys.open(path, OpenMode::Create).await?;
+        let file = self.open_files.open(&self.sys, path, OpenMode::Create).await?;
         self.sys.truncate(&file, 0).await?;
         Ok(file)
     }

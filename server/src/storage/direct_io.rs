@@ -189,7 +189,7 @@ impl<S: Sys> PartitionLog<S> {
     async fn open_direct(&self, end: FilePosition) -> io::Result<Option<Rc<DirectFile<S>>>> {
         let base = self.machine.borrow().active().base;
         let path = path_of(&self.directory, base, SegmentFileKind::Log);
-        let file = match self.sys.open(path, OpenMode::Blocks).await {
+        let file = match self.open_files.open(&self.sys, path, OpenMode::Blocks).await {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 tracing::warn!(partition = %self.name, "the file system has no writes past the page cache; it is used");
                 self.direct_io.is_allowed.set(false);

@@ -85,7 +85,7 @@ impl<S: Sys> PartitionLog<S> {
         let root = self.directory.parent().map(Path::to_owned).unwrap_or_default();
         let deleted = root.join(deleted);
         self.sys.rename(self.directory.clone(), deleted.clone()).await?;
-        self.sys.sync_directory(root).await?;
+        self.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
         Ok(deleted)
     }
 }

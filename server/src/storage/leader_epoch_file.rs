@@ -68,7 +68,7 @@ impl<S: Sys> PartitionLog<S> {
             return Ok(());
         }
         let epochs = self.machine.borrow().epochs().clone();
-        self.leader_epoch_file.replace(&self.sys, &self.directory, epochs).await
+        self.retry_opening(|| self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone())).await
     }
 
     /// The recovery point: what is below is on the device, and a start takes it for granted. It learns of an epoch from the file

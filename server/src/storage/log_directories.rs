@@ -12,6 +12,7 @@ use corelane_core::base::{ShardId, Uuid};
 
 use super::PartitionLog;
 use super::checkpoints::{self, Checkpoints, PartitionMarks};
+use super::open_files::OpenFiles;
 use crate::sys::Sys;
 use crate::task_sync::GroupCommit;
 
@@ -146,12 +147,18 @@ impl LogDirectories {
     ///
     /// # Errors
     /// One cannot be written; those before it are.
-    pub(crate) async fn write_checkpoints<S: Sys>(&self, sys: &S, mut marks: Vec<PartitionMarks>) -> io::Result<()> {
+    pub(crate) async fn write_checkpoints<S: Sys>(
+        &self,
+        sys: &S,
+        open_files: &OpenFiles<S>,
+        mut marks: Vec<PartitionMarks>,
+    ) -> io::Result<()> {
         marks.sort_by_key(|marks| marks.directory);
         for (place, directory) in self.0.iter().enumerate() {
             let from = marks.partition_point(|marks| marks.directory < place);
             let to = marks.partition_point(|marks| marks.directory <= place);
-            checkpoints::write(sys, &directory.path, marks.get(from..to).unwrap_or_default()).await?;
+            let marks = marks.get(from..to).unwrap_or_default();
+            open_files.retry(sys, || checkpoints::write(sys, &directory.path, marks)).await?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The files that a log holds open.
+//! The files that a log holds open, and how it opens others when descriptors are short.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -8,8 +8,9 @@ use std::rc::Rc;
 use corelane_core::base::Offset;
 use corelane_core::log::names::SegmentFileKind;
 
-use super::PartitionLog;
 use super::segments::path_of;
+use super::{PartitionLog, State};
+use crate::error_hints::{WithRemedy, lacks_descriptors};
 use crate::sys::{OpenMode, Sys};
 
 /// Open files of one segment.
@@ -74,7 +75,7 @@ impl<S: Sys> LogFiles<S> {
         *files.entry(base).or_insert(none).slot(kind) = Some(file);
     }
 
-    /// Closes the indexes of the active segment, which ends.
+    /// Closes the indexes of the active segment.
     pub(super) fn close_active_indexes(&self) {
         self.0.borrow_mut().values_mut().next_back().into_iter().for_each(SegmentFiles::close_indexes);
     }
@@ -115,5 +116,43 @@ impl<S: Sys> PartitionLog<S> {
         self.files.insert(base, kind, file.clone());
         self.open_files.note_opened(&self.sys, &self.files, base);
         Ok(file)
+    }
+
+    /// Runs an operation that opens files, and waits some seconds if the process has no descriptor for them.
+    pub(super) async fn retry_opening<T, F>(&self, operation: impl Fn() -> F) -> io::Result<T>
+    where
+        F: Future<Output = io::Result<T>>,
+    {
+        self.open_files.retry(&self.sys, operation).await
+    }
+
+    /// Runs a sync that opens files, and waits for descriptors until the log is closed. A failed sync fences the log, and
+    /// clients that hold many connections must not be able to cause that.
+    pub(super) async fn retry_sync<F>(&self, sync: impl Fn() -> F) -> io::Result<()>
+    where
+        F: Future<Output = io::Result<()>>,
+    {
+        let mut was_logged = false;
+        loop {
+            match self.retry_opening(&sync).await {
+                Err(error) if lacks_descriptors(&error) && self.state.get() != State::Closed => {
+                    if !std::mem::replace(&mut was_logged, true) {
+                        let error = WithRemedy(&error);
+                        tracing::warn!(partition = %self.name, %error, "a sync waits until files can be opened");
+                    }
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Makes the names in the log's directory durable.
+    pub(super) async fn sync_directory(&self) -> io::Result<()> {
+        self.retry_sync(|| self.sys.sync_directory(self.directory.clone())).await
+    }
+
+    /// Makes the indexes and snapshots durable that were written since their last sync.
+    pub(super) async fn sync_files(&self) -> io::Result<()> {
+        self.retry_sync(|| self.unsynced.sync_files(&self.sys, &self.open_files, &self.directory)).await
     }
 }

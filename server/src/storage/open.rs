@@ -170,7 +170,9 @@ impl<S: Sys> PartitionLog<S> {
             (machine.settings().clone(), machine.leadership(), machine.durable())
         };
         // Everything written is in the page cache or on the device, as after a kill on the same boot.
-        let log = recover(&self.sys, &self.directory, &settings, PreviousRun::SameBoot, durable).await?;
+        let log = self
+            .retry_opening(|| recover(&self.sys, &self.directory, &settings, PreviousRun::SameBoot, durable))
+            .await?;
         let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, .. } = log;
         recovered.durable = durable.min(recovered.log_end);
         self.unsynced.add_files(unsynced_files(&recovered));

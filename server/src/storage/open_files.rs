@@ -6,6 +6,9 @@
 //! | the `.log` of a segment that has ended | until it is on the device, so that no writeback error is missed | [`ENDED_LOGS_MAX`]; one more segment waits to end |
 //! | files that a roll needs, and those that a sync needs besides the logs | for a moment | [`FILES_AT_ONCE_MAX`] of either kind on a shard |
 //! | files that readers, the cleaner and the indexes need | until others are needed | [`OPENED_SEGMENTS_MAX`] segments, the oldest closed first |
+//!
+//! These bounds do not depend on the limit of the process, so the files of the last row can use up its descriptors. Whoever
+//! then lacks one has them closed: those of its own shard at once, those of the other shards with the next housekeeping.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -15,16 +18,14 @@ use std::rc::{Rc, Weak};
 
 use corelane_core::base::Offset;
 use corelane_core::limits::{
-    ENDED_LOGS_MAX, ENDED_LOGS_OF_A_SHARD_MIN, FILES_AT_ONCE_MAX, OPEN_RETRY_MS, OPEN_TRIES_MAX, OPENED_SEGMENTS_MAX,
-    OPENED_SEGMENTS_OF_A_SHARD_MIN,
+    ENDED_LOGS_MAX, ENDED_LOGS_OF_A_SHARD_MIN, FILES_AT_ONCE_MAX, OPEN_RETRY_MS_MAX, OPEN_WAIT_MS_MAX,
+    OPENED_SEGMENTS_MAX, OPENED_SEGMENTS_OF_A_SHARD_MIN,
 };
 
 use super::log_files::LogFiles;
+use crate::error_hints::lacks_descriptors;
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::{Mutex, Signal};
-
-/// EMFILE as Linux numbers it: the process has as many open files as it may.
-const TOO_MANY_OPEN_FILES: i32 = 24;
 
 /// The files that the logs of a shard hold open.
 pub(crate) struct OpenFiles<S: Sys> {
@@ -33,6 +34,8 @@ pub(crate) struct OpenFiles<S: Sys> {
     ended_logs: Rc<Semaphore>,
     rolls: Rc<Semaphore>,
     syncs: Rc<Semaphore>,
+    /// The process ran out of descriptors, and the other shards were not told yet.
+    was_short: Cell<bool>,
 }
 
 /// Permits, handed out in the order in which they were asked for.
@@ -66,7 +69,13 @@ impl Drop for Permit {
 
 impl<S: Sys> Default for OpenFiles<S> {
     fn default() -> Self {
-        Self { opened: RefCell::default(), ended_logs: Rc::default(), rolls: Rc::default(), syncs: Rc::default() }
+        Self {
+            opened: RefCell::default(),
+            ended_logs: Rc::default(),
+            rolls: Rc::default(),
+            syncs: Rc::default(),
+            was_short: Cell::new(false),
+        }
     }
 }
 
@@ -103,15 +112,45 @@ impl<S: Sys> OpenFiles<S> {
         }
     }
 
-    /// Opens a file. If the process has too many open, closes all that can be closed and tries again for a while.
-    pub(super) async fn open(&self, sys: &S, path: PathBuf, mode: OpenMode) -> io::Result<S::File> {
-        for _ in 1..OPEN_TRIES_MAX {
-            match sys.open(path.clone(), mode).await {
-                Err(error) if error.raw_os_error() == Some(TOO_MANY_OPEN_FILES) => self.close_oldest(0),
-                opened => return opened,
-            }
-            sys.sleep_until(sys.now().plus_ms(OPEN_RETRY_MS)).await;
+    /// Closes all files that can be opened again when they are needed.
+    pub(crate) fn close_unneeded(&self) {
+        self.close_oldest(0);
+    }
+
+    /// Frees descriptors if `error` says that the process has none left.
+    pub(crate) fn make_room_after(&self, error: &io::Error) {
+        if lacks_descriptors(error) {
+            self.close_unneeded();
+            self.was_short.set(true);
         }
-        sys.open(path, mode).await
+    }
+
+    /// Whether the process ran out of descriptors since the last call. The other shards should then close files too.
+    pub(crate) fn take_shortage(&self) -> bool {
+        self.was_short.take()
+    }
+
+    /// Runs an operation that opens files. While the process has no descriptor left, frees some and repeats the operation, for
+    /// at most [`OPEN_WAIT_MS_MAX`].
+    pub(crate) async fn retry<T, F>(&self, sys: &S, operation: impl Fn() -> F) -> io::Result<T>
+    where
+        F: Future<Output = io::Result<T>>,
+    {
+        let deadline = sys.now().plus_ms(OPEN_WAIT_MS_MAX);
+        let mut wait_ms = 1;
+        loop {
+            match operation().await {
+                Err(error) if lacks_descriptors(&error) && sys.now() < deadline => self.make_room_after(&error),
+                result => return result,
+            }
+            // Helper threads close the files, so their descriptors are not free at once.
+            sys.sleep_until(sys.now().plus_ms(wait_ms)).await;
+            wait_ms = (2 * wait_ms).min(OPEN_RETRY_MS_MAX);
+        }
+    }
+
+    /// Opens a file, and waits for a descriptor as [`retry`](Self::retry) does.
+    pub(super) async fn open(&self, sys: &S, path: PathBuf, mode: OpenMode) -> io::Result<S::File> {
+        self.retry(sys, || sys.open(path.clone(), mode)).await
     }
 }

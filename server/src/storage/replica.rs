@@ -51,7 +51,7 @@ impl<S: Sys> PartitionLog<S> {
         if let Leadership::Ours(epoch) = leadership {
             let mut epochs = self.machine.borrow().epochs().clone();
             epochs.assign(epoch, self.machine.borrow().log_end());
-            self.leader_epoch_file.update(&self.sys, &self.directory, epochs).await?;
+            self.retry_opening(|| self.leader_epoch_file.update(&self.sys, &self.directory, epochs.clone())).await?;
         }
         self.machine.borrow_mut().set_leadership(leadership);
         if let Leadership::Theirs(_) = leadership {

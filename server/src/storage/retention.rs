@@ -155,7 +155,7 @@ impl<S: Sys> PartitionLog<S> {
                 self.machine.borrow_mut().forget(base);
                 deleted
             };
-            self.sys.sync_directory(self.directory.clone()).await?;
+            self.sync_directory().await?;
             tracing::info!(partition = %self.name, base_offset = base.0, "segment below the log's start deleted");
             self.remove_after_delay(deleted).await?;
         }

@@ -50,7 +50,7 @@ impl<S: Sys> PartitionLog<S> {
         // From here on a start would finish the swap, so there is no way back.
         let swapped = async {
             let deleted = self.replace_segments(bases, &cleaned, &kinds).await?;
-            self.sys.sync_directory(self.directory.clone()).await?;
+            self.sync_directory().await?;
             io::Result::Ok(deleted)
         };
         match swapped.await {
@@ -68,7 +68,7 @@ impl<S: Sys> PartitionLog<S> {
         for kind in kinds.iter().copied() {
             self.sys.rename(staged(kind, FileStage::Cleaned), staged(kind, FileStage::Swap)).await?;
         }
-        self.sys.sync_directory(self.directory.clone()).await
+        self.sync_directory().await
     }
 
     /// Replaces the files, and the segments in the partition's state, while no reader looks anything up. Returns the paths of
@@ -86,7 +86,7 @@ impl<S: Sys> PartitionLog<S> {
             deleted.extend(self.rename_to_deleted(other, &SEGMENT_FILES).await?);
         }
         if !deleted.is_empty() {
-            self.sys.sync_directory(self.directory.clone()).await?;
+            self.sync_directory().await?;
         }
         // A file that the cleaned segment lacks replaces none, so the old one is renamed too.
         let missing: Vec<SegmentFileKind> = SEGMENT_FILES.into_iter().filter(|kind| !kinds.contains(kind)).collect();

@@ -155,6 +155,8 @@ impl<S: Sys> PartitionLog<S> {
         self.sync_task.ended().await;
         self.machine.borrow_mut().index_mut().finish();
         self.flush_index().await?;
+        // The logs that are closed next need the descriptors.
+        self.files.close_active_indexes();
         self.write_producer_snapshot().await?;
         let log = self.files.active_log();
         let Segment { base, bytes, .. } = *self.machine.borrow().active();
@@ -167,8 +169,8 @@ impl<S: Sys> PartitionLog<S> {
         if let Some(target) = target {
             self.sync_to(target).await?;
         }
-        self.unsynced.sync_files(&self.sys, &self.open_files, &self.directory).await?;
+        self.sync_files().await?;
         self.write_leader_epochs().await?;
-        self.sys.sync_directory(self.directory.clone()).await
+        self.sync_directory().await
     }
 }

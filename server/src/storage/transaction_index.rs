@@ -129,7 +129,8 @@ impl<S: Sys> PartitionLog<S> {
             return Ok(());
         }
         let segment = self.machine.borrow().active().base;
-        if self.transaction_indexes.append(&self.sys, &self.directory, segment, &aborted).await? {
+        if self.retry_opening(|| self.transaction_indexes.append(&self.sys, &self.directory, segment, &aborted)).await?
+        {
             self.unsynced.add_name();
         }
         self.unsynced.add_files([(segment, SegmentFileKind::TransactionIndex)]);
@@ -143,7 +144,7 @@ impl<S: Sys> PartitionLog<S> {
         from: Offset,
         end: Offset,
     ) -> io::Result<Vec<AbortedTransaction>> {
-        self.transaction_indexes.find(&self.sys, &self.directory, segment, from, end).await
+        self.retry_opening(|| self.transaction_indexes.find(&self.sys, &self.directory, segment, from, end)).await
     }
 }
 

@@ -45,7 +45,7 @@ impl<S: Sys> PartitionLog<S> {
                 remove_segment(&this.sys, &this.directory, base).await?;
             }
             this.remove_snapshots_beyond(Offset(-1)).await?;
-            open_active(&this.sys, &this.directory, offset).await.map(drop)
+            this.retry_opening(|| open_active(&this.sys, &this.directory, offset)).await.map(drop)
         })
         .await
     }
@@ -63,7 +63,7 @@ impl<S: Sys> PartitionLog<S> {
                 self.leave_direct_io(true).await?;
                 self.release_reserved().await?;
                 change(self).await?;
-                self.sys.sync_directory(self.directory.clone()).await?;
+                self.sync_directory().await?;
                 self.reload().await?;
                 self.writeback.restart();
                 self.write_leader_epochs().await
@@ -86,7 +86,7 @@ impl<S: Sys> PartitionLog<S> {
         self.remove_snapshots_beyond(offset).await?;
         let Some(segment) = segments.get(cut) else { return Ok(()) };
         let path = |kind| path_of(&self.directory, segment.base, kind);
-        let log = self.sys.open(path(SegmentFileKind::Log), OpenMode::Write).await?;
+        let log = self.open_files.open(&self.sys, path(SegmentFileKind::Log), OpenMode::Write).await?;
         let extent = Extent { segment: segment.base, visible_bytes: segment.bytes, active: cut + 1 == segments.len() };
         let first = self.find_batch(&log, extent, offset).await?;
         let end = first.map_or(FilePosition(segment.bytes), |batch| batch.position);
@@ -101,7 +101,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Removes the producer snapshots that know of records from `offset` on.
     async fn remove_snapshots_beyond(&self, offset: Offset) -> io::Result<()> {
-        for entry in self.sys.list(self.directory.clone()).await? {
+        for entry in self.retry_opening(|| self.sys.list(self.directory.clone())).await? {
             if let Some(SegmentFile { base_offset, kind: SegmentFileKind::ProducerSnapshot, .. }) =
                 SegmentFile::parse(&entry.name)
                 && base_offset > offset
