@@ -131,6 +131,8 @@ def measured(broker, connection: Connection, prefix: str) -> dict[str, tuple[flo
 
 
 def test_a_change_costs_as_much_beside_thousands_of_topics_as_beside_none(brokers, broker_kind, full, tmp_path):
+    if broker_kind == "kafka":
+        pytest.skip("it measures the threads of shards, and Kafka has none")
     if not full:
         pytest.skip(f"it makes {TOPICS_MAX:,} topics: --full")
     broker = brokers.create(broker_kind).start()
