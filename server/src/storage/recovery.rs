@@ -17,7 +17,7 @@ use corelane_core::record::{BatchHeader, EndMarker};
 use super::leader_epoch_file::LeaderEpochFile;
 use super::producer_recovery::restore_batches;
 use super::segment_scan::{SegmentToScan, trusted_segment};
-use super::segments::{open_active, path_of, remove_segment};
+use super::segments::{open_active, path_of, remove_segment, sync_file};
 use super::transaction_index::{self, IndexLengths};
 use super::{segment_swap, unsynced};
 use crate::sys::{OpenMode, Sys};
@@ -208,6 +208,11 @@ impl<S: Sys> Recovery<'_, S> {
             }
         };
         let is_active = place + 1 == self.listing.segments.len();
+        if is_active && !self.listing.segments[place].has_indexes {
+            // A kill may have interrupted a truncation. Order: the scan makes the indexes again, and so hides that.
+            sync_file(sys, sys.open(path_of(directory, base, SegmentFileKind::Log), OpenMode::Write)).await?;
+            sys.sync_directory(directory.to_owned()).await?;
+        }
         let segment = SegmentToScan { directory, base, settings, from, checksums_from, is_active };
         let scanned = segment.run(sys, &mut on_batch).await?;
         self.is_cut = scanned.is_cut || self.has_gap_behind(place, scanned.next_offset);

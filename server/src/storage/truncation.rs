@@ -4,12 +4,13 @@
 //! | --- | --- | --- | --- |
 //! | later segments are removed, the newest first | gone | there or gone | a log that ends earlier, or a gap, behind which a start cuts |
 //! | producer snapshots beyond the cut are removed, and the indexes of the cut segment | gone | there or gone | the same |
-//! | the `.log` is cut | the good part | any length | the uncut log: the next fetch finds the same cut |
+//! | the `.log` is cut | the good part | any length | the cut log, which the next start syncs; or the uncut one, and the next fetch finds the same cut |
 //! | the `.log` is synced | the good part | the good part | the cut log |
 //! | the state is made anew from the files, indexes and leader epochs too | | | the same |
 //!
 //! Without the sync, a loss of power could bring removed batches back in front of later ones. The leader compares only the
-//! last epoch of a log, so it would not notice them. Only a kill between the cut and its sync leaves that possible.
+//! last epoch of a log, so it would not notice them. After a kill between the cut and its sync, the missing indexes tell the
+//! next start that it has to sync the segment.
 //!
 //! The recovery point in the checkpoint file may lie beyond the cut. Other records will stand there, so the caller has the
 //! checkpoints written before it appends any.
@@ -90,12 +91,9 @@ impl<S: Sys> PartitionLog<S> {
         let extent = Extent { segment: segment.base, visible_bytes: segment.bytes, active: cut + 1 == segments.len() };
         let first = self.find_batch(&log, extent, offset).await?;
         let end = first.map_or(FilePosition(segment.bytes), |batch| batch.position);
-        // A start makes them anew. Entries beyond the cut would point at records that come later.
+        // Entries beyond the cut would point at records that come later. Order: a start syncs a segment that has no indexes.
         remove_all(&self.sys, [path(SegmentFileKind::OffsetIndex), path(SegmentFileKind::TimeIndex)]).await?;
         self.sys.truncate(&log, end.0).await?;
-        if end.0 == segment.bytes {
-            return Ok(());
-        }
         self.sys.sync_data(&log).await.inspect_err(|error| self.fence("sync", error))
     }
 

@@ -197,6 +197,17 @@ impl Machine {
         self.0.disk.borrow_mut().crash_at(point, crash);
     }
 
+    /// Has the process killed as soon as it has cut synced bytes off a segment.
+    pub fn kill_after_cut(&self) {
+        self.0.disk.borrow_mut().kills_after_cut = true;
+    }
+
+    /// Whether [`kill_after_cut`](Self::kill_after_cut) still waits for a cut.
+    #[must_use]
+    pub fn awaits_cut(&self) -> bool {
+        self.0.disk.borrow().kills_after_cut
+    }
+
     /// Takes back what was asked of [`crash_at`](Self::crash_at) and was not reached.
     pub fn let_be(&self) {
         self.0.disk.borrow_mut().let_be();

@@ -131,3 +131,20 @@ fn removed_batches_are_gone_from_the_device() {
         &[(2000, Fault::CutFromBrokers { broker: 0, ms: 5000 }), (1000, Fault::Restart { broker: 0, down_ms: 100 })],
     );
 }
+
+/// The same, and the follower is killed before it has synced the cut. Its next start finds a log that needs no cut.
+#[test]
+fn a_kill_between_a_cut_and_its_sync() {
+    let case = |seed| {
+        let mut case = ClusterCase::quiet(seed, Software::Corelane);
+        // A strict topic also cuts the zeros that it has written ahead, and the kill would come then.
+        case.topics.retain(|topic| topic.name == "plain");
+        case.faults = vec![
+            (2000, Fault::CutFromBrokers { broker: 0, ms: 5000 }),
+            (1000, Fault::Restart { broker: 0, down_ms: 100 }),
+            (0, Fault::KillAfterCut { broker: 0 }),
+        ];
+        case
+    };
+    assert_good(&run_all(&(0..SEEDS).map(case).collect::<Vec<_>>()));
+}

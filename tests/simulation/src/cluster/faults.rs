@@ -18,6 +18,11 @@ pub enum Fault {
         /// Time until it is started.
         down_ms: u64,
     },
+    /// A process is killed between the next cut of one of its logs and the sync of that cut.
+    KillAfterCut {
+        /// Which broker.
+        broker: usize,
+    },
     /// A machine loses power.
     LosePower {
         /// Which broker.
@@ -150,6 +155,7 @@ impl Scene<'_> {
             | Fault::Pause { broker, .. }
                 if !self.nodes[broker].runs() => {}
             Fault::Kill { broker, down_ms } => self.nodes[broker].crash(Crash::Kill, down_ms),
+            Fault::KillAfterCut { broker } => self.nodes[broker].machine().kill_after_cut(),
             Fault::LosePower { broker, down_ms } => self.nodes[broker].crash(Crash::PowerLoss, down_ms),
             Fault::LoseDisk { broker, down_ms } => self.nodes[broker].lose_disk(down_ms),
             Fault::Restart { broker, down_ms } => self.nodes[broker].restart(down_ms),

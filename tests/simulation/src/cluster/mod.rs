@@ -237,7 +237,11 @@ impl Cluster {
         clients.network.heal_all();
         clients.controller.behave(Conduct::default());
         clients.finish.raise();
-        self.recover(&case).await
+        let left = self.recover(&case).await;
+        if self.nodes.iter().any(|node| node.machine().awaits_cut()) {
+            clients.told.borrow_mut().violation("the plan kills after a cut, and no log was cut".to_owned());
+        }
+        left
     }
 
     /// Waits until all is in sync and every producer has its answers.

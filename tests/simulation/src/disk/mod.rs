@@ -133,6 +133,8 @@ pub struct Disk {
     /// Begins and completions so far.
     points: u64,
     crash_at: Option<(u64, Crash)>,
+    /// The process is killed as soon as it has cut synced bytes off a segment.
+    pub kills_after_cut: bool,
     /// Set at the point of a crash; until the crash is carried out the disk does nothing more.
     dead: Option<Crash>,
 
@@ -161,6 +163,7 @@ impl Disk {
             failed_at: None,
             points: 0,
             crash_at: None,
+            kills_after_cut: false,
             dead: None,
             faults: Faults::default(),
             planted: Planted::default(),
@@ -251,6 +254,10 @@ impl Disk {
             return None;
         }
         let begun = self.in_flight.remove(&id)?;
+        if self.kills_after_cut && self.cuts_synced_segment(&begun.operation) {
+            self.kills_after_cut = false;
+            self.crash_at(self.points, Crash::Kill);
+        }
         Some(match self.fault(&begun) {
             Some(error) => {
                 self.failed_at.get_or_insert(self.points);
@@ -258,6 +265,13 @@ impl Disk {
             }
             None => self.perform(&begun),
         })
+    }
+
+    fn cuts_synced_segment(&self, operation: &Operation) -> bool {
+        let Operation::Truncate(inode, len) = operation else { return false };
+        let mut names = self.names.inodes().filter_map(|directory| self.names.list(directory).ok()).flatten();
+        self.files.get(inode).is_some_and(|file| *len < file.durable().len())
+            && names.any(|(name, named)| named == inode && name.ends_with(".log"))
     }
 
     /// Carries out the crash that was reached. Every handle of the dead process is void after this.
