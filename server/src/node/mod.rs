@@ -271,13 +271,12 @@ async fn remove_expired_tokens<S: ShardSys>(shard: Rc<Shard<S>>) {
     }
 }
 
-/// Tries again to open and to lead partitions, as after a full disk, and forgets what was deleted.
+/// Tries again to open and to lead partitions, as after a full disk.
 async fn open_unopened<S: ShardSys>(shard: Rc<Shard<S>>) {
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
         shard.open_unopened().await;
         shard.lead_delayed().await;
-        shard.forget_stale_marks().await;
     }
 }
 
@@ -321,8 +320,9 @@ async fn close<S: ShardSys>(shard: &Rc<Shard<S>>, membership: &Membership<S>) ->
     if let Either::Second(()) = first_of(stopped, shard.sys.sleep_until(deadline)).await {
         tracing::warn!("requests were still in progress after {STOP_WAIT_MS_MAX} ms; they go unanswered");
     }
-    let _guard = shard.checkpoints_mutex.lock().await;
     let closed = all_of(everybody.iter().map(|to| shard.ask(*to, CloseLogs)).collect()).await;
+    // Order: a shard first finishes the logs that it is opening, and those need this mutex.
+    let _guard = shard.checkpoint_writer.mutex.lock().await;
     let mut marks: Vec<PartitionMarks> = Vec::new();
     for reply in closed {
         marks.extend(reply.map_err(io::Error::other)?);

@@ -12,6 +12,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
+use std::io;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -43,7 +44,7 @@ use crate::connection::memory_budget::requests::RequestPool;
 use crate::connection::placement::Handover;
 use crate::metadata::catalog::Catalog;
 use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
-use crate::storage::checkpoints::PartitionMarks;
+use crate::storage::checkpoints::{LogName, PartitionMarks};
 use crate::storage::producers::ActiveProducer;
 use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
 use crate::storage::retention::DeleteRecordsItem;
@@ -249,6 +250,8 @@ calls! { <File>
     Marks -> Vec<PartitionMarks>;
     /// Writes down where all logs stand; asked of shard 0. The error says why that failed.
     WriteCheckpoints -> Result<(), String>;
+    /// Lowers the checkpoints that lie beyond the ends of these logs; asked of shard 0.
+    LowerCheckpoints(Vec<(LogName, Offset)>) -> io::Result<()>;
     /// Logs what the shard has done so far.
     LogStats -> ();
     /// Answers the requests in progress, then ends every connection.

@@ -17,7 +17,7 @@ use super::partitions::marks_of;
 use crate::error_hints::WithRemedy;
 use crate::metadata::catalog::{Catalog, Topic, broker_resource};
 use crate::shard::ShardSys;
-use crate::shard::calls::{Publish, WriteCheckpoints};
+use crate::shard::calls::{LowerCheckpoints, Publish};
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::storage::directory::remove_tree;
 use crate::storage::open::{self, OpenOptions};
@@ -57,28 +57,20 @@ impl<S: ShardSys> Shard<S> {
         let before = self.catalog();
         // First what goes, so that a topic made anew under an old name finds the name free.
         let (gone, new) = self.gone_and_new(&catalog, delta);
-        for key in gone {
-            let log = self.partitions.get(key);
-            self.partitions.remove(key);
-            let Some(log) = log else { continue };
-            if log.marks().cleaned_to.is_some() {
-                // So that the next topic of that name does not inherit how far this one was cleaned.
-                self.has_stale_marks.set(true);
-            }
+        // Order: all leave before anything waits, so that none gets into the checkpoints after its successor was opened.
+        let gone: Vec<_> = gone.into_iter().filter_map(|key| self.partitions.remove(key)).collect();
+        for log in gone {
             self.stop_coordinating(&log);
-            self.following.unfollow(key);
-            self.leading.resign(key);
+            self.following.unfollow(log.key);
+            self.leading.resign(log.key);
             self.delete_log(&log).await;
         }
         self.take_over_settings(&before, &catalog, delta);
         let unopened = &self.partitions.unopened_logs;
         unopened.set(new.len());
         for part in new.chunks(LOGS_AT_ONCE_MAX) {
-            let opened = part.iter().map(async |(key, topic)| {
-                self.open_log(&catalog, *key, topic).await;
-                unopened.set(unopened.get() - 1);
-            });
-            all_of(opened.collect()).await;
+            self.open_logs(&catalog, part).await;
+            unopened.set(unopened.get() - part.len());
         }
         let roles = if self.is_in_cluster() { self.changed_roles(&catalog, delta) } else { Vec::new() };
         let may_have_settings =
@@ -247,24 +239,61 @@ impl<S: ShardSys> Shard<S> {
         }
     }
 
-    /// Opens or makes the log of a partition. Requests for one that cannot be opened are refused; the log says why.
-    async fn open_log(self: &Rc<Self>, catalog: &Catalog, key: PartitionKey, topic: &Topic) {
+    /// Opens or creates the logs of partitions at the same time, and serves them. Requests for a log that cannot be opened are
+    /// refused, and the broker logs the cause.
+    async fn open_logs(self: &Rc<Self>, catalog: &Catalog, partitions: &[(PartitionKey, Arc<Topic>)]) {
+        let opened = all_of(partitions.iter().map(|(key, topic)| self.open_log(catalog, *key, topic)).collect()).await;
+        let mut logs = Vec::new();
+        for ((key, topic), log) in partitions.iter().zip(opened) {
+            match log {
+                Ok(log) => logs.push(log),
+                Err(error) => self.log_not_opened(*key, &topic.partition_name(key.index), &error),
+            }
+        }
+        let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
+        let ends = logs.iter().map(|log| ((log.topic.clone(), log.key.index), end_of(log))).collect();
+        let lowered = self.ask(CONTROLLER_SHARD, LowerCheckpoints(ends)).await;
+        if let Err(error) = &lowered
+            && logs.iter().any(|log| end_of(log) > Offset(0))
+        {
+            tracing::warn!(%error, "checkpoints that lie beyond their logs could not be lowered");
+        }
+        for log in logs {
+            match &lowered {
+                // A log with records is served all the same: on a full disk, its retention may be what makes room.
+                Err(error) if end_of(&log) == Offset(0) => {
+                    self.directories[catalog.start.directories.place_of(&log)].remove_log();
+                    self.log_not_opened(log.key, &log.name, error);
+                }
+                _ => {
+                    let had_failed = self.partitions.opened(Rc::clone(&log));
+                    if had_failed {
+                        tracing::warn!(partition = %log.name, "log opened after all");
+                    }
+                }
+            }
+        }
+    }
+
+    async fn open_log(
+        self: &Rc<Self>,
+        catalog: &Catalog,
+        key: PartitionKey,
+        topic: &Topic,
+    ) -> io::Result<Rc<PartitionLog<S>>> {
         let node = self.settings.config.node_id;
         let wanted = topic.image.partition(key.index).and_then(|partition| {
             let replica = partition.replicas.iter().position(|id| *id == node)?;
             partition.directories.get(replica).copied()
         });
         let (directories, name) = (&catalog.start.directories, topic.partition_name(key.index));
-        let place = match directories.choose(&self.sys, &self.directories, &name, wanted).await {
-            Ok(place) => place,
-            Err(error) => return self.log_not_opened(key, topic, &error),
-        };
+        let place = directories.choose(&self.sys, &self.directories, &name, wanted).await?;
         let (directory, of_shard) = (&directories.0[place], &self.directories[place]);
         let (root, root_syncs) = (&directory.path, &of_shard.syncs);
         let was_tried = self.partitions.unopened().contains(&key);
         // It may have been the sync of the new folder's name that failed, and a folder that is found is taken for certain.
-        if was_tried && root_syncs.share(|| self.sys.sync_directory(root.clone())).await.is_err() {
-            return;
+        if was_tried {
+            root_syncs.share(|| self.sys.sync_directory(root.clone())).await?;
         }
         of_shard.add_log();
         let weak: Weak<Self> = Rc::downgrade(self);
@@ -301,25 +330,15 @@ impl<S: ShardSys> Shard<S> {
             ask_coordinator,
             on_progress: self.is_in_cluster().then(|| self.on_progress()),
         };
-        match open::open(&self.sys, options).await {
-            Ok(log) => {
-                if self.partitions.opened(log) {
-                    tracing::warn!(partition = %topic.partition_name(key.index), "log opened after all");
-                }
-            }
-            Err(error) => {
-                of_shard.remove_log();
-                self.log_not_opened(key, topic, &error);
-            }
-        }
+        open::open(&self.sys, options).await.inspect_err(|_| of_shard.remove_log())
     }
 
     /// Says it once: it is tried again every second.
-    fn log_not_opened(&self, key: PartitionKey, topic: &Topic, error: &io::Error) {
+    fn log_not_opened(&self, key: PartitionKey, name: &str, error: &io::Error) {
         self.open_files.make_room_after(error);
         if self.partitions.not_opened(key) {
             let error = WithRemedy(error);
-            tracing::error!(partition = %topic.partition_name(key.index), %error, "log could not be opened");
+            tracing::error!(partition = %name, %error, "log could not be opened");
         }
     }
 
@@ -348,8 +367,8 @@ impl<S: ShardSys> Shard<S> {
         let unopened = self.partitions.unopened().into_iter();
         let unopened = unopened.filter_map(|key| Some((key, Arc::clone(catalog.topic_by_id(key.topic)?))));
         let unopened: Vec<_> = unopened.collect();
-        for (key, topic) in &unopened {
-            self.open_log(&catalog, *key, topic).await;
+        for one in unopened.chunks(1) {
+            self.open_logs(&catalog, one).await;
         }
         if self.is_in_cluster() {
             for (key, topic) in &unopened {
@@ -371,16 +390,6 @@ impl<S: ShardSys> Shard<S> {
             if let Some(topic) = catalog.topic_by_id(key.topic).filter(|_| !self.stopping.get()) {
                 self.take_role(&catalog, key, topic).await;
             }
-        }
-    }
-
-    /// Has the checkpoints written if they speak of logs that are gone. Not at every deletion, as they speak of all logs.
-    pub(crate) async fn forget_stale_marks(self: &Rc<Self>) {
-        if !self.stopping.get()
-            && self.has_stale_marks.take()
-            && let Err(error) = self.ask(CONTROLLER_SHARD, WriteCheckpoints).await
-        {
-            tracing::warn!(%error, "checkpoints could not be written");
         }
     }
 

@@ -1,6 +1,7 @@
 //! One shard: what it owns, and how it answers what other shards ask of it.
 
 pub mod calls;
+mod checkpoint_writer;
 pub(crate) mod connections;
 pub(crate) mod housekeeping;
 pub(crate) mod mail;
@@ -23,10 +24,11 @@ use corelane_core::telemetry::TelemetryClients;
 use corelane_core::transaction::TransactionCoordinator;
 
 use self::calls::{Mail, Marks, Origin, PendingCalls, Serve};
+use self::checkpoint_writer::CheckpointWriter;
 use self::connections::Connections;
 use self::partitions::Partitions;
 use self::producer_ids::ProducerIds;
-use self::topology::owner_of;
+use self::topology::{CONTROLLER_SHARD, owner_of};
 use crate::cluster::membership::Cluster;
 use crate::cluster::peers::Peers;
 use crate::connection;
@@ -93,8 +95,6 @@ pub(crate) struct Shard<S: ShardSys> {
     /// The data directories, as the start found them, with what this shard has there.
     pub(crate) directories: Vec<DirectoryUse>,
     pub(crate) partitions: Partitions<S>,
-    /// The checkpoints may say how far logs were cleaned that are gone.
-    has_stale_marks: Cell<bool>,
     /// Coordinators of groups, for the partitions of `__consumer_offsets` that are here.
     pub(crate) groups: Coordinators<S, GroupCoordinator>,
     /// Coordinators of transactions, for the partitions of `__transaction_state` that are here.
@@ -118,8 +118,8 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) token_keys: RefCell<TokenKeys>,
     /// On shard 0 only.
     pub(crate) key_renewals: KeyRenewals,
-    /// The checkpoint files are written by one task at a time.
-    pub(crate) checkpoints_mutex: Mutex,
+    /// On shard 0 only.
+    pub(crate) checkpoint_writer: CheckpointWriter,
 
     pub(crate) connections: Connections<S>,
     /// What the node is doing; on shard 0 only.
@@ -153,7 +153,6 @@ impl<S: ShardSys> Shard<S> {
             publishing: Mutex::default(),
             directories: settings.directories().map(|_| DirectoryUse::default()).collect(),
             partitions: Partitions::default(),
-            has_stale_marks: Cell::new(false),
             groups: Coordinators::default(),
             transactions: Coordinators::default(),
             controller: RefCell::default(),
@@ -166,7 +165,7 @@ impl<S: ShardSys> Shard<S> {
             known_clients: KnownClients::default(),
             token_keys: RefCell::new(settings.token_keys.clone()),
             key_renewals: KeyRenewals::default(),
-            checkpoints_mutex: Mutex::default(),
+            checkpoint_writer: CheckpointWriter::default(),
             connections: Connections::new(&sys, &settings),
             phase: Cell::default(),
             stopping: Cell::new(false),
@@ -285,6 +284,10 @@ impl<S: ShardSys> Shard<S> {
 
     /// Takes over what the start found out, before there is any metadata.
     pub(crate) fn take_facts(&self, facts: Arc<StartFacts>) {
+        if self.sys.shard() == CONTROLLER_SHARD {
+            let directories = facts.directories.of_partitions();
+            self.checkpoint_writer.note(directories.flat_map(|(_, directory)| directory.checkpoints.entries()));
+        }
         *self.catalog.borrow_mut() = Arc::new(no_metadata(&self.settings, facts));
     }
 
@@ -314,17 +317,5 @@ impl<S: ShardSys> Shard<S> {
             marks.extend(Box::pin(self.ask(to, Marks)).await);
         }
         marks
-    }
-
-    /// Writes down, on shard 0, where all logs stand. When this ends well, what was true when it began is on the device.
-    pub(crate) async fn write_checkpoints(self: &Rc<Self>) -> Result<(), String> {
-        // First the mutex: what is gathered after it is not older than what was written before.
-        let _guard = self.checkpoints_mutex.lock().await;
-        if self.stopping.get() {
-            return Err("the broker is stopping".to_owned());
-        }
-        let marks = self.marks(self.everybody()).await;
-        let start = Arc::clone(&self.catalog().start);
-        start.directories.write_checkpoints(&self.sys, &self.open_files, marks).await.map_err(|error| error.to_string())
     }
 }

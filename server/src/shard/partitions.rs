@@ -83,10 +83,10 @@ impl<S: ShardSys> Partitions<S> {
         self.unopened.borrow().clone()
     }
 
-    /// Forgets a partition.
-    pub(super) fn remove(&self, key: PartitionKey) {
-        self.logs.borrow_mut().remove(&key);
+    /// Forgets a partition, and returns its log if it is open.
+    pub(super) fn remove(&self, key: PartitionKey) -> Option<Rc<PartitionLog<S>>> {
         self.unopened.borrow_mut().remove(&key);
+        self.logs.borrow_mut().remove(&key)
     }
 
     /// Where the logs stand. A log that could not be opened stands where it did at the start: a mark that is not written down

@@ -1,5 +1,6 @@
 //! How a shard answers the calls of the others, and its own.
 
+use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::Offset;
@@ -11,9 +12,9 @@ use corelane_core::protocol::messages::list_transactions_response::TransactionSt
 use corelane_core::transaction;
 
 use super::calls::{
-    Append, CloseLogs, DeleteRecords, EpochEnds, Group, GroupCall, List, ListGroups, ListTransactions, LogStats, Marks,
-    Producers, Publish, Read, Segments, Serve, StopServing, Transaction, TransactionCall, WriteCheckpoints,
-    WriteMarkers,
+    Append, CloseLogs, DeleteRecords, EpochEnds, Group, GroupCall, List, ListGroups, ListTransactions, LogStats,
+    LowerCheckpoints, Marks, Producers, Publish, Read, Segments, Serve, StopServing, Transaction, TransactionCall,
+    WriteCheckpoints, WriteMarkers,
 };
 use super::{Shard, ShardSys};
 use crate::storage::append::AppendResult;
@@ -159,6 +160,12 @@ impl<S: ShardSys> Serve<S> for Marks {
 impl<S: ShardSys> Serve<S> for WriteCheckpoints {
     async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Result<(), String> {
         shard.write_checkpoints().await
+    }
+}
+
+impl<S: ShardSys> Serve<S> for LowerCheckpoints {
+    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> io::Result<()> {
+        shard.lower_checkpoints(self.0).await
     }
 }
 

@@ -18,6 +18,9 @@ const LOG_STARTS: &str = "log-start-offset-checkpoint";
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 const CLEANED: &str = "cleaner-offset-checkpoint";
 
+/// How the checkpoint files name a partition.
+pub(crate) type LogName = (String, PartitionIndex);
+
 /// The offsets of one partition that the checkpoint files have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionMarks {
@@ -37,6 +40,14 @@ pub struct PartitionMarks {
     pub cleaned_to: Option<Offset>,
     /// Bytes of its segments.
     pub bytes: u64,
+}
+
+impl PartitionMarks {
+    /// The highest of the offsets.
+    pub(crate) fn highest(&self) -> (LogName, Offset) {
+        let highest = self.recovery_point.max(self.log_start).max(self.high_watermark);
+        ((self.topic.clone(), self.index), self.cleaned_to.map_or(highest, |cleaned| cleaned.max(highest)))
+    }
 }
 
 /// The checkpoint files as the broker found them when it started.
@@ -79,6 +90,12 @@ impl Checkpoints {
             cleaned: read(sys, root, CLEANED).await?,
             high_watermarks: read(sys, root, HIGH_WATERMARKS).await?,
         })
+    }
+
+    /// The entries of all files.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (LogName, Offset)> {
+        let files = [&self.recovery_points, &self.log_starts, &self.cleaned, &self.high_watermarks];
+        files.into_iter().flat_map(|file| &file.offsets).map(|(name, offset)| (name.clone(), *offset))
     }
 
     /// The recovery point of a partition; 0 if it has none.
@@ -144,4 +161,27 @@ pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, marks: &[PartitionMarks]
     }
     let text = OffsetCheckpoint { offsets: cleaned }.to_text();
     sys.replace_file(&root.join(CLEANED), Bytes::from(text)).await
+}
+
+/// Lowers the entries that lie beyond the ends of these logs, to what the logs have made of them when they were opened.
+pub(crate) async fn lower<S: Sys>(sys: &S, root: &Path, ends: &[(LogName, Offset)]) -> io::Result<()> {
+    for file in [LOG_STARTS, RECOVERY_POINTS, HIGH_WATERMARKS, CLEANED] {
+        let mut checkpoint = read(sys, root, file).await?;
+        let mut has_changed = false;
+        for (name, end) in ends {
+            if checkpoint.offsets.get(name).is_some_and(|offset| offset > end) {
+                has_changed = true;
+                if file == CLEANED {
+                    checkpoint.offsets.remove(name);
+                } else {
+                    checkpoint.offsets.insert(name.clone(), *end);
+                }
+            }
+        }
+        if has_changed {
+            sys.replace_file(&root.join(file), Bytes::from(checkpoint.to_text())).await?;
+        }
+    }
+    // An earlier try may have replaced a file, and failed before its name was on the device.
+    sys.sync_directory(root.to_owned()).await
 }

@@ -1,0 +1,88 @@
+//! Writes the checkpoint files, on shard 0, and keeps them from running ahead of a log.
+//!
+//! The files name a partition by its topic's name, so an entry outlives a deleted topic until the next write. If a topic of
+//! that name were created, a start after a crash would apply the old log start to it and hide its records. An entry also lies
+//! beyond its log if a crash has interrupted a truncation. So a log that was opened takes no records until every entry beyond
+//! its end is lowered:
+//!
+//! | step | the files on the device | a crash here leaves | who was told |
+//! | --- | --- | --- | --- |
+//! | a topic is deleted | have its entries | entries without a log, which a start ignores | the client that deleted it |
+//! | a log of that name is opened | the same | an empty log, for which the next start does the same | nobody |
+//! | its entries are lowered | the old or the new entries | the same | nobody |
+//! | the log is served | the new entries | a log that is recovered from its own start | producers |
+//!
+//! A deletion does not write the files, because they list all partitions.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelane_core::base::Offset;
+
+use super::{Shard, ShardSys};
+use crate::storage::checkpoints::{self, LogName, PartitionMarks};
+use crate::task_sync::Mutex;
+
+/// What shard 0 knows of the checkpoint files.
+#[derive(Default)]
+pub(crate) struct CheckpointWriter {
+    /// One task at a time writes the files.
+    pub(crate) mutex: Mutex,
+    /// The highest offset that any file may have for a partition; 0 if it is missing.
+    highest: RefCell<BTreeMap<LogName, Offset>>,
+}
+
+impl CheckpointWriter {
+    /// Notes offsets that the files have, or are about to get.
+    pub(super) fn note(&self, offsets: impl Iterator<Item = (LogName, Offset)>) {
+        let mut highest = self.highest.borrow_mut();
+        for (name, offset) in offsets.filter(|(_, offset)| *offset > Offset(0)) {
+            highest.entry(name).and_modify(|known| *known = offset.max(*known)).or_insert(offset);
+        }
+    }
+
+    fn may_be_beyond(&self, name: &LogName, end: Offset) -> bool {
+        self.highest.borrow().get(name).is_some_and(|highest| *highest > end)
+    }
+}
+
+impl<S: ShardSys> Shard<S> {
+    /// Writes down where all logs stand. When this ends well, what was true when it began is on the device.
+    pub(crate) async fn write_checkpoints(self: &Rc<Self>) -> Result<(), String> {
+        let writer = &self.checkpoint_writer;
+        // Order: offsets that are gathered after the wait are not older than those that were written before.
+        let _guard = writer.mutex.lock().await;
+        if self.stopping.get() {
+            return Err("the broker is stopping".to_owned());
+        }
+        let marks = self.marks(self.everybody()).await;
+        let highest: Vec<_> = marks.iter().map(PartitionMarks::highest).collect();
+        let start = Arc::clone(&self.catalog().start);
+        let written = start.directories.write_checkpoints(&self.sys, &self.open_files, marks).await;
+        // After a failure, some files may still have the old entries.
+        if written.is_ok() {
+            writer.highest.take();
+        }
+        writer.note(highest.into_iter());
+        written.map_err(|error| error.to_string())
+    }
+
+    /// Lowers the entries that lie beyond the ends of these logs. Touches no file if there are none.
+    pub(super) async fn lower_checkpoints(&self, mut ends: Vec<(LogName, Offset)>) -> io::Result<()> {
+        let writer = &self.checkpoint_writer;
+        let _guard = writer.mutex.lock().await;
+        ends.retain(|(name, end)| writer.may_be_beyond(name, *end));
+        if ends.is_empty() {
+            return Ok(());
+        }
+        let start = Arc::clone(&self.catalog().start);
+        for (_, directory) in start.directories.of_partitions() {
+            self.open_files.retry(&self.sys, || checkpoints::lower(&self.sys, &directory.path, &ends)).await?;
+        }
+        writer.highest.borrow_mut().extend(ends);
+        Ok(())
+    }
+}
