@@ -114,14 +114,14 @@ class Stage:
             assert self.log.add(record) in placed[record.partition], f"the log is {self.log.ends}, placed {placed}"
 
     def await_markers(self) -> None:
-        """A broker may answer that a transaction ends before its markers are everywhere."""
+        """A broker may answer EndTxn before it has written the markers. Waits for both ends of each partition, because a
+        marker behind an open transaction does not move the last stable offset."""
         deadline = time.monotonic() + MARKER_SECONDS_MAX
         for partition in range(PARTITIONS):
-            wanted = self.log.end(partition, True)
-            while (found := self._end(partition, True)) != wanted:
-                assert time.monotonic() < deadline, f"partition {partition} is stable to {found}, not to {wanted}"
+            wanted = [self.log.end(partition, read_committed) for read_committed in (True, False)]
+            while (found := [self._end(partition, read_committed) for read_committed in (True, False)]) != wanted:
+                assert time.monotonic() < deadline, f"partition {partition} is stable to and ends at {found}, not {wanted}"
                 time.sleep(0.02)
-            assert self._end(partition, False) == self.log.end(partition, False)
 
     def _end(self, partition: int, read_committed: bool) -> int:
         """Asked through the bare protocol: librdkafka often takes seconds for it."""
