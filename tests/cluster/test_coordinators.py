@@ -1,5 +1,8 @@
 """Do groups and transactions go on while their coordinators move from broker to broker?"""
 
+from collections import Counter
+
+from crash.check import assert_copied_once, values_of
 from harness.cluster import until
 from harness.connection import Connection
 from harness.copier import Copier
@@ -35,9 +38,8 @@ def lead_by_the_next(cluster, turn):
 def test_a_copy_job_goes_on_while_coordinators_move(cluster, tmp_path):
     cluster.create_topic("source", [1, 2, 3])
     cluster.create_topic("target", [1, 2, 3], [2, 3, 1], [3, 1, 2])
-    client = Confluent()
     records = numbered(RECORDS)
-    client.produce(cluster.address, "source", records, idempotent=True)
+    Confluent().produce(cluster.address, "source", records, idempotent=True)
     copier = Copier(cluster.address, "source", "target", tmp_path, transaction_records=5)
     try:
         until("the coordinators are there", lambda: all(cluster.partitions(topic) for topic in INTERNAL))
@@ -48,9 +50,5 @@ def test_a_copy_job_goes_on_while_coordinators_move(cluster, tmp_path):
         copier.finish(RECORDS)
     finally:
         copier.end()
-    copies = [
-        record.value
-        for partition in range(3)
-        for record in client.consume(cluster.address, "target", partition, read_committed=True)
-    ]
-    assert sorted(copies) == sorted(record.value for record in records)
+    assert values_of(cluster, "source") == Counter(record.value for record in records)
+    assert_copied_once(cluster, "source", "target")

@@ -92,6 +92,15 @@ def values_of(cluster, topic: str) -> Counter[bytes]:
     return Counter(record.value for partition in partitions for record in partition)
 
 
+def assert_copied_once(cluster, source: str, target: str) -> None:
+    """The job has committed its last transaction, but the markers may not be written yet."""
+    wanted = values_of(cluster, source)
+    deadline = time.monotonic() + CONSUME_SECONDS_MAX
+    while (copies := values_of(cluster, target)).total() < wanted.total() and time.monotonic() < deadline:
+        time.sleep(0.1)
+    assert copies == wanted, "each record is copied once"
+
+
 def assert_nothing_lost(acknowledged: list[Acknowledged], logs: dict, renumbered: Collection = ()) -> None:
     """Every acknowledged record is at its offset, none is there twice, and each producer's are in its order.
 

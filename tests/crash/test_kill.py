@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from crash.check import assert_nothing_lost, consume_all, read_acknowledged
+from harness.cluster import until
 from harness.paths import TESTS
 from harness.records import assert_same, by_partition, numbered, random_bytes
 from harness.topics import create_topic
@@ -146,6 +147,10 @@ def test_a_start_after_a_kill_reads_little_of_the_log(brokers, broker_kind, clie
     # Large batches make few index entries: it must not be their number alone that decides when they are written.
     large = [replace(record, value=random_bytes(500_000, number)) for number, record in enumerate(numbered(400))]
     acknowledged = clients["confluent-kafka"].produce(broker.address, "large", large)
+    # A producer snapshot is written in the background after every 64 MiB, which are 135 of these records.
+    until("the second snapshot is written", lambda: any(
+        int(path.stem) > 250 and path.stat().st_size > 0 for path in broker.directory.glob("large-0/*.snapshot")
+    ))
     broker.kill()
     broker.start()
     read = Path(f"/proc/{broker.process.pid}/io").read_text().splitlines()[0]

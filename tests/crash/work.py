@@ -5,11 +5,11 @@ from pathlib import Path
 
 from crash.check import (
     Acknowledged,
+    assert_copied_once,
     assert_nothing_lost,
     consume_all,
     partitions_counted_anew,
     read_acknowledged,
-    values_of,
 )
 from crash.test_kill import Load
 from harness.cluster import Cluster, NotYet, until
@@ -49,7 +49,7 @@ class Work:
         orders = consume_all(self.cluster.address, {"orders": 3})
         assert_nothing_lost(acknowledged, orders, partitions_counted_anew(self.cluster, "orders"))
         self.copier.finish(sum(map(len, orders.values())))
-        assert values_of(self.cluster, "copies") == values_of(self.cluster, "orders"), "each record is copied once"
+        assert_copied_once(self.cluster, "orders", "copies")
         return acknowledged
 
     def end(self) -> None:

@@ -9,6 +9,7 @@ import confluent_kafka
 import pytest
 
 from harness.broker import ApacheKafka
+from harness.cluster import until
 from harness.drivers import CODECS, Round, kafka_tool
 from harness.dump import assert_readable, complaints, dump, dumped_files
 from harness.records import assert_same, by_partition, every_shape, numbered, random_bytes
@@ -149,6 +150,10 @@ def test_apache_kafka_starts_on_a_copy(stopped, tmp_path, clients):
     if broker.is_reference:
         # Its voter is registered under the port it had.
         kafka.controller_port = broker.controller_port
+
+    def read_committed(reader):
+        return [record.value for record in clients[reader].consume(kafka.address, "ledger", 0, read_committed=True)]
+
     kafka.start()
     try:
         for (topic, partition), records in expected.items():
@@ -158,9 +163,9 @@ def test_apache_kafka_starts_on_a_copy(stopped, tmp_path, clients):
         committed = [*LEDGER[:10], *LEDGER[20:30], *LEDGER[50:60]]
         for more in ([], LEDGER[70:80]):
             committed += more
+            until("the marker is written", lambda: len(read_committed("confluent-kafka")) >= len(committed))
             for reader in ("confluent-kafka", "java"):
-                read = clients[reader].consume(kafka.address, "ledger", 0, read_committed=True)
-                assert [record.value for record in read] == [record.value for record in committed]
+                assert read_committed(reader) == [record.value for record in committed]
             if not more:
                 clients["java"].transact(kafka.address, "ledger", "book", [Round(LEDGER[70:80])])
         listed = kafka_tool("kafka-topics", "--bootstrap-server", kafka.address, "--list").stdout.split()

@@ -166,7 +166,7 @@ def test_an_open_transaction_goes_on(brokers, broker_kind):
         producer = producers[group]
         producer.commit_transaction() if committed else producer.abort_transaction()
     expected = {group: {("source", 0): 7 if committed else 5} for group, committed in ends.items()}
-    assert groups(broker.address) == expected
+    until("the markers are written", lambda: groups(broker.address) == expected)
     broker.stop()
     broker.start()
     assert groups(broker.address) == expected

@@ -69,6 +69,7 @@ def seconds_until_answered(session: Session) -> float:
     return time.monotonic() - begun
 
 
+@pytest.mark.alone
 def test_a_producer_over_its_rate_waits(broker):
     with quotas(broker, {"client_id": "writer"}, producer_byte_rate=RATE), \
             Session(broker.address, client_id="writer") as session, \
@@ -82,6 +83,7 @@ def test_a_producer_over_its_rate_waits(broker):
         assert seconds_until_answered(session) < 0.25
 
 
+@pytest.mark.alone
 def test_connections_of_a_user_share_its_account_on_every_shard(broker):
     """Each asks for another partition, so that they end up on all shards."""
     with quotas(broker, {"user": None}, producer_byte_rate=RATE):
@@ -93,6 +95,7 @@ def test_connections_of_a_user_share_its_account_on_every_shard(broker):
             session.socket.close()
 
 
+@pytest.mark.alone
 def test_a_consumer_over_its_rate_gets_no_records_until_it_has_waited(broker):
     with Session(broker.address) as writer:
         first = writer.end_offset(TOPIC, 3)
@@ -119,6 +122,7 @@ def test_a_consumer_over_its_rate_gets_no_records_until_it_has_waited(broker):
         assert time.monotonic() - begun == pytest.approx(0.5, abs=0.4)
 
 
+@pytest.mark.alone
 def test_a_client_that_takes_too_much_time_waits_a_second_at_most(broker):
     with quotas(broker, {"client_id": "busy"}, request_percentage=0.01), \
             Session(broker.address, client_id="busy") as session:
@@ -131,17 +135,18 @@ def test_a_client_that_takes_too_much_time_waits_a_second_at_most(broker):
 
 
 def test_changes_of_partitions_are_refused_or_granted_by_version(broker):
-    """Eleven partitions may come at once. Whoever goes below that owes the rest."""
+    """The account holds the changes of eleven seconds, here 1.1. A client that takes two waits nine seconds for the rest."""
     def create(version: int, name: str, partitions: int):
         topics = [{"name": name, "num_partitions": partitions, "replication_factor": 1}]
         answer = session.call("CreateTopics", version, topics=topics)
         return answer.topics[0].error, answer.throttle_time_ms
-    with quotas(broker, {"client_id": "maker"}, controller_mutation_rate=1), \
+    with quotas(broker, {"client_id": "maker"}, controller_mutation_rate=0.1), \
             Session(broker.address, client_id="maker") as session:
-        assert create(7, "many", 12) == (0, 0)
+        begun = time.monotonic()
+        assert create(7, "many", 2) == (0, 0)
         error, told = create(7, "more", 1)
         assert error == THROTTLING_QUOTA_EXCEEDED
-        assert told == pytest.approx(1_000, abs=300)
+        assert 9_000 - (time.monotonic() - begun) * 1_000 - TOLERANCE_MS <= told <= 9_000
         error, told = create(5, "more", 2)
         assert (error, told > 0) == (0, True)
         # Nothing was made but what was granted.

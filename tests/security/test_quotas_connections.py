@@ -48,6 +48,7 @@ def set_quota(broker, address: str, rate: float) -> None:
     time.sleep(0.5 if broker.is_reference else 0)
 
 
+@pytest.mark.alone
 def test_an_address_has_its_limit_and_its_quota(brokers, broker_kind, opened):
     settings = {"max.connections.per.ip": 30, "max.connections.per.ip.overrides": f"{OTHER}:2"}
     broker = brokers.create(broker_kind, **settings).start()
