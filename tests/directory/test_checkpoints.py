@@ -3,6 +3,8 @@
 import pytest
 
 from harness.batch import Batch, decode_all
+from harness.cluster import until
+from harness.errors import KAFKA_STORAGE_ERROR
 from harness.session import Session
 from harness.topics import create_topic
 
@@ -64,3 +66,27 @@ def test_a_start_lowers_entries_beyond_the_end_of_a_log(brokers, broker_kind):
     broker.start()
     entries = {name: path.read_text().splitlines()[2:] for name, path in paths.items()}
     assert entries == {"recovery-point": ["t 0 5"], "log-start": ["t 0 5"], "replication": ["t 0 5"], "cleaner": []}
+
+
+@pytest.mark.parametrize("records", [0, 5])
+def test_a_log_takes_no_records_until_its_entries_are_lowered(brokers, broker_kind, records):
+    if broker_kind == "kafka":
+        pytest.skip("Kafka starts without lowering them")
+    broker = brokers.create(broker_kind).start()
+    create_topic(broker, "t")
+    with Session(broker.address) as session:
+        produce(session, "t", records)
+    broker.kill()
+    path = broker.directory / "recovery-point-offset-checkpoint"
+    path.write_text("0\n1\nt 0 9\n")
+    # The broker replaces a file by one of this name.
+    obstacle = path.with_suffix(".tmp")
+    obstacle.mkdir()
+    broker.start()
+    with Session(broker.address) as session:
+        assert session.produce("t", Batch([(None, b"x")])).error == KAFKA_STORAGE_ERROR
+        fetched = session.fetch("t", 0)
+        assert (fetched.error, len(decode_all(fetched.records))) == (0, records)
+        obstacle.rmdir()
+        until("the log takes records", lambda: session.produce("t", Batch([(None, b"x")])).error == 0)
+    assert path.read_text().splitlines()[2:] == [f"t 0 {records}"]

@@ -19,8 +19,6 @@ use super::roles::Leader;
 use crate::cluster::access::{RIGHTS, lacks_right};
 use crate::cluster::channel::{Channel, within};
 use crate::cluster::peers::Address;
-use crate::shard::calls::WriteCheckpoints;
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::task_sync::{Signal, all_of, first_of};
@@ -187,14 +185,13 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
                 truncation_point(machine.epochs(), machine.log_end(), leader_end)
             };
             tracing::info!(partition = %log.name, offset = %to, "cut back to where the leader's log agrees");
-            cut(shard, &log, async || {
-                if to < log.machine.borrow().log_start() { log.begin_anew(to).await } else { log.truncate_to(to).await }
-            })
-            .await
+            let is_below_start = to < log.machine.borrow().log_start();
+            let cut = if is_below_start { log.begin_anew(to).await } else { log.truncate_to(to).await };
+            cut.map_err(|error| error.to_string())
         }
         FollowerStep::BeginAnew(offset) => {
             tracing::info!(partition = %log.name, %offset, "begun anew: the leader has nothing before that any more");
-            cut(shard, &log, async || log.begin_anew(offset).await).await
+            log.begin_anew(offset).await.map_err(|error| error.to_string())
         }
         FollowerStep::Refused(error) if lacks_right(error) && !leader.is_forbidden.replace(true) => {
             let (partition, error) = (&log.name, error.name());
@@ -230,7 +227,7 @@ async fn append<S: ShardSys>(
 ) -> Result<(), String> {
     let records = split_records(records, offsets, state_of(log), leader_epoch).map_err(|fault| fault.to_string())?;
     if let Some(offset) = records.begin_anew {
-        cut(shard, log, async || log.begin_anew(offset).await).await?;
+        log.begin_anew(offset).await.map_err(|error| error.to_string())?;
     }
     let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();
     log.append_replicated(records.batches).await.map_err(|error| error.message)?;
@@ -249,18 +246,4 @@ async fn take_over<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffset
     {
         tracing::warn!(partition = %log.name, %error, "segments that the leader has deleted could not be removed");
     }
-}
-
-/// Removes records. Others will stand in their place, so the checkpoint must not say that these are on the device.
-async fn cut<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
-    log: &Rc<PartitionLog<S>>,
-    remove: impl AsyncFnOnce() -> io::Result<()>,
-) -> Result<(), String> {
-    let durable = log.machine.borrow().durable();
-    remove().await.map_err(|error| error.to_string())?;
-    if log.machine.borrow().log_end() < durable {
-        shard.ask(CONTROLLER_SHARD, WriteCheckpoints).await?;
-    }
-    Ok(())
 }

@@ -31,7 +31,7 @@ pub(crate) struct Leading {
     pub(super) fetched: Signal,
     /// How often replicas were asked to leave, and to come back.
     pub(crate) isr_changes: Cell<IsrChanges>,
-    /// Partitions that this broker is to lead, but whose new leader epoch could not be written to disk.
+    /// Partitions whose logs have not taken over the leadership, because they could not write the epoch or finish a cut.
     pub(crate) delayed: RefCell<BTreeSet<PartitionKey>>,
 }
 
@@ -53,7 +53,6 @@ impl Leading {
     /// Forgets the followers of a partition that this broker no longer leads.
     pub(crate) fn resign(&self, key: PartitionKey) {
         self.replicas.borrow_mut().remove(&key);
-        self.delayed.borrow_mut().remove(&key);
     }
 }
 

@@ -2,8 +2,8 @@
 //!
 //! The files name a partition by its topic's name, so an entry outlives a deleted topic until the next write. If a topic of
 //! that name were created, a start after a crash would apply the old log start to it and hide its records. An entry also lies
-//! beyond its log if a crash has interrupted a truncation. So a log that was opened takes no records until every entry beyond
-//! its end is lowered:
+//! beyond its log after a truncation. So a log that was opened or cut takes no records until every entry beyond its end is
+//! lowered:
 //!
 //! | step | the files on the device | a crash here leaves | who was told |
 //! | --- | --- | --- | --- |
@@ -22,8 +22,10 @@ use std::sync::Arc;
 
 use corelane_core::base::Offset;
 
+use super::calls::LowerCheckpoints;
+use super::topology::CONTROLLER_SHARD;
 use super::{Shard, ShardSys};
-use crate::storage::checkpoints::{self, LogName, PartitionMarks};
+use crate::storage::checkpoints::{self, LogName, LowerEntries, PartitionMarks};
 use crate::task_sync::Mutex;
 
 /// What shard 0 knows of the checkpoint files.
@@ -68,6 +70,18 @@ impl<S: ShardSys> Shard<S> {
         }
         writer.note(highest.into_iter());
         written.map_err(|error| error.to_string())
+    }
+
+    /// The way in which a log of this shard has shard 0 lower its entries.
+    pub(super) fn lower_entries(self: &Rc<Self>) -> LowerEntries {
+        let weak = Rc::downgrade(self);
+        Rc::new(move |name, end| {
+            let shard = weak.upgrade();
+            Box::pin(async move {
+                let shard = shard.ok_or_else(|| io::Error::other("the broker has stopped"))?;
+                shard.ask(CONTROLLER_SHARD, LowerCheckpoints(vec![(name, end)])).await
+            })
+        })
     }
 
     /// Lowers the entries that lie beyond the ends of these logs. Touches no file if there are none.

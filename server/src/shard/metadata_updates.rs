@@ -63,6 +63,7 @@ impl<S: ShardSys> Shard<S> {
             self.stop_coordinating(&log);
             self.following.unfollow(log.key);
             self.leading.resign(log.key);
+            self.leading.delayed.borrow_mut().remove(&log.key);
             self.delete_log(&log).await;
         }
         self.take_over_settings(&before, &catalog, delta);
@@ -154,7 +155,7 @@ impl<S: ShardSys> Shard<S> {
             if let Err(error) = written
                 && !was_delayed
             {
-                tracing::error!(partition = %log.name, %error, "leader epoch could not be written down");
+                tracing::error!(partition = %log.name, %error, "the new leadership could not be taken over");
             }
         }
         match leadership {
@@ -252,25 +253,14 @@ impl<S: ShardSys> Shard<S> {
         }
         let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
         let ends = logs.iter().map(|log| ((log.topic.clone(), log.key.index), end_of(log))).collect();
-        let lowered = self.ask(CONTROLLER_SHARD, LowerCheckpoints(ends)).await;
-        if let Err(error) = &lowered
-            && logs.iter().any(|log| end_of(log) > Offset(0))
-        {
-            tracing::warn!(%error, "checkpoints that lie beyond their logs could not be lowered");
+        // One call for all of them is enough, unless it fails.
+        if self.ask(CONTROLLER_SHARD, LowerCheckpoints(ends)).await.is_err() {
+            all_of(logs.iter().map(PartitionLog::lower_checkpoints_or_pause).collect()).await;
         }
         for log in logs {
-            match &lowered {
-                // A log with records is served all the same: on a full disk, its retention may be what makes room.
-                Err(error) if end_of(&log) == Offset(0) => {
-                    self.directories[catalog.start.directories.place_of(&log)].remove_log();
-                    self.log_not_opened(log.key, &log.name, error);
-                }
-                _ => {
-                    let had_failed = self.partitions.opened(Rc::clone(&log));
-                    if had_failed {
-                        tracing::warn!(partition = %log.name, "log opened after all");
-                    }
-                }
+            let had_failed = self.partitions.opened(Rc::clone(&log));
+            if had_failed {
+                tracing::warn!(partition = %log.name, "log opened after all");
             }
         }
     }
@@ -321,6 +311,7 @@ impl<S: ShardSys> Shard<S> {
             leadership: catalog.leadership(key),
             node: self.settings.config.node_id,
             checkpoints: &directory.checkpoints,
+            lower_entries: self.lower_entries(),
             stages: Rc::clone(&self.stages),
             traffic: self.traffic.of(key.topic),
             may_use_direct_io: self.settings.config.append_engine.goes_past_the_cache(),
@@ -379,7 +370,8 @@ impl<S: ShardSys> Shard<S> {
         }
     }
 
-    /// Tries again to lead the partitions whose leader epoch could not be written. The controllers do not repeat an election.
+    /// Tries again to take over each leadership that a log has refused, because it could not write the leader epoch or finish a
+    /// cut. The controllers do not repeat an election.
     pub(crate) async fn lead_delayed(self: &Rc<Self>) {
         if self.leading.delayed.borrow().is_empty() {
             return;

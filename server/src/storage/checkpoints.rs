@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
+use std::pin::Pin;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::{Offset, PartitionIndex};
@@ -20,6 +22,9 @@ const CLEANED: &str = "cleaner-offset-checkpoint";
 
 /// How the checkpoint files name a partition.
 pub(crate) type LogName = (String, PartitionIndex);
+
+/// Lowers the entries of a log that lie beyond its end, on the shard that writes the files.
+pub(crate) type LowerEntries = Rc<dyn Fn(LogName, Offset) -> Pin<Box<dyn Future<Output = io::Result<()>>>>>;
 
 /// The offsets of one partition that the checkpoint files have.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -93,7 +93,7 @@ use corelane_core::partition::{LogSettings, Partition};
 pub(crate) use corelane_core::replication::PartitionKey;
 
 use self::append_queue::AppendQueue;
-use self::checkpoints::PartitionMarks;
+use self::checkpoints::{LowerEntries, PartitionMarks};
 use self::cleaner::CleaningState;
 use self::direct_io::DirectIo;
 use self::leader_epoch_file::LeaderEpochFile;
@@ -106,6 +106,7 @@ use self::segment_lock::SegmentLock;
 use self::sync::SyncTask;
 use self::transaction_index::TransactionIndexes;
 use self::transaction_verification::TransactionVerification;
+use self::truncation::Cut;
 use self::unsynced::Unsynced;
 use self::watches::Watches;
 use self::write_batching::WriteBatcher;
@@ -157,6 +158,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     verification: TransactionVerification,
     pending: PendingAppends,
     write_failure: WriteFailure,
+    cut: Cell<Cut>,
+    lower_entries: LowerEntries,
 
     files: Rc<LogFiles<S>>,
     open_files: Rc<OpenFiles<S>>,
@@ -268,6 +271,12 @@ impl<S: Sys> PartitionLog<S> {
             cleaned_to: self.cleaning.cleaned_to(),
             bytes: machine.segments().iter().map(|segment| segment.bytes).sum(),
         }
+    }
+
+    /// Lowers the entries of the checkpoint files that lie beyond the log's end. Nothing may be appended meanwhile.
+    async fn lower_checkpoints(&self) -> io::Result<()> {
+        let end = self.machine.borrow().log_end();
+        (self.lower_entries)((self.topic.clone(), self.key.index), end).await
     }
 
     /// Refuses further appends, waits for those in progress, and makes everything durable.

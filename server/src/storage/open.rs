@@ -11,7 +11,7 @@ use corelane_core::log::names::PartitionDirectory;
 use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
 
 use super::append_queue::AppendQueue;
-use super::checkpoints::Checkpoints;
+use super::checkpoints::{Checkpoints, LowerEntries};
 use super::cleaner::CleaningState;
 use super::direct_io::DirectIo;
 use super::leader_epoch_file::LeaderEpochFile;
@@ -27,6 +27,7 @@ use super::segments::{path_of, sync_file};
 use super::sync::SyncTask;
 use super::transaction_index::TransactionIndexes;
 use super::transaction_verification::{AskCoordinator, TransactionVerification};
+use super::truncation::Cut;
 use super::unsynced::{FileSet, Unsynced};
 use super::watches::Watches;
 use super::write_batching::WriteBatcher;
@@ -52,6 +53,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     /// This broker.
     pub(crate) node: NodeId,
     pub(crate) checkpoints: &'a Checkpoints,
+    pub(crate) lower_entries: LowerEntries,
     /// Latency histograms of the shard.
     pub(crate) stages: Rc<Stages>,
     /// Counters of the topic.
@@ -114,6 +116,8 @@ pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Re
         verification: TransactionVerification::new(options.ask_coordinator),
         pending: PendingAppends::default(),
         write_failure: WriteFailure::none(sys.now()),
+        cut: Cell::new(Cut::Done),
+        lower_entries: options.lower_entries,
         files: LogFiles::new(active, active_log),
         open_files: options.open_files,
         direct_io: DirectIo::new(options.may_use_direct_io),
@@ -155,19 +159,29 @@ impl<S: Sys> PartitionLog<S> {
     /// Opens the log again after a failed write: truncates the active segment behind the last good write and recovers the
     /// state from the files. The caller holds the maintenance mutex and the append queue.
     pub(super) async fn reopen(&self) -> io::Result<()> {
+        self.truncate_to_written().await?;
+        if self.cut.get() == Cut::Failed {
+            return self.finish_cut().await;
+        }
+        self.reload().await
+    }
+
+    /// Cuts off what a failed write has left in the active segment, and returns the segment's length.
+    pub(super) async fn truncate_to_written(&self) -> io::Result<u64> {
         let log = self.files.active_log();
-        let bytes = self.machine.borrow().written_bytes();
+        // After a failed cut, the file may be shorter than the partition's state says.
+        let bytes = self.sys.len(&log)?.min(self.machine.borrow().written_bytes());
         self.reserved_space.release(bytes);
         self.sys.truncate(&log, bytes).await?;
-        self.reload().await
+        Ok(bytes)
     }
 
     /// Makes the partition's state anew from the files, in which nothing was changed above the log's end. The caller holds the
     /// maintenance mutex and the append queue.
     pub(super) async fn reload(&self) -> io::Result<()> {
-        let (settings, leadership, durable) = {
+        let (settings, durable) = {
             let machine = self.machine.borrow();
-            (machine.settings().clone(), machine.leadership(), machine.durable())
+            (machine.settings().clone(), machine.durable())
         };
         // Everything written is in the page cache or on the device, as after a kill on the same boot.
         let log = self
@@ -176,6 +190,8 @@ impl<S: Sys> PartitionLog<S> {
         let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, .. } = log;
         recovered.durable = durable.min(recovered.log_end);
         self.unsynced.add_files(unsynced_files(&recovered));
+        // Order: the leadership may have changed during the recovery.
+        let leadership = self.machine.borrow().leadership();
         let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());
         machine.go_on_from(&self.machine.borrow());
         *self.machine.borrow_mut() = machine;

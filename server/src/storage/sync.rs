@@ -10,6 +10,7 @@ use corelane_core::partition::SyncTarget;
 use corelane_core::protocol::ErrorCode;
 
 use super::append::AppendError;
+use super::truncation::Cut;
 use super::{PartitionLog, State};
 use crate::metrics::latency::Stage;
 use crate::sys::Sys;
@@ -96,9 +97,12 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Waits until this node can promise all of its log, which the fetch from its end does: the records are in the page cache,
-    /// or on the device if the topic is strict. False if the log is fenced or closed, and promises nothing any more.
+    /// or on the device if the topic is strict. False if the log is fenced or closed, or a cut has failed.
     pub(crate) async fn can_be_continued(self: &Rc<Self>) -> bool {
         self.queue.drained().await;
+        if self.cut.get() == Cut::Failed {
+            return false;
+        }
         let end = self.machine.borrow().log_end();
         while matches!(self.state.get(), State::Serving | State::Paused) {
             if self.machine.borrow().own_end() >= end {

@@ -15,6 +15,8 @@
 //! | there is room: the log is reopened | what the files say | the part is cut off | likewise with the next sync | producers: nothing, they are served again |
 //!
 //! A crash at any step leaves a log that begins where it did or later, and ends with the last batch that was written whole.
+//!
+//! A log also waits here after a failed [cut](super::truncation), and while its checkpoints cannot be lowered.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -104,6 +106,15 @@ impl<S: Sys> PartitionLog<S> {
         self.high_watermark_moved();
     }
 
+    /// Lowers the checkpoints of a log that is not served yet. If that fails, the log takes no records until it succeeds.
+    pub(crate) async fn lower_checkpoints_or_pause(self: &Rc<Self>) {
+        if let Err(error) = self.lower_checkpoints().await {
+            self.queue.start();
+            self.write_failed("checkpoint write", &error).await;
+            Rc::clone(self).drain().await;
+        }
+    }
+
     /// Tries again to open the log, if it is time.
     pub(super) fn reopen_if_due(self: &Rc<Self>) {
         if !self.write_failure.is_retry_due(self.sys.now()) || !self.queue.start_if_idle() {
@@ -128,10 +139,12 @@ impl<S: Sys> PartitionLog<S> {
             {
                 tracing::debug!(partition = %self.name, %error, "old segments could not be deleted; tried again");
             }
-            match self.check_free_space().await {
-                Ok(()) => self.reopen().await,
-                Err(error) => Err(error),
+            async {
+                self.check_free_space().await?;
+                self.reopen().await?;
+                self.lower_checkpoints().await
             }
+            .await
         };
         self.write_failure.tried_at.set(self.sys.now());
         self.write_failure.is_lasting.set(reopened.is_err());
@@ -167,9 +180,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Cuts off what the failed write left, and checks that the disk has room for more.
     async fn check_free_space(&self) -> io::Result<()> {
         let log = self.files.active_log();
-        let end = self.machine.borrow().written_bytes();
-        self.reserved_space.release(end);
-        self.sys.truncate(&log, end).await?;
+        let end = self.truncate_to_written().await?;
         self.sys.reserve(&log, FilePosition(end), RESUME_ROOM_BYTES).await?;
         // The space is released at once, so that no zeros stay behind the log.
         self.sys.truncate(&log, end).await

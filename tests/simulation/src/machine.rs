@@ -11,7 +11,7 @@ use corelane_core::base::{ShardId, Timestamp};
 use corelane_server::shard::calls;
 
 use crate::disk::names::Inode;
-use crate::disk::{Crash, Disk, Faults, Planted};
+use crate::disk::{AfterCut, Crash, Disk, Faults, Planted};
 use crate::executor::{Executor, Group, Slot, Stuck};
 use crate::mailbox::Mailboxes;
 use crate::network::{End, Network};
@@ -197,15 +197,15 @@ impl Machine {
         self.0.disk.borrow_mut().crash_at(point, crash);
     }
 
-    /// Has the process killed as soon as it has cut synced bytes off a segment.
-    pub fn kill_after_cut(&self) {
-        self.0.disk.borrow_mut().kills_after_cut = true;
+    /// Has a fault strike as soon as the process has cut synced bytes off a segment.
+    pub fn after_cut(&self, fault: AfterCut) {
+        self.0.disk.borrow_mut().after_cut = Some(fault);
     }
 
-    /// Whether [`kill_after_cut`](Self::kill_after_cut) still waits for a cut.
+    /// Whether [`after_cut`](Self::after_cut) still waits for a cut.
     #[must_use]
     pub fn awaits_cut(&self) -> bool {
-        self.0.disk.borrow().kills_after_cut
+        self.0.disk.borrow().after_cut.is_some()
     }
 
     /// Takes back what was asked of [`crash_at`](Self::crash_at) and was not reached.

@@ -5,6 +5,7 @@
 
 use corelane_simulation::cluster::faults::{Fault, Planned};
 use corelane_simulation::cluster::{ClusterCase, Software, run_all};
+use corelane_simulation::disk::AfterCut;
 
 use crate::cluster::assert_good;
 
@@ -132,19 +133,53 @@ fn removed_batches_are_gone_from_the_device() {
     );
 }
 
-/// The same, and the follower is killed before it has synced the cut. Its next start finds a log that needs no cut.
-#[test]
-fn a_kill_between_a_cut_and_its_sync() {
+/// The same, and `fault` strikes in the middle of the cut. Then `later` happens.
+fn withstands_after_cut(fault: AfterCut, later: &[Planned]) {
     let case = |seed| {
         let mut case = ClusterCase::quiet(seed, Software::Corelane);
-        // A strict topic also cuts the zeros that it has written ahead, and the kill would come then.
+        // A strict topic also cuts the zeros that it has written ahead, and the fault would come then.
         case.topics.retain(|topic| topic.name == "plain");
         case.faults = vec![
             (2000, Fault::CutFromBrokers { broker: 0, ms: 5000 }),
             (1000, Fault::Restart { broker: 0, down_ms: 100 }),
-            (0, Fault::KillAfterCut { broker: 0 }),
+            (0, Fault::AfterCut { broker: 0, fault }),
         ];
+        case.faults.extend(later);
         case
     };
     assert_good(&run_all(&(0..SEEDS).map(case).collect::<Vec<_>>()));
+}
+
+/// The next start finds a log that needs no cut.
+#[test]
+fn a_kill_between_a_cut_and_its_sync() {
+    withstands_after_cut(AfterCut::Kill, &[]);
+}
+
+/// The log is fenced until the machine is started again.
+#[test]
+fn a_cut_whose_sync_fails() {
+    withstands_after_cut(AfterCut::FailSync, &[(20_000, Fault::LosePower { broker: 0, down_ms: 100 })]);
+}
+
+/// The recovery point of the clean stop lies beyond the cut, so the follower must not append.
+#[test]
+fn a_cut_whose_checkpoints_cannot_be_lowered() {
+    withstands_after_cut(AfterCut::RefuseCheckpoints, &[(20_000, Fault::MendDisk { broker: 0 })]);
+}
+
+/// The indexes cannot be written again. The follower catches up once there is room.
+#[test]
+fn a_cut_on_a_full_disk() {
+    withstands_after_cut(AfterCut::FillDisk, &[(20_000, Fault::MendDisk { broker: 0 })]);
+}
+
+/// The others restart meanwhile. The replica must not lead or fetch from the end that its log had before the cut.
+#[test]
+fn leaders_change_while_a_cut_is_unfinished() {
+    let restart = |broker| (1000, Fault::Restart { broker, down_ms: 100 });
+    withstands_after_cut(
+        AfterCut::FillDisk,
+        &[(6000, Fault::PreferFirstReplicas), restart(1), restart(2), (20_000, Fault::MendDisk { broker: 0 })],
+    );
 }

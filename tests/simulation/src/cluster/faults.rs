@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use super::nodes::Node;
 use crate::controller::{Conduct, Controller};
-use crate::disk::Crash;
+use crate::disk::{AfterCut, Crash, Faults};
 use crate::network::Network;
 use crate::random::Random;
 
@@ -18,8 +18,15 @@ pub enum Fault {
         /// Time until it is started.
         down_ms: u64,
     },
-    /// A process is killed between the next cut of one of its logs and the sync of that cut.
-    KillAfterCut {
+    /// A fault strikes a broker between the next cut of one of its logs and the sync of that cut.
+    AfterCut {
+        /// Which broker.
+        broker: usize,
+        /// The fault.
+        fault: AfterCut,
+    },
+    /// The disk of a broker works again.
+    MendDisk {
         /// Which broker.
         broker: usize,
     },
@@ -155,7 +162,8 @@ impl Scene<'_> {
             | Fault::Pause { broker, .. }
                 if !self.nodes[broker].runs() => {}
             Fault::Kill { broker, down_ms } => self.nodes[broker].crash(Crash::Kill, down_ms),
-            Fault::KillAfterCut { broker } => self.nodes[broker].machine().kill_after_cut(),
+            Fault::AfterCut { broker, fault } => self.nodes[broker].machine().after_cut(fault),
+            Fault::MendDisk { broker } => self.nodes[broker].machine().set_faults(Faults::default()),
             Fault::LosePower { broker, down_ms } => self.nodes[broker].crash(Crash::PowerLoss, down_ms),
             Fault::LoseDisk { broker, down_ms } => self.nodes[broker].lose_disk(down_ms),
             Fault::Restart { broker, down_ms } => self.nodes[broker].restart(down_ms),

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use corelane_core::base::PartitionIndex;
+use corelane_core::log::OffsetCheckpoint;
 use corelane_core::record::Batches;
 
 use crate::machine::Machine;
@@ -28,6 +30,16 @@ pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &Rep
         let (new, _) = log.get(offset).filter(|(new, _)| new != old)?;
         Some(format!("offset {offset} has epoch {new}, and on the device still epoch {old}"))
     })
+}
+
+/// Where the device lacks a batch below the recovery point. A start after a loss of power would not check that batch.
+pub(super) fn recovery_point_ahead(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
+    let text = machine.synced_file("/data/corelane/recovery-point-offset-checkpoint")?;
+    let points = OffsetCheckpoint::parse(std::str::from_utf8(&text).ok()?).ok()?;
+    let point = points.offsets.get(&(partition.0.to_owned(), PartitionIndex(partition.1)))?.0;
+    let synced = read_by(machine, partition, |path| machine.synced_file(path));
+    let (offset, _) = log.range(..point).find(|(offset, batch)| synced.get(offset) != Some(batch))?;
+    Some(format!("the recovery point is {point}, and the device lacks the batch at offset {offset}"))
 }
 
 fn read_by(machine: &Machine, (topic, index): Partition, file: impl Fn(String) -> Option<Bytes>) -> ReplicaLog {

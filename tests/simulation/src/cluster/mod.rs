@@ -239,7 +239,7 @@ impl Cluster {
         clients.finish.raise();
         let left = self.recover(&case).await;
         if self.nodes.iter().any(|node| node.machine().awaits_cut()) {
-            clients.told.borrow_mut().violation("the plan kills after a cut, and no log was cut".to_owned());
+            clients.told.borrow_mut().violation("the plan waits for a cut, and no log was cut".to_owned());
         }
         left
     }
@@ -305,12 +305,15 @@ impl Cluster {
         })
     }
 
-    /// That each leader epoch has had one leader so far, and that no device holds a batch which its replica has replaced.
+    /// Checks that each leader epoch has had one leader so far, that no device holds a batch which its replica has replaced,
+    /// and that no recovery point is ahead of its device.
     fn compare_logs(&self, case: &ClusterCase) {
         for partition in case.partitions() {
             let logs: Vec<_> = self.nodes.iter().map(|node| logs::read(node.machine(), partition)).collect();
             for (at, one) in logs.iter().enumerate() {
-                if let Some(what) = logs::stale_on_device(self.nodes[at].machine(), partition, one) {
+                let machine = self.nodes[at].machine();
+                let stale = logs::stale_on_device(machine, partition, one);
+                if let Some(what) = stale.or_else(|| logs::recovery_point_ahead(machine, partition, one)) {
                     self.clients.told.borrow_mut().violation(format!("{partition:?} on broker {}: {what}", at + 1));
                 }
                 for other in &logs[at + 1..] {

@@ -3,6 +3,7 @@
 //! An operation begins and, some time later, completes; both are *points* at which the machine can be told to crash.
 //! At a crash each operation between its two points is done, not done or, for a write, half done: drawn.
 
+mod cuts;
 pub mod file;
 pub mod names;
 mod room;
@@ -17,6 +18,7 @@ use bytes::Bytes;
 use corelane_server::sys::{DirectoryEntry, OpenMode};
 
 use crate::random::Random;
+pub use cuts::AfterCut;
 use file::{File, Loss};
 use names::{Inode, Names};
 
@@ -62,6 +64,8 @@ pub struct Faults {
     pub failing_read: Option<u64>,
     /// and how many fail from there on.
     pub failing_reads: u64,
+    /// The checkpoint files of the data directory cannot be replaced, with EIO.
+    pub refuses_checkpoints: bool,
 }
 
 /// A change of what is on disk.
@@ -133,8 +137,8 @@ pub struct Disk {
     /// Begins and completions so far.
     points: u64,
     crash_at: Option<(u64, Crash)>,
-    /// The process is killed as soon as it has cut synced bytes off a segment.
-    pub kills_after_cut: bool,
+    /// Happens as soon as the process has cut synced bytes off a segment.
+    pub after_cut: Option<AfterCut>,
     /// Set at the point of a crash; until the crash is carried out the disk does nothing more.
     dead: Option<Crash>,
 
@@ -163,7 +167,7 @@ impl Disk {
             failed_at: None,
             points: 0,
             crash_at: None,
-            kills_after_cut: false,
+            after_cut: None,
             dead: None,
             faults: Faults::default(),
             planted: Planted::default(),
@@ -254,10 +258,7 @@ impl Disk {
             return None;
         }
         let begun = self.in_flight.remove(&id)?;
-        if self.kills_after_cut && self.cuts_synced_segment(&begun.operation) {
-            self.kills_after_cut = false;
-            self.crash_at(self.points, Crash::Kill);
-        }
+        self.strike_if_cut(&begun.operation);
         Some(match self.fault(&begun) {
             Some(error) => {
                 self.failed_at.get_or_insert(self.points);
@@ -265,13 +266,6 @@ impl Disk {
             }
             None => self.perform(&begun),
         })
-    }
-
-    fn cuts_synced_segment(&self, operation: &Operation) -> bool {
-        let Operation::Truncate(inode, len) = operation else { return false };
-        let mut names = self.names.inodes().filter_map(|directory| self.names.list(directory).ok()).flatten();
-        self.files.get(inode).is_some_and(|file| *len < file.durable().len())
-            && names.any(|(name, named)| named == inode && name.ends_with(".log"))
     }
 
     /// Carries out the crash that was reached. Every handle of the dead process is void after this.
@@ -359,6 +353,10 @@ impl Disk {
                     file.fail_sync(begun.below, &mut self.random);
                     device_error()
                 })
+            }
+            Operation::Open(path, _) => {
+                let is_checkpoint = path.to_string_lossy().ends_with("-offset-checkpoint.tmp");
+                (self.faults.refuses_checkpoints && is_checkpoint).then(device_error)
             }
             Operation::SyncDirectory(_) => {
                 (self.faults.failing_directory_sync == Some(begun.number)).then(device_error)

@@ -1,0 +1,37 @@
+//! Faults that strike in the middle of a truncation, which faults at drawn times hardly ever do.
+
+use super::{Crash, Disk, Operation};
+
+/// A fault that follows the cut of a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AfterCut {
+    /// The process is killed before it syncs the cut.
+    Kill,
+    /// The next sync fails.
+    FailSync,
+    /// The disk is full, and stays full when files are removed.
+    FillDisk,
+    /// The checkpoint files cannot be replaced.
+    RefuseCheckpoints,
+}
+
+impl Disk {
+    /// Lets [`after_cut`](Self::after_cut) happen if `operation` is a cut.
+    pub(super) fn strike_if_cut(&mut self, operation: &Operation) {
+        let Some(fault) = self.after_cut.filter(|_| self.cuts_synced_segment(operation)) else { return };
+        self.after_cut = None;
+        match fault {
+            AfterCut::Kill => self.crash_at(self.points, Crash::Kill),
+            AfterCut::FailSync => self.faults.failing_sync = Some(self.syncs),
+            AfterCut::FillDisk => self.faults.blocks_bytes = Some(0),
+            AfterCut::RefuseCheckpoints => self.faults.refuses_checkpoints = true,
+        }
+    }
+
+    fn cuts_synced_segment(&self, operation: &Operation) -> bool {
+        let Operation::Truncate(inode, len) = operation else { return false };
+        let mut names = self.names.inodes().filter_map(|directory| self.names.list(directory).ok()).flatten();
+        self.files.get(inode).is_some_and(|file| *len < file.durable().len())
+            && names.any(|(name, named)| named == inode && name.ends_with(".log"))
+    }
+}
