@@ -4,7 +4,7 @@
 //! so that one partition has the replicas 0, 1 and 2, in this order: when 0 is gone, 1 leads.
 
 use corelane_simulation::cluster::faults::{Fault, Planned};
-use corelane_simulation::cluster::{ClusterCase, Software, run_all};
+use corelane_simulation::cluster::{ClusterCase, Outcome, Software, run_all};
 use corelane_simulation::disk::AfterCut;
 
 use crate::cluster::assert_good;
@@ -134,7 +134,7 @@ fn removed_batches_are_gone_from_the_device() {
 }
 
 /// The same, and `fault` strikes in the middle of the cut. Then `later` happens.
-fn withstands_after_cut(fault: AfterCut, later: &[Planned]) {
+fn run_with_fault_in_cut(fault: AfterCut, later: &[Planned]) -> Outcome {
     let case = |seed| {
         let mut case = ClusterCase::quiet(seed, Software::Corelane);
         // A strict topic also cuts the zeros that it has written ahead, and the fault would come then.
@@ -147,7 +147,11 @@ fn withstands_after_cut(fault: AfterCut, later: &[Planned]) {
         case.faults.extend(later);
         case
     };
-    assert_good(&run_all(&(0..SEEDS).map(case).collect::<Vec<_>>()));
+    run_all(&(0..SEEDS).map(case).collect::<Vec<_>>())
+}
+
+fn withstands_after_cut(fault: AfterCut, later: &[Planned]) {
+    assert_good(&run_with_fault_in_cut(fault, later));
 }
 
 /// The next start finds a log that needs no cut.
@@ -159,6 +163,9 @@ fn a_kill_between_a_cut_and_its_sync() {
 /// The log is fenced until the machine is started again.
 #[test]
 fn a_cut_whose_sync_fails() {
+    let without_restart = run_with_fault_in_cut(AfterCut::FailSync, &[]);
+    let is_left_out = |failure: &&String| failure.contains("and the ISR [NodeId(2), NodeId(3)]");
+    assert_eq!(without_restart.failures.values().filter(is_left_out).count() as u64, SEEDS);
     withstands_after_cut(AfterCut::FailSync, &[(20_000, Fault::LosePower { broker: 0, down_ms: 100 })]);
 }
 
