@@ -4,7 +4,9 @@ Topics and groups have names of their own in each scenario. Records are written 
 queries by time have the same answers.
 """
 
+import atexit
 import json
+import shutil
 import tempfile
 import time
 from pathlib import Path
@@ -33,8 +35,9 @@ def written(t: Transcript, topic: str, partitions: int = 1, count: int = 30, **c
 
 
 def file_of(content: object) -> str:
-    """A file for one call, as JSON; it is gone with the temporary folder of the system."""
+    """A file for one call, as JSON. It is removed when the tests end."""
     path = Path(tempfile.mkdtemp(prefix="corelane-tools-")) / "given"
+    atexit.register(shutil.rmtree, path.parent)
     path.write_text(content if isinstance(content, str) else json.dumps(content))
     return str(path)
 
