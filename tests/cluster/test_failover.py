@@ -8,7 +8,6 @@ import pytest
 
 from harness.batch import decode_all, small
 from harness.cluster import until
-from harness.connection import Connection
 from harness.errors import NOT_ENOUGH_REPLICAS
 from harness.session import Session
 
@@ -113,8 +112,7 @@ def test_kafka_topics_lists_what_lacks_replicas(death):
 
 
 def test_a_topic_is_renewed_meanwhile(death):
-    with Connection(death.cluster.controller.address) as connection:
-        assert connection.call("DeleteTopics", 6, topics=[{"name": death.renewed}]).topics[0].error == 0
+    death.cluster.delete_topic(death.renewed)
     death.cluster.create_topic(death.renewed, [death.survivor, death.victim])
     assert death.produce(death.renewed, b"after") == 0
     assert death.visible(death.renewed) == [b"after"]

@@ -209,9 +209,9 @@ class Cluster:
         found = [partition for partition in described.partitions if partition.index == index]
         return found[0] if found else SimpleNamespace(leader_id=-1, isr=[], replicas=[])
 
-    def partitions(self, topic: str) -> int:
+    def partitions(self, topic: str, told_by: ClusterBroker | None = None) -> int:
         """How many a topic has; 0 before it exists."""
-        with Connection(self.running()[0].address) as connection:
+        with Connection((told_by or self.running()[0]).address) as connection:
             described = connection.call("DescribeTopicPartitions", 0, topics=[{"name": topic}]).topics[0]
         return len(described.partitions)
 
@@ -286,9 +286,11 @@ class Cluster:
             self.await_leader(name, running[0], index=index)
 
     def delete_topic(self, name: str) -> None:
+        """Returns when all brokers that run know of it."""
         with Connection(self.controller.address) as connection:
             deleted = connection.call("DeleteTopics", 6, topics=[{"name": name}]).topics[0]
         assert deleted.error == 0, deleted
+        until(f"{name} is gone", lambda: not any(self.partitions(name, broker) for broker in self.running()))
 
     def log(self, number: int, topic: str, index: int = 0) -> bytes:
         """All batches that a broker has on disk, whatever its segments are."""

@@ -135,7 +135,7 @@ def test_a_client_that_takes_too_much_time_waits_a_second_at_most(broker):
 
 
 def test_changes_of_partitions_are_refused_or_granted_by_version(broker):
-    """The account holds the changes of eleven seconds, here 1.1. A client that takes two waits nine seconds for the rest."""
+    """The account holds the changes of eleven seconds, here 1.1. A client that takes two waits for nine seconds."""
     def create(version: int, name: str, partitions: int):
         topics = [{"name": name, "num_partitions": partitions, "replication_factor": 1}]
         answer = session.call("CreateTopics", version, topics=topics)
