@@ -39,7 +39,9 @@ def shared_cluster(cluster_kind, cluster_toolbox, tmp_path_factory):
     """For fixtures that break something for several tests. They repair it."""
     cluster = Cluster(tmp_path_factory.mktemp(cluster_kind), CLUSTERS[cluster_kind], cluster_toolbox)
     try:
-        yield cluster.start()
+        # A broker that is ready may not know the others yet.
+        cluster.start().repair()
+        yield cluster
     finally:
         cluster.end()
 

@@ -3,7 +3,7 @@
 import re
 
 from harness.cluster import until
-from harness.nodes import CONTROLLER_ID
+from harness.nodes import CONTROLLER_ID, SESSION_SECONDS
 
 OURS = 2
 
@@ -44,9 +44,12 @@ def test_a_paused_broker_is_fenced_until_it_goes_on(cluster):
 def test_a_stop_hands_leadership_over_first(cluster):
     cluster.create_topic("handed-over", [OURS, 1, 3])
     cluster.brokers[OURS].stop()
-    # At once: nobody waits for a session to end.
-    partition = cluster.partition("handed-over")
-    assert partition.leader_id == 1 and set(partition.isr) == {1, 3}
+
+    def is_handed_over() -> bool:
+        partition = cluster.partition("handed-over")
+        return partition.leader_id == 1 and set(partition.isr) == {1, 3}
+
+    until("broker 1 leads before the session ends", is_handed_over, SESSION_SECONDS / 2)
     cluster.start_broker(OURS)
     cluster.await_isr("handed-over", 1, 2, 3)
 

@@ -115,14 +115,17 @@ def test_our_command_plans_gives_up_and_moves(cluster):
     cluster.corelane(*move_it, "--throttle", "1000", "--no-wait")
     assert re.search(r"planned +0 +2 +3 ", cluster.corelane("moves"))
     cluster.corelane("moves", "--cancel")
-    assert cluster.partition("planned").replicas == [2]
+    await_move(cluster, "planned", 2)
 
     began = time.monotonic()
     cluster.corelane(*move_it, "--throttle", str(RATE))
     assert time.monotonic() - began > SECONDS_MIN
-    assert cluster.partition("planned").replicas == [3]
-    with Connection(cluster.brokers[3].address) as connection:
+    await_move(cluster, "planned", 3)
+
+    def throttles() -> list[str]:
         asked = [{"resource_type": TOPIC, "resource_name": "planned"}, {"resource_type": BROKER, "resource_name": "3"}]
-        told = connection.call("DescribeConfigs", 4, resources=asked).results
-    left = [config.name for each in told for config in each.configs if "throttled" in config.name and config.value]
-    assert left == [], "the throttle is gone"
+        with Connection(cluster.brokers[3].address) as connection:
+            told = connection.call("DescribeConfigs", 4, resources=asked).results
+        return [config.name for each in told for config in each.configs if "throttled" in config.name and config.value]
+
+    until("the throttle is gone", lambda: not throttles())

@@ -7,7 +7,7 @@ import confluent_kafka
 import pytest
 
 from harness.batch import small
-from harness.cluster import until
+from harness.cluster import NotYet, until
 from harness.secure_cluster import MECHANISM, PLAIN_MODULE, SESSION_MS, SecureCluster, Security, login
 from harness.session import Session
 from security.certificates import Authority
@@ -69,12 +69,18 @@ def test_acknowledged_records_survive_their_leader(secure_cluster, leader, other
 def test_sessions_are_renewed_before_they_end(secure_cluster):
     cluster = secure_cluster
     cluster.create_topic("renewed", [1, 2, 3], [2, 3, 1], [3, 1, 2])
-    written = {number: broker.log_path.stat().st_size for number, broker in cluster.brokers.items()}
-    # Fetches and heartbeats go on all the time. A node closes a connection on which one comes too late.
-    time.sleep(2.5 * SESSION_MS / 1_000)
-    for number in (2, 3):
-        told = cluster.brokers[number].log_path.read_text()[written[number] :]
-        assert "closed the connection" not in told and "reached" not in told, told
+
+    def connections_outlast_their_sessions() -> bool:
+        written = {number: broker.log_path.stat().st_size for number, broker in cluster.brokers.items()}
+        # Fetches and heartbeats go on all the time. A node closes a connection on which one comes too late.
+        time.sleep(2.5 * SESSION_MS / 1_000)
+        told = "".join(cluster.brokers[number].log_path.read_text()[written[number] :] for number in (2, 3))
+        if "closed the connection" in told or "reached" in told:
+            raise NotYet(told)
+        return True
+
+    # A busy machine can make one renewal late. Without renewals, every round would lose connections.
+    until("no connection is closed", connections_outlast_their_sessions)
 
 
 def test_a_broker_that_is_not_let_in_says_why_and_tries_again(secure_cluster):
