@@ -76,6 +76,11 @@ def pytest_generate_tests(metafunc):
         metafunc.parametrize("admin", admins, indirect=True, scope="session")
 
 
+def pytest_itemcollected(item):
+    if item.nodeid.startswith("cluster/"):
+        item.add_marker("cluster")
+
+
 def pytest_collection_modifyitems(config, items):
     """Without --full, each case of a test marked `in_turn` runs on one shard or on two, in turn, and not on both."""
     if config.option.full or config.option.broker:

@@ -14,6 +14,7 @@ from harness.drivers import Confluent
 from harness.dump import assert_readable
 from harness.session import Session
 from harness.topics import create_topic
+from harness.waiting import until
 
 pytestmark = pytest.mark.in_turn
 
@@ -32,14 +33,6 @@ COORDINATOR_IS_NOT_THERE = (14, 15, 16)
 @pytest.fixture(scope="module")
 def broker_of_module(module_brokers, broker_kind):
     return module_brokers.share(broker_kind, **SETTINGS)
-
-
-def eventually(look, what):
-    deadline = time.monotonic() + SECONDS_MAX
-    while not (found := look()):
-        assert time.monotonic() < deadline, f"not in {SECONDS_MAX} s: {what}"
-        time.sleep(0.1)
-    return found
 
 
 def earliest(broker, topic, partition=0):
@@ -90,6 +83,30 @@ def sizes_of(broker, topic):
     return sizes
 
 
+def await_retention(broker, topic):
+    """Returns when retention has looked at every log since the call: twice it has emptied a new topic on each shard."""
+    for turn in range(2):
+        witness = f"{topic[-20:]}-witness-{turn}"
+        create_topic(broker, witness, partitions=2, retention_ms=1)
+        writer = Writer(broker, witness)
+        for partition in range(2):
+            writer.write((None, "old"), partition=partition)
+        until("the witness is empty", lambda: earliest(broker, witness, 0) == earliest(broker, witness, 1) == 1, SECONDS_MAX)
+
+
+def await_cleaning(broker, topic):
+    """The same for the cleaner: twice it has compacted a new topic on each shard."""
+    for turn in range(2):
+        witness = f"{topic[-20:]}-witness-{turn}"
+        create_topic(broker, witness, partitions=2, **COMPACTED)
+        writer = Writer(broker, witness)
+        for partition in (0, 1) * 3:
+            writer.write(("key", "value"), partition=partition)
+        for partition in range(2):
+            left = lambda: len(READER.consume(broker.address, witness, partition, confluent_kafka.OFFSET_BEGINNING))
+            until("the witness is compacted", lambda: left() == 2, SECONDS_MAX)
+
+
 def test_segments_that_are_too_old_go(broker, topic):
     create_topic(broker, topic, retention_ms=300_000, segment_ms=SEGMENT_MS)
     writer = Writer(broker, topic)
@@ -97,17 +114,17 @@ def test_segments_that_are_too_old_go(broker, topic):
         writer.write((None, f"old {number}"))
     writer.time_ms = int(time.time() * 1000)
     writer.write((None, "young"))
-    eventually(lambda: earliest(broker, topic) == 5, "five old segments are deleted")
+    until("five old segments are deleted", lambda: earliest(broker, topic) == 5, SECONDS_MAX)
     assert read(broker, topic) == [(5, None, b"young")]
-    eventually(lambda: files_of(broker, topic) == ["00000000000000000005.log"], "their files are removed")
-    eventually(lambda: not files_of(broker, topic, ".deleted"), "nothing is left of them")
+    until("their files are removed", lambda: files_of(broker, topic) == ["00000000000000000005.log"], SECONDS_MAX)
+    until("nothing is left of them", lambda: not files_of(broker, topic, ".deleted"), SECONDS_MAX)
 
 
 def test_the_active_segment_goes_too_when_it_is_old(broker, topic):
     create_topic(broker, topic, retention_ms=300_000)
     writer = Writer(broker, topic)
     writer.write((None, "old"), (None, "too"))
-    eventually(lambda: earliest(broker, topic) == 2, "all is deleted")
+    until("all is deleted", lambda: earliest(broker, topic) == 2, SECONDS_MAX)
     assert read(broker, topic) == []
     writer.time_ms = int(time.time() * 1000)
     writer.write((None, "young"))
@@ -120,9 +137,9 @@ def test_a_log_that_is_too_large_loses_its_oldest_segments(broker, topic):
     for number in range(10):
         writer.write((None, str(number) * 1_000))
     # As long as what is left is at least that large.
-    eventually(lambda: earliest(broker, topic) > 0, "the oldest go")
-    eventually(lambda: earliest(broker, topic) == 7, "as many as may")
-    time.sleep(0.5)
+    until("the oldest go", lambda: earliest(broker, topic) > 0, SECONDS_MAX)
+    until("as many as may", lambda: earliest(broker, topic) == 7, SECONDS_MAX)
+    await_retention(broker, topic)
     assert earliest(broker, topic) == 7
 
 
@@ -131,7 +148,7 @@ def test_a_topic_that_keeps_everything_does(broker, topic):
     writer = Writer(broker, topic)
     for number in range(3):
         writer.write((None, str(number)))
-    time.sleep(1)
+    await_retention(broker, topic)
     assert len(read(broker, topic)) == 3 and len(files_of(broker, topic)) == 3
 
 
@@ -144,7 +161,7 @@ def test_what_was_taken_back_gives_its_space_back(broker, topic):
         topics = [{"name": topic, "partitions": [{"index": 0, "offset": 3}]}]
         answered = connection.call("DeleteRecords", 1, topics=topics, timeout_ms=30_000).topics[0].partitions[0]
     assert (answered.error, answered.low_watermark) == (0, 3)
-    eventually(lambda: files_of(broker, topic) == ["00000000000000000003.log"], "the segments below are removed")
+    until("the segments below are removed", lambda: files_of(broker, topic) == ["00000000000000000003.log"], SECONDS_MAX)
     assert read(broker, topic) == [(3, None, b"3")]
 
 
@@ -170,7 +187,7 @@ def test_of_each_key_the_last_record_is_left_where_it_was(broker, topic, codec):
         (at, f"key {key}".encode(), f"{key} in round {round_number} {'.' * 100}".encode())
         for key, (at, round_number) in last.items()
     )
-    eventually(lambda: len(read(broker, topic)) == 13, "twelve keys and what is active")
+    until("twelve keys and what is active", lambda: len(read(broker, topic)) == 13, SECONDS_MAX)
     assert read(broker, topic) == [*expected, (offset, b"another", b"active")]
     assert earliest(broker, topic) == 0, "compaction leaves the log's start where it is"
 
@@ -188,7 +205,7 @@ def test_records_that_are_large_once_they_are_decompressed_are_compacted(broker,
         before = first_batch_bytes()
         for number in (1, 2):
             assert session.produce(topic, small(b"active", base_timestamp=start_ms + number * 1_000)).error == 0
-        eventually(lambda: first_batch_bytes() < before * 0.8, "the first of the three goes")
+        until("the first of the three goes", lambda: first_batch_bytes() < before * 0.8, SECONDS_MAX)
         assert first_batch_bytes() > before * 0.5
 
 
@@ -198,7 +215,7 @@ def test_a_tombstone_takes_its_key_and_goes_itself(broker, topic):
     writer.write(("kept", "1"), ("deleted", "2"))
     writer.write(("deleted", None))
     writer.write(("active", ""))
-    eventually(lambda: b"2" not in [value for _, _, value in read(broker, topic)], "the value goes")
+    until("the value goes", lambda: b"2" not in [value for _, _, value in read(broker, topic)], SECONDS_MAX)
     # A later pass takes the tombstone, and there is one only if there is something to clean.
     number = 0
 
@@ -208,7 +225,7 @@ def test_a_tombstone_takes_its_key_and_goes_itself(broker, topic):
         writer.write(("active", str(number)))
         return b"deleted" not in [key for _, key, _ in read(broker, topic)]
 
-    eventually(gone, "the tombstone goes")
+    until("the tombstone goes", gone, SECONDS_MAX)
     assert read(broker, topic)[0] == (0, b"kept", b"1")
 
 
@@ -220,7 +237,7 @@ def test_tombstones_stay_for_those_who_read_slowly(broker, topic):
     for number in range(10):
         writer.write(("active", str(number)))
         time.sleep(0.1)
-    eventually(lambda: len([key for _, key, _ in read(broker, topic) if key == b"active"]) <= 2, "it is cleaned")
+    until("it is cleaned", lambda: len([key for _, key, _ in read(broker, topic) if key == b"active"]) <= 2, SECONDS_MAX)
     assert read(broker, topic)[0] == (1, b"deleted", None)
 
 
@@ -229,7 +246,7 @@ def test_records_stay_as_they_are_for_as_long_as_they_must(broker, topic):
     writer = Writer(broker, topic)
     for number in range(5):
         writer.write(("key", str(number)))
-    time.sleep(1)
+    await_cleaning(broker, topic)
     assert len(read(broker, topic)) == 5
 
 
@@ -239,13 +256,13 @@ def test_compaction_waits_until_enough_is_dirty_but_not_for_ever(broker, topic):
     writer = Writer(broker, topic)
     for number in range(5):
         writer.write(("key", str(number)))
-    time.sleep(1)
+    await_cleaning(broker, topic)
     assert len(read(broker, topic)) == 5
     with Connection(broker.address) as connection:
         change = [{"name": "max.compaction.lag.ms", "operation": 0, "value": "60000"}]
         resources = [{"type": 2, "name": topic, "configs": change}]
         assert connection.call("IncrementalAlterConfigs", 1, resources=resources).results[0].error == 0
-    eventually(lambda: len(read(broker, topic)) == 2, "the last of the cleaned ones, and the active one")
+    until("the last of the cleaned ones, and the active one", lambda: len(read(broker, topic)) == 2, SECONDS_MAX)
 
 
 def test_a_topic_can_be_compacted_and_lose_old_segments(broker, topic):
@@ -254,12 +271,12 @@ def test_a_topic_can_be_compacted_and_lose_old_segments(broker, topic):
     for number in range(4):
         writer.write(("old", str(number)))
     # Before it is put together with younger ones.
-    eventually(lambda: earliest(broker, topic) >= 4, "what is old goes")
+    until("what is old goes", lambda: earliest(broker, topic) >= 4, SECONDS_MAX)
     writer.time_ms = int(time.time() * 1000) - 60_000
     for number in range(3):
         writer.write(("key", str(number)))
     writer.write(("active", ""))
-    eventually(lambda: [key for _, key, _ in read(broker, topic)] == [b"key", b"active"], "the rest is compacted")
+    until("the rest is compacted", lambda: [key for _, key, _ in read(broker, topic)] == [b"key", b"active"], SECONDS_MAX)
     assert read(broker, topic)[0] == (6, b"key", b"2")
 
 
@@ -293,7 +310,7 @@ def test_transactions_are_compacted_by_how_they_ended(broker, topic):
         values = [value for _, _, value in read(broker, topic)]
         return b"never" not in values and values.count(b"1") == 1
 
-    eventually(cleaned, "superseded and aborted records go")
+    until("superseded and aborted records go", cleaned, SECONDS_MAX)
     left = read(broker, topic, read_committed=True)
     assert left[:2] == [(1, b"b", b"1"), (3, b"a", b"2")]
     assert [key for _, key, _ in left[2:]] == [b"active"] * len(left[2:])
@@ -326,7 +343,7 @@ def test_offsets_of_groups_outlive_compaction_and_a_start(brokers, broker_kind):
             # Apache Kafka, just after a start.
             assert refused.args[0].code() in COORDINATOR_IS_NOT_THERE, refused
 
-    committed = eventually(told, "the offsets are told")
+    committed = until("the offsets are told", told, SECONDS_MAX)
     assert [(each.offset, each.metadata) for each in committed] == [(commits, "m" * 1_000)] * 20
     consumer.close()
 
@@ -338,11 +355,11 @@ def test_what_is_left_is_kafkas_and_is_there_after_a_start(brokers, broker_kind)
     writer = Writer(broker, "compacted", **{"compression.type": "lz4"})
     for number in range(30):
         writer.write(*((f"key {key}", f"{number} {key}") for key in range(number % 7, 20)))
-    eventually(lambda: len(read(broker, "compacted")) < 60, "it is compacted")
+    until("it is compacted", lambda: len(read(broker, "compacted")) < 60, SECONDS_MAX)
     old = Writer(broker, "young")
     for number in range(5):
         old.write((None, str(number)))
-    eventually(lambda: earliest(broker, "young") == 5, "all is deleted")
+    until("all is deleted", lambda: earliest(broker, "young") == 5, SECONDS_MAX)
     before = None
 
     def settled():
@@ -350,7 +367,7 @@ def test_what_is_left_is_kafkas_and_is_there_after_a_start(brokers, broker_kind)
         last, before = before, (read(broker, "compacted"), files_of(broker, "compacted"))
         return last == before
 
-    eventually(settled, "nothing more is cleaned")
+    until("nothing more is cleaned", settled, SECONDS_MAX)
     broker.kill()
     broker.start()
     assert read(broker, "compacted") == before[0]

@@ -16,6 +16,7 @@ from harness.drivers import Confluent, KafkaError
 from harness.errors import COORDINATOR_LOAD_IN_PROGRESS, COORDINATOR_NOT_AVAILABLE, NOT_COORDINATOR
 from harness.records import assert_same, by_partition, numbered
 from harness.topics import create_topic
+from harness.waiting import until
 
 pytestmark = pytest.mark.in_turn
 
@@ -30,13 +31,12 @@ LINES_PER_SECOND = 200
 READER = Confluent()
 
 
-def eventually(look, what, program):
-    deadline = time.monotonic() + SECONDS_MAX
-    while not (found := look()):
-        program.assert_alive()
-        assert time.monotonic() < deadline, f"not in {SECONDS_MAX} s: {what}\n{program.output_tail()}"
-        time.sleep(0.1)
-    return found
+def while_alive(look, what, program):
+    """`until`, which fails at once if the program ends."""
+    try:
+        return until(what, lambda: program.assert_alive() or look(), SECONDS_MAX)
+    except AssertionError as failure:
+        raise AssertionError(f"{failure}\n{program.output_tail()}") from None
 
 
 def committed_values(broker, topic):
@@ -137,7 +137,7 @@ def test_lines_go_from_a_file_through_a_topic_into_a_file(brokers, broker_kind, 
     put_source(worker, tmp_path / "in", "lines")
     put_sink(worker, tmp_path / "out", "lines")
     out = tmp_path / "out"
-    eventually(lambda: out.exists() and len(out.read_text().splitlines()) >= 1_000, "a thousand lines", worker)
+    while_alive(lambda: out.exists() and len(out.read_text().splitlines()) >= 1_000, "a thousand lines", worker)
     assert out.read_text().splitlines() == lines
     assert committed_values(broker, "lines") == lines
     assert worker.states("source") == worker.states("sink") == ["RUNNING", "RUNNING"]
@@ -145,13 +145,13 @@ def test_lines_go_from_a_file_through_a_topic_into_a_file(brokers, broker_kind, 
     assert cleanup_policies(broker, ["connect-config", "connect-offset", "connect-status"]) == ["compact"] * 3
     # Offsets are told and taken back over REST too (KIP-875), by the source's own topic and by the sink's group.
     for name, partition in (("source", {"filename": str(tmp_path / "in")}), ("sink", {"kafka_topic": "lines", "kafka_partition": 0})):
-        told = eventually(lambda name=name: worker.ask("GET", f"/connectors/{name}/offsets")["offsets"], "offsets", worker)
+        told = while_alive(lambda name=name: worker.ask("GET", f"/connectors/{name}/offsets")["offsets"], "offsets", worker)
         assert [each["partition"] for each in told] == [partition]
     worker.ask("PUT", "/connectors/source/stop")
-    eventually(lambda: worker.states("source") == ["STOPPED"], "the source stops", worker)
+    while_alive(lambda: worker.states("source") == ["STOPPED"], "the source stops", worker)
     worker.ask("DELETE", "/connectors/source/offsets")
     worker.ask("PUT", "/connectors/source/resume")
-    eventually(lambda: committed_values(broker, "lines") == lines * 2, "every line once more", worker)
+    while_alive(lambda: committed_values(broker, "lines") == lines * 2, "every line once more", worker)
 
 
 def test_kills_with_a_source_that_writes_exactly_once(brokers, broker_kind, worker_on, tmp_path, full, capsys):
@@ -177,7 +177,7 @@ def test_kills_with_a_source_that_writes_exactly_once(brokers, broker_kind, work
         def are_there():
             return len(committed_values(broker, "lines")) >= count or restart_overtaken(worker)
 
-        eventually(are_there, what, worker)
+        while_alive(are_there, what, worker)
 
     for way in ways:
         await_lines(lines.count + 1, f"lines before a kill of {way}")
@@ -195,7 +195,7 @@ def test_kills_with_a_source_that_writes_exactly_once(brokers, broker_kind, work
     await_lines(len(expected), "every line")
     assert committed_values(broker, "lines") == expected, "each line once and in order"
     out = tmp_path / "out"
-    eventually(lambda: out.read_text().splitlines()[-1:] == expected[-1:], "every line in the other file", worker)
+    while_alive(lambda: out.read_text().splitlines()[-1:] == expected[-1:], "every line in the other file", worker)
     # What is written to a file may be written again after a kill, but not left out.
     assert list(dict.fromkeys(out.read_text().splitlines())) == expected
     with capsys.disabled():
@@ -234,7 +234,7 @@ def test_mirror_maker_between_kafka_and_us_both_ways(brokers, broker_kind, progr
             return [each.offset for each in answered] == [len(written[topic][index]) for index in range(2)]
 
         topic_written = written[topic]
-        eventually(copied, f"{name} has what {topic} has", mirror)
+        while_alive(copied, f"{name} has what {topic} has", mirror)
         for index in range(2):
             assert_same(topic_written[index], writer.consume(target.address, name, index))
         with Connection(target.address) as connection:
@@ -248,13 +248,13 @@ def test_mirror_maker_between_kafka_and_us_both_ways(brokers, broker_kind, progr
             found = reader.committed([TopicPartition(name, index) for index in range(2)], 30)
             return [each.offset for each in found] == [len(topic_written[index]) for index in range(2)]
 
-        eventually(translated, f"where the readers of {topic} are is known in {name}", mirror)
+        while_alive(translated, f"where the readers of {topic} are is known in {name}", mirror)
         reader.close()
         # What comes later is copied too.
         more = numbered(50, partitions=2)
         for index, sequence in by_partition(more, writer.produce(source.address, topic, more)).items():
             topic_written[index].extend(sequence)
-        eventually(copied, f"{name} has what came later", mirror)
+        while_alive(copied, f"{name} has what came later", mirror)
     # As where there are no ACLs to copy: Kafka's answer to that is known to it.
     mirror.assert_alive()
     assert [line for line in mirror.output_tail(10_000).splitlines() if " ERROR " in line] == []

@@ -1,9 +1,8 @@
 """Topics through every admin client: made, listed, described, grown, deleted, made again, and refused as Kafka does."""
 
-import time
-
 import pytest
 
+from harness.barrier import settle
 from harness.drivers import KafkaError
 from harness.errors import (
     INVALID_CONFIG,
@@ -20,33 +19,25 @@ CORE_DIRECT = True
 pytestmark = pytest.mark.in_turn
 
 
-def eventually(broker, look):
+def settled(broker, look):
     """Corelane's answer to a change means that the change is there; Kafka's brokers learn of it a little later."""
-    deadline = time.monotonic() + (10 if broker.is_reference else 0)
-    while True:
-        try:
-            found = look()
-            if found or time.monotonic() > deadline:
-                return found
-        except KafkaError:
-            if time.monotonic() > deadline:
-                raise
-        time.sleep(0.05)
+    settle(broker)
+    return look()
 
 
 def test_create_describe_grow_delete(admin, broker, topic):
     admin.create_topic(broker.address, topic, partitions=3, replication=1)
-    assert eventually(broker, lambda: admin.describe_topic(broker.address, topic)["partitions"] == 3)
+    assert settled(broker, lambda: admin.describe_topic(broker.address, topic)["partitions"] == 3)
     assert topic in admin.list_topics(broker.address)
 
     admin.create_partitions(broker.address, topic, 5)
-    assert eventually(broker, lambda: admin.describe_topic(broker.address, topic)["partitions"] == 5)
+    assert settled(broker, lambda: admin.describe_topic(broker.address, topic)["partitions"] == 5)
     with pytest.raises(KafkaError) as refused:
         admin.create_partitions(broker.address, topic, 4)
     assert refused.value.code == INVALID_PARTITIONS
 
     admin.delete_topic(broker.address, topic)
-    assert eventually(broker, lambda: topic not in admin.list_topics(broker.address))
+    assert settled(broker, lambda: topic not in admin.list_topics(broker.address))
     if "unknown topics" in admin.lacks:
         return
     with pytest.raises(KafkaError) as refused:
@@ -56,21 +47,21 @@ def test_create_describe_grow_delete(admin, broker, topic):
 
 def test_partitions_default_to_the_brokers_setting(admin, broker, topic):
     admin.create_topic(broker.address, topic)
-    assert eventually(broker, lambda: admin.describe_topic(broker.address, topic)["partitions"] == 1)
+    assert settled(broker, lambda: admin.describe_topic(broker.address, topic)["partitions"] == 1)
 
 
 def test_a_topic_made_again_is_another_one(admin, broker, clients, topic):
     ids = set()
     for round_number in range(3):
         admin.create_topic(broker.address, topic, partitions=1, replication=1)
-        described = eventually(broker, lambda: admin.describe_topic(broker.address, topic))
+        described = settled(broker, lambda: admin.describe_topic(broker.address, topic))
         ids.add(described["topic_id"])
         records = numbered(5 + round_number)
         expected = by_partition(records, clients["confluent-kafka"].produce(broker.address, topic, records))
         assert expected[0][0].offset == 0
         assert_same(expected[0], clients["confluent-kafka"].consume(broker.address, topic, 0))
         admin.delete_topic(broker.address, topic)
-        assert eventually(broker, lambda: topic not in admin.list_topics(broker.address))
+        assert settled(broker, lambda: topic not in admin.list_topics(broker.address))
     if "topic ids" not in admin.lacks:
         assert len(ids) == 3
 
@@ -78,10 +69,10 @@ def test_a_topic_made_again_is_another_one(admin, broker, clients, topic):
 def test_grown_partitions_take_records(admin, broker, clients, topic):
     admin.create_topic(broker.address, topic, partitions=1, replication=1)
     admin.create_partitions(broker.address, topic, 4)
-    assert eventually(broker, lambda: admin.describe_topic(broker.address, topic)["partitions"] == 4)
+    assert settled(broker, lambda: admin.describe_topic(broker.address, topic)["partitions"] == 4)
     # Kafka describes partitions a little before they take records, and a client that is refused one sends all again.
     reader = clients["confluent-kafka"]
-    assert eventually(broker, lambda: [reader.consume(broker.address, topic, each) for each in range(4)] == [[]] * 4)
+    assert settled(broker, lambda: [reader.consume(broker.address, topic, each) for each in range(4)] == [[]] * 4)
     records = numbered(40, partitions=4)
     expected = by_partition(records, admin.produce(broker.address, topic, records))
     for partition in range(4):
@@ -91,7 +82,7 @@ def test_grown_partitions_take_records(admin, broker, clients, topic):
 def test_configs_are_kept_and_described(admin, broker, topic):
     given = {"segment.ms": "12345678", "max.message.bytes": "2000000", "flush.messages": "1"}
     admin.create_topic(broker.address, topic, partitions=1, replication=1, configs=given)
-    configs = eventually(broker, lambda: admin.describe_configs(broker.address, topic))
+    configs = settled(broker, lambda: admin.describe_configs(broker.address, topic))
     assert given.items() <= configs.items()
     # Those that were not given have Kafka's defaults, and all of Kafka's are there.
     defaults = {
@@ -113,7 +104,7 @@ def test_configs_are_kept_and_described(admin, broker, topic):
 def test_a_config_without_effect_is_kept(admin, broker, topic):
     """Corelane stores and shows it, as Kafka does; remote storage, which would move the data, is refused by both."""
     admin.create_topic(broker.address, topic, partitions=1, replication=1, configs={"preallocate": "true"})
-    assert eventually(broker, lambda: admin.describe_configs(broker.address, topic))["preallocate"] == "true"
+    assert settled(broker, lambda: admin.describe_configs(broker.address, topic))["preallocate"] == "true"
     with pytest.raises(KafkaError) as refused:
         admin.create_topic(broker.address, topic + "-2", partitions=1, replication=1, configs={"remote.storage.enable": "true"})
     assert refused.value.code == INVALID_CONFIG
@@ -133,7 +124,7 @@ def test_invalid_names(admin, broker, name):
 
 def test_names_that_collide(admin, broker, topic):
     admin.create_topic(broker.address, topic + ".a_b", partitions=1, replication=1)
-    eventually(broker, lambda: admin.describe_topic(broker.address, topic + ".a_b"))
+    settled(broker, lambda: admin.describe_topic(broker.address, topic + ".a_b"))
     with pytest.raises(KafkaError) as refused:
         admin.create_topic(broker.address, topic + "_a.b", partitions=1, replication=1)
     assert refused.value.code == INVALID_TOPIC_EXCEPTION
@@ -142,7 +133,7 @@ def test_names_that_collide(admin, broker, topic):
 def test_a_name_of_the_greatest_length(admin, broker, topic):
     name = (topic + "-" * 249)[:249]
     admin.create_topic(broker.address, name, partitions=1, replication=1)
-    assert eventually(broker, lambda: admin.describe_topic(broker.address, name)["partitions"] == 1)
+    assert settled(broker, lambda: admin.describe_topic(broker.address, name)["partitions"] == 1)
     assert admin.produce(broker.address, name, numbered(1)) == [(0, 0)]
 
 

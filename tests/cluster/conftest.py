@@ -39,9 +39,7 @@ def shared_cluster(cluster_kind, cluster_toolbox, tmp_path_factory):
     """For fixtures that break something for several tests. They repair it."""
     cluster = Cluster(tmp_path_factory.mktemp(cluster_kind), CLUSTERS[cluster_kind], cluster_toolbox)
     try:
-        # A broker that is ready may not know the others yet.
-        cluster.start().repair()
-        yield cluster
+        yield cluster.start()
     finally:
         cluster.end()
 

@@ -3,11 +3,10 @@
 from collections import Counter
 
 from crash.check import assert_copied_once, values_of
-from harness.cluster import until
-from harness.connection import Connection
 from harness.copier import Copier
 from harness.drivers import Confluent
 from harness.records import numbered
+from harness.waiting import until
 
 CLUSTERS = ["mixed", "corelane"]
 INTERNAL = ["__consumer_offsets", "__transaction_state"]
@@ -17,18 +16,17 @@ MOVES = 4
 
 def lead_by_the_next(cluster, turn):
     """Each partition of the internal topics gets another leader."""
-    with Connection(cluster.controller.address) as connection:
-        topics = [
-            {
-                "name": topic,
-                "partitions": [
-                    {"index": index, "replicas": [(index + turn + place) % 3 + 1 for place in range(3)]}
-                    for index in range(cluster.partitions(topic))
-                ],
-            }
-            for topic in INTERNAL
-        ]
-        assert connection.call("AlterPartitionReassignments", 0, topics=topics).error == 0
+    topics = [
+        {
+            "name": topic,
+            "partitions": [
+                {"index": index, "replicas": [(index + turn + place) % 3 + 1 for place in range(3)]}
+                for index in range(cluster.partitions(topic))
+            ],
+        }
+        for topic in INTERNAL
+    ]
+    assert cluster.change("AlterPartitionReassignments", 0, topics=topics).error == 0
     until("the replicas are in sync", lambda: all(
         set(cluster.partition(topic, index).isr) == {1, 2, 3} for topic in INTERNAL for index in (0, 1)
     ))

@@ -6,8 +6,8 @@ import pytest
 
 from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
 from crash.test_kill import Load
-from harness.cluster import until
 from harness.nodes import ClusterBroker
+from harness.waiting import until
 
 DISK_BYTES = 256 << 20
 RECORDS_PER_SECOND = 300

@@ -7,7 +7,6 @@ survivor, shares several partitions with it.
 import pytest
 
 from harness.batch import decode_all, small
-from harness.cluster import until
 from harness.errors import NOT_ENOUGH_REPLICAS
 from harness.session import Session
 
@@ -102,7 +101,7 @@ def test_the_minimum_is_lowered_meanwhile(death):
         "kafka-configs", "--alter", "--topic", death.lowered, "--add-config", "min.insync.replicas=1",
         through=death.survivor,
     )
-    until("one replica is enough", lambda: death.produce(death.lowered, b"after") == 0)
+    assert death.produce(death.lowered, b"after") == 0
     assert death.visible(death.lowered) == [b"on both", b"after"]
 
 

@@ -13,9 +13,9 @@ from itertools import pairwise
 import pytest
 
 from crash.work import Work
-from harness.cluster import until
 from harness.machine import SmallDisk
-from harness.nodes import CONTROLLER_ID, SESSION_SECONDS
+from harness.nodes import CONTROLLER_ID
+from harness.waiting import until
 
 CLUSTERS = ["mixed", "corelane"]
 RECORDS_PER_SECOND = 500
@@ -24,10 +24,24 @@ DISK_BYTES = 256 << 20
 INTERNAL_TOPICS = ("__consumer_offsets", "__transaction_state")
 
 
+def await_fencing(cluster, number):
+    until(f"{number} is fenced", lambda: number not in cluster.unfenced())
+
+
+def await_smaller_isr(cluster, leader, without):
+    """In the partition that this broker leads, unless load has cost it the leadership meanwhile."""
+
+    def is_smaller():
+        partition = cluster.partition("orders", leader - 1)
+        return without not in partition.isr or partition.leader_id != leader
+
+    until(f"{leader} has put {without} out of the ISR", is_smaller)
+
+
 def kill(cluster, number):
     """Others lead when it comes back."""
     cluster.kill(number)
-    until(f"{number} is fenced", lambda: number not in cluster.unfenced())
+    await_fencing(cluster, number)
 
 
 def kill_briefly(cluster, number):
@@ -62,25 +76,25 @@ def fill_disk(cluster, number):
 
 def pause(cluster, number):
     cluster.pause(number)
-    time.sleep(SESSION_SECONDS + 1)
+    await_fencing(cluster, number)
 
 
 def cut_from_broker(cluster, number):
     """As leaders, the two put each other out of the ISR."""
     cluster.links.silence(number, number % 3 + 1)
-    time.sleep(SESSION_SECONDS * 1.5 + 0.5)
+    await_smaller_isr(cluster, number % 3 + 1, without=number)
 
 
 def cut_one_way(cluster, number):
     """Its requests arrive at the next broker, whose answers do not."""
     cluster.links.silence_one_way(number % 3 + 1, number)
-    time.sleep(SESSION_SECONDS * 1.5 + 0.5)
+    await_smaller_isr(cluster, number % 3 + 1, without=number)
 
 
 def cut_from_controller(cluster, number):
     """It still reaches the other brokers, and believes that it leads."""
     cluster.links.silence(number, CONTROLLER_ID)
-    time.sleep(SESSION_SECONDS + 1)
+    await_fencing(cluster, number)
 
 
 FAULTS = [kill, kill_briefly, replace_disk, pause, cut_from_broker, cut_one_way, cut_from_controller]

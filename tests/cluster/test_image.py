@@ -6,13 +6,12 @@ Each writes snapshots of its image (`metadata.log.max.snapshot.interval.ms`), an
 import json
 import re
 import shutil
-import time
 
 import pytest
 
-from harness.cluster import until
 from harness.connection import Connection
 from harness.drivers import kafka_tool
+from harness.waiting import NotYet, until
 
 THEIRS, OURS = 1, 2
 SET, LITERAL, READ, ALLOW, SCRAM_SHA_256 = 0, 3, 3, 3, 1
@@ -89,13 +88,14 @@ def shown(snapshot, directory):
 
 
 def test_images_are_equal(cluster, snapshots, full, tmp_path):
-    for _ in range(5):
+    def equal_records():
         theirs, ours = (records(cluster, snapshot) for snapshot in snapshots())
-        if theirs == ours:
-            break
-        # The controller may have changed something between the two.
-        time.sleep(3)
-    assert ours == theirs
+        # The controller may have changed something between the two snapshots.
+        if theirs != ours:
+            raise NotYet(set(theirs) ^ set(ours))
+        return theirs
+
+    theirs = until("the snapshots have the same records", equal_records)
     types = {json.loads(record)["type"] for record in theirs}
     assert {"ACCESS_CONTROL_ENTRY_RECORD", "USER_SCRAM_CREDENTIAL_RECORD", "CLIENT_QUOTA_RECORD"} <= types
     if full:

@@ -2,8 +2,8 @@
 
 import re
 
-from harness.cluster import until
-from harness.nodes import CONTROLLER_ID, SESSION_SECONDS
+from harness.nodes import CONTROLLER_ID
+from harness.waiting import until
 
 OURS = 2
 
@@ -44,12 +44,10 @@ def test_a_paused_broker_is_fenced_until_it_goes_on(cluster):
 def test_a_stop_hands_leadership_over_first(cluster):
     cluster.create_topic("handed-over", [OURS, 1, 3])
     cluster.brokers[OURS].stop()
-
-    def is_handed_over() -> bool:
-        partition = cluster.partition("handed-over")
-        return partition.leader_id == 1 and set(partition.isr) == {1, 3}
-
-    until("broker 1 leads before the session ends", is_handed_over, SESSION_SECONDS / 2)
+    # The broker ends only when the controller has moved its partitions, so nothing more is waited for.
+    cluster.settle()
+    partition = cluster.partition("handed-over")
+    assert (partition.leader_id, set(partition.isr)) == (1, {1, 3})
     cluster.start_broker(OURS)
     cluster.await_isr("handed-over", 1, 2, 3)
 

@@ -4,8 +4,9 @@ import json
 
 import pytest
 
-from harness.cluster import KINDS, Cluster, until
+from harness.cluster import KINDS, Cluster
 from harness.secure_cluster import SecureCluster
+from harness.waiting import until
 
 RECORDS_PER_SECOND = 300
 

@@ -7,9 +7,9 @@ import time
 import pytest
 
 from harness.batch import small
-from harness.cluster import until
 from harness.connection import Connection
 from harness.session import Session
+from harness.waiting import until
 
 RATE = 1_000_000
 BATCH_BYTES = 500_000
@@ -39,23 +39,22 @@ def alter_configs(cluster, *changes):
         ]}
         for kind, resource, name, value in changes
     ]
-    with Connection(cluster.controller.address) as connection:
-        answered = connection.call("IncrementalAlterConfigs", 1, resources=resources, validate_only=False)
+    answered = cluster.change("IncrementalAlterConfigs", 1, resources=resources, validate_only=False)
     assert all(each.error == 0 for each in answered.results), answered
 
 
 def move(cluster, topic, *replicas):
+    """Returns when the move began."""
+    began = time.monotonic()
     topics = [{"name": topic, "partitions": [{"index": 0, "replicas": list(replicas)}]}]
-    with Connection(cluster.controller.address) as connection:
-        answered = connection.call("AlterPartitionReassignments", 0, topics=topics)
+    answered = cluster.change("AlterPartitionReassignments", 0, topics=topics)
     assert answered.error == 0 and answered.topics[0].partitions[0].error == 0, answered
+    return began
 
 
 def await_move(cluster, topic, *replicas):
-    began = time.monotonic()
     until(f"{topic} is on {replicas}", lambda: cluster.partition(topic).replicas == list(replicas))
     cluster.await_isr(topic, *replicas)
-    return time.monotonic() - began
 
 
 @pytest.mark.parametrize("side", ["leader", "follower"])
@@ -66,15 +65,18 @@ def test_replicas_move_no_faster_than_their_rate(cluster, side):
     fill(cluster, topic)
     alter_configs(cluster, (BROKER, throttled, f"{setting}.rate", str(RATE)))
     alter_configs(cluster, (TOPIC, topic, f"{setting}.replicas", f"0:{throttled}"))
-    move(cluster, topic, 3)
+    began = move(cluster, topic, 3)
     try:
-        assert await_move(cluster, topic, 3) > SECONDS_MIN
-        # Without a rate, the way back is quick.
-        alter_configs(cluster, (BROKER, throttled, f"{setting}.rate", None))
+        await_move(cluster, topic, 3)
+        assert time.monotonic() - began > SECONDS_MIN
+        # At this rate the way back would take hours. It ends because the rate is removed.
+        back = {"leader": 3, "follower": 2}[side]
+        alter_configs(cluster, (BROKER, back, f"{setting}.rate", "1000"), (TOPIC, topic, f"{setting}.replicas", "*"))
         move(cluster, topic, 2)
-        assert await_move(cluster, topic, 2) < SECONDS_MIN
+        alter_configs(cluster, (BROKER, back, f"{setting}.rate", None))
+        await_move(cluster, topic, 2)
     finally:
-        alter_configs(cluster, (BROKER, throttled, f"{setting}.rate", None))
+        alter_configs(cluster, *((BROKER, number, f"{setting}.rate", None) for number in (2, 3)))
 
 
 def test_replicas_in_sync_are_not_held_back(cluster):
@@ -84,9 +86,9 @@ def test_replicas_in_sync_are_not_held_back(cluster):
         alter_configs(cluster, (TOPIC, "quick", f"{side}.replication.throttled.replicas", "*"))
         alter_configs(cluster, (BROKER, number, f"{side}.replication.throttled.rate", "1000"))
     try:
-        began = time.monotonic()
+        # At that rate, each batch would take minutes, and the follower would leave the ISR.
         fill(cluster, "quick")
-        assert time.monotonic() - began < SECONDS_MIN
+        cluster.settle()
         assert set(cluster.partition("quick").isr) == {2, 3}
     finally:
         for number, side in sides:
@@ -99,9 +101,11 @@ def test_kafkas_tool_moves_with_a_throttle_and_takes_it_away(cluster, tmp_path):
     plan = tmp_path / "plan.json"
     plan.write_text(json.dumps({"version": 1, "partitions": [{"topic": "moved", "partition": 0, "replicas": [2, 3]}]}))
     file = ("--reassignment-json-file", plan)
+    began = time.monotonic()
     output = cluster.tool("kafka-reassign-partitions", "--execute", *file, "--throttle", RATE, through=2)
     assert "Successfully started partition reassignment" in output
-    assert await_move(cluster, "moved", 2, 3) > SECONDS_MIN
+    await_move(cluster, "moved", 2, 3)
+    assert time.monotonic() - began > SECONDS_MIN
     assert "is completed" in cluster.tool("kafka-reassign-partitions", "--verify", *file, through=2)
 
 

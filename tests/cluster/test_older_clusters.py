@@ -3,11 +3,12 @@
 import pytest
 
 from harness.batch import small
-from harness.cluster import Cluster, until
+from harness.cluster import Cluster
 from harness.drivers import Confluent
 from harness.errors import NOT_ENOUGH_REPLICAS
 from harness.records import assert_same, by_partition, numbered
 from harness.session import PRODUCE_VERSION, Session, produce_values
+from harness.waiting import until
 
 KINDS = {"mixed": ["corelane", "kafka"], "reference": ["kafka", "kafka"]}
 

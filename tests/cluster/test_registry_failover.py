@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from harness.cluster import until
+from harness.waiting import until
 from harness.web import avro, registry_for
 
 SCHEMAS = 200

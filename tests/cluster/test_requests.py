@@ -1,13 +1,13 @@
 """Requests about the whole cluster: all brokers answer them alike, and pass changes on to the controller."""
 
 import re
-import time
+from functools import partial
 
 import pytest
 
-from harness.cluster import until
 from harness.connection import Connection
 from harness.session import until_ready
+from harness.waiting import NotYet, until
 
 OURS = 2
 GROUP = 0
@@ -36,6 +36,16 @@ def coordinators(cluster):
     return groups
 
 
+def answer_alike(cluster, name, version, fields):
+    answers = []
+    for broker in cluster.brokers.values():
+        with Connection(broker.address) as connection:
+            answers.append(comparable(connection.call(name, version, **fields)))
+    if answers[1:] != answers[:-1]:
+        raise NotYet(sorted(set().union(*answers) - set(answers[0]).intersection(*answers)))
+    return True
+
+
 def test_all_brokers_give_the_same_answers(cluster, coordinators):
     cluster.create_topic("asked", [1, 2], [2, 3], [3, 1], min_insync_replicas=2)
     two_topics = [{"name": "asked"}, {"name": "not there"}]
@@ -47,17 +57,8 @@ def test_all_brokers_give_the_same_answers(cluster, coordinators):
         ("DescribeTopicPartitions", 0, {"topics": two_topics}),
         ("FindCoordinator", 6, {"key_type": GROUP, "keys": coordinators}),
     ]:
-        # A change reaches the brokers one after the other.
-        for _ in range(20):
-            answers = []
-            for broker in cluster.brokers.values():
-                with Connection(broker.address) as connection:
-                    answers.append(comparable(connection.call(name, version, **fields)))
-            if answers[1:] == answers[:-1]:
-                break
-            time.sleep(0.1)
-        for answer in answers[1:]:
-            assert answer == answers[0], f"{name} {version}"
+        # The controller may still be changing partitions that earlier tests left out of sync.
+        until(f"all answer {name} {version} alike", partial(answer_alike, cluster, name, version, fields))
 
 
 def test_topics_are_administered_through_any_broker(cluster):
@@ -65,11 +66,8 @@ def test_topics_are_administered_through_any_broker(cluster):
         cluster.tool("kafka-topics", *words, "--topic", "administered", through=OURS)
 
     def seen_by_all(pattern):
-        def look(number):
-            return re.search(pattern, cluster.tool("kafka-topics", "--describe", through=number))
-
         for number in cluster.brokers:
-            until(f"broker {number} shows {pattern}", lambda who=number: look(who))
+            assert re.search(pattern, cluster.tool("kafka-topics", "--describe", through=number))
 
     change("--create", "--replica-assignment", "1:2,2:1", "--config", "retention.ms=1000000")
     seen_by_all(r"Topic: administered\t.*PartitionCount: 2\tReplicationFactor: 2\tConfigs: .*retention.ms=1000000")

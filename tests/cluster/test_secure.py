@@ -7,9 +7,9 @@ import confluent_kafka
 import pytest
 
 from harness.batch import small
-from harness.cluster import NotYet, until
 from harness.secure_cluster import MECHANISM, PLAIN_MODULE, SESSION_MS, SecureCluster, Security, login
 from harness.session import Session
+from harness.waiting import NotYet, until
 from security.certificates import Authority
 from security.test_renewal import der, shown
 

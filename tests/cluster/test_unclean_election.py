@@ -3,8 +3,8 @@
 import pytest
 
 from harness.batch import decode_all, small
-from harness.cluster import until
 from harness.session import Session
+from harness.waiting import until
 
 # Who has everything, and who lacks the last record: a broker of each kind in both places, and two of Corelane.
 PAIRS = [(1, 2), (2, 1), (2, 3)]

@@ -2,10 +2,10 @@
 
 from confluent_kafka import Consumer, TopicPartition
 
-from harness.cluster import until
 from harness.drivers import Confluent
 from harness.monitoring import ask, scraped
 from harness.records import numbered
+from harness.waiting import until
 
 CLUSTERS = ["corelane"]
 # Kafka has no admin port.

@@ -9,7 +9,8 @@ from urllib.parse import urlencode
 
 from playwright.sync_api import APIResponse, Browser, Locator, expect, sync_playwright
 
-from console.site import PASSWORD, WAIT_SECONDS_MAX, eventually
+from console.site import PASSWORD, WAIT_SECONDS_MAX
+from harness.waiting import until_equal
 
 
 @contextmanager
@@ -91,7 +92,7 @@ class Tab:
                 self.page.reload()
             return found
 
-        eventually(matching, count)
+        until_equal(matching, count)
 
     def values(self) -> list[str]:
         """The values in the message list, once it has stopped reading."""

@@ -1,8 +1,7 @@
 """A cluster with logins and ACLs, its console, and independent clients that prepare and check what the pages show."""
 
 import os
-import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
@@ -16,17 +15,11 @@ from confluent_kafka.admin import (  # type: ignore[attr-defined]
 )
 
 from harness.broker import KINDS, Broker, free_port
+from harness.waiting import until_equal
 from harness.web import Registry, served
 
 PASSWORD = 'a "secret" & more'
 WAIT_SECONDS_MAX = 60
-
-
-def eventually(read: Callable[[], object], expected: object) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while (found := read()) != expected:
-        assert time.monotonic() < deadline, f"{found!r} is not {expected!r}"
-        time.sleep(0.05)
 
 
 class Site:
@@ -42,7 +35,7 @@ class Site:
         info = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_512, 4096)
         upsertion = UserScramCredentialUpsertion(name, info, password.encode(), os.urandom(16))
         self.admin.alter_user_scram_credentials([upsertion])[name].result(WAIT_SECONDS_MAX)
-        eventually(lambda: name in self.users(), True)
+        until_equal(lambda: name in self.users(), True)
 
     def users(self) -> list[str]:
         described: Any = self.admin.describe_user_scram_credentials()
@@ -79,7 +72,7 @@ class Site:
                 return None
 
             # Kafka names a new coordinator before it is ready.
-            eventually(attempt, None)
+            until_equal(attempt, None)
 
     def committed(self, group: str, topic: str, partitions: int) -> list[int]:
         with self.consumer(group) as consumer:

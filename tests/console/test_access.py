@@ -2,10 +2,11 @@
 
 import re
 
-from console.site import PASSWORD, eventually
+from console.site import PASSWORD
 from harness.broker import free_port
 from harness.paths import REPOSITORY
 from harness.secured import USER, WAYS, Secured
+from harness.waiting import until_equal
 
 
 def routes(method):
@@ -103,10 +104,10 @@ def test_a_user_can_do_what_the_acls_allow(site, tab, new_tab, topic):
     tab.button("Change password", row="ann").click()
     tab.submit("Save", password="second")
     assert ann.page.request.get("/").status == 401
-    eventually(lambda: ann.post("/login", user="ann", password="first").status, 403)
+    until_equal(lambda: ann.post("/login", user="ann", password="first").status, 403)
     assert ann.post("/login", user="ann", password="second").ok
     tab.submit("Delete", row="ann")
-    eventually(lambda: "ann" in site.users(), False)
+    until_equal(lambda: "ann" in site.users(), False)
     assert ann.page.request.get("/").status == 401
 
 
@@ -115,4 +116,4 @@ def test_a_password_that_was_changed_elsewhere_ends_the_session(only_full, site,
     tab = new_tab(site.url).log_in("bob")
     site.add_user("bob", "another")
     tab.page.wait_for_timeout(60_000)
-    eventually(lambda: tab.page.request.get("/").status, 401)
+    until_equal(lambda: tab.page.request.get("/").status, 401)

@@ -5,7 +5,8 @@ import re
 import pytest
 from confluent_kafka.admin import ConfigResource
 
-from console.site import WAIT_SECONDS_MAX, eventually
+from console.site import WAIT_SECONDS_MAX
+from harness.waiting import until_equal
 
 
 def setting(site, kind, resource, name):
@@ -23,8 +24,8 @@ def test_brokers_and_shards(site, tab, topic):
         tab.page.get_by_text("Shard 0: latency").click()
         assert len(tab.table("#shards")) == site.broker.shards
         site.produce(topic, [{"value": bytes(100_000)}])
-        eventually(lambda: any(row[3].endswith("KiB") for row in tab.table("#shards")), True)
-        eventually(lambda: any(re.fullmatch(r"[\d.]+ [µm]?s", row[5]) for row in tab.table("#shards")), True)
+        until_equal(lambda: any(row[3].endswith("KiB") for row in tab.table("#shards")), True)
+        until_equal(lambda: any(re.fullmatch(r"[\d.]+ [µm]?s", row[5]) for row in tab.table("#shards")), True)
         assert {"Produce", "append"} <= {row[0] for row in tab.table("details")}
         assert tab.page.locator("details[open]").count() == 1
         tab.sees(f"{topic}-2")
@@ -35,7 +36,7 @@ def test_brokers_and_shards(site, tab, topic):
     assert len(tab.table("#settings")) == 1
     tab.button("Edit").click()
     tab.submit("Save", value=8192)
-    eventually(lambda: setting(site, "broker", "1", "log.index.interval.bytes"), "8192")
+    until_equal(lambda: setting(site, "broker", "1", "log.index.interval.bytes"), "8192")
 
 
 def test_the_life_of_a_topic(site, tab):
@@ -55,7 +56,7 @@ def test_the_life_of_a_topic(site, tab):
     tab.lists("retention.ms", "8000000")
     assert setting(site, "topic", "life", "retention.ms") == "8000000"
     tab.submit("Reset")
-    eventually(lambda: setting(site, "topic", "life", "retention.ms"), "-1")
+    until_equal(lambda: setting(site, "topic", "life", "retention.ms"), "-1")
 
     site.produce("life", [{"value": "x", "partition": 1}] * 1200)
     tab.follow("Partitions")
@@ -122,7 +123,7 @@ def test_lag_and_offset_reset(site, tab, topic):
 def test_an_active_group_shows_its_members_and_is_not_changed(site, tab, topic, protocol):
     with site.consumer(topic, **{"group.protocol": protocol, "client.id": "<b>worker</b>"}) as consumer:
         consumer.subscribe([topic])
-        eventually(lambda: (consumer.poll(0.05), len(consumer.assignment()))[1], 3)
+        until_equal(lambda: (consumer.poll(0.05), len(consumer.assignment()))[1], 3)
         tab.open("/group", group=topic)
         tab.sees(f"Protocol{protocol}")
         tab.lists("<b>worker</b>", "127.0.0.1")

@@ -7,8 +7,9 @@ import time
 
 from confluent_kafka import Producer
 
-from console.site import PASSWORD, WAIT_SECONDS_MAX, eventually
+from console.site import PASSWORD, WAIT_SECONDS_MAX
 from harness.broker import Corelane
+from harness.waiting import until_equal
 from harness.web import served
 
 
@@ -124,7 +125,7 @@ def test_markers_are_hidden_and_aborted_records_can_be(only_full, site, tab, top
         producer.produce(topic, value, partition=0)
         producer.flush(WAIT_SECONDS_MAX)
         end(WAIT_SECONDS_MAX)
-    eventually(lambda: scan(tab, topic=topic, committed="on"), [(0, 2)])
+    until_equal(lambda: scan(tab, topic=topic, committed="on"), [(0, 2)])
     tab.open("/messages", topic=topic)
     assert tab.values() == ["committed", "aborted"]
     tab.page.get_by_label("Committed only").check()

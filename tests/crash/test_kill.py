@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from crash.check import assert_nothing_lost, consume_all, read_acknowledged
-from harness.cluster import until
+from harness.waiting import until
 from harness.paths import TESTS
 from harness.records import assert_same, by_partition, numbered, random_bytes
 from harness.topics import create_topic

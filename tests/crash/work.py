@@ -12,8 +12,9 @@ from crash.check import (
     read_acknowledged,
 )
 from crash.test_kill import Load
-from harness.cluster import Cluster, NotYet, until
+from harness.cluster import Cluster
 from harness.copier import Copier
+from harness.waiting import NotYet, until
 
 
 class Work:

@@ -3,10 +3,10 @@
 import pytest
 
 from harness.batch import Batch, decode_all
-from harness.cluster import until
 from harness.errors import KAFKA_STORAGE_ERROR
 from harness.session import Session
 from harness.topics import create_topic
+from harness.waiting import until
 
 EARLIEST = -2
 FILES = ["recovery-point", "log-start", "replication", "cleaner"]

@@ -9,7 +9,7 @@ import confluent_kafka
 import pytest
 
 from harness.broker import ApacheKafka
-from harness.cluster import until
+from harness.waiting import until
 from harness.drivers import CODECS, Round, kafka_tool
 from harness.dump import assert_readable, complaints, dump, dumped_files
 from harness.records import assert_same, by_partition, every_shape, numbered, random_bytes

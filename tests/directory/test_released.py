@@ -18,7 +18,7 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaExcepti
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
 from harness.broker import ApacheKafka, Corelane
-from harness.cluster import until
+from harness.waiting import until
 
 pytestmark = pytest.mark.in_turn
 

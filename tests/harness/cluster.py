@@ -4,45 +4,25 @@ import base64
 import os
 import signal
 import subprocess
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from types import SimpleNamespace
-from typing import TypeVar
 
+from harness.barrier import await_metadata
 from harness.batch import HEADER
 from harness.broker import Corelane
 from harness.connection import Connection
 from harness.errors import ELECTION_NOT_NEEDED
 from harness.links import Links, NoLinks
-from harness.nodes import ClusterBroker, CorelaneBroker, KafkaBroker, KafkaController, Node
+from harness.nodes import CONTROLLER_ID, ClusterBroker, CorelaneBroker, KafkaBroker, KafkaController, Node
 from harness.toolbox import Toolbox
+from harness.waiting import NotYet, until
 
 # Far above what it takes: the machine may be busy with something else.
-CHANGE_SECONDS_MAX = 60
 MOVE_SECONDS_MAX = 120
+# Brokers hear from the controller this much later than a test does. A test that lacks a barrier then fails every time.
+METADATA_DELAY_SECONDS = 0.03
 KINDS: dict[str, type[ClusterBroker]] = {"kafka": KafkaBroker, "corelane": CorelaneBroker}
-
-Found = TypeVar("Found")
-
-
-class NotYet(Exception):
-    """Why something that is awaited is not there."""
-
-
-def until(what: str, look: Callable[[], Found | None], seconds: float = CHANGE_SECONDS_MAX) -> Found:
-    """The first answer that is true. A broker that cannot be asked for a moment is asked again."""
-    deadline = time.monotonic() + seconds
-    last: object = None
-    while time.monotonic() < deadline:
-        try:
-            if found := look():
-                return found
-            last = found
-        except (OSError, EOFError, NotYet) as failed:
-            last = failed
-        time.sleep(0.05)
-    raise AssertionError(f"not within {seconds} s: {what}; at last: {last!r}")
 
 
 class Cluster:
@@ -60,6 +40,7 @@ class Cluster:
         self.toolbox = toolbox
         self.id = base64.urlsafe_b64encode(b"test" + os.urandom(12)).decode().rstrip("=")
         self.links = links()
+        self.links.delay(CONTROLLER_ID, METADATA_DELAY_SECONDS)
         self.controller = self.make_controller(directory / "controller", has_static_voters)
         if release:
             self.controller.format_options += ("--release-version", release)
@@ -94,6 +75,7 @@ class Cluster:
             self.spawn(broker)
         for broker in self.brokers.values():
             broker.wait_until_ready()
+        self.settle()
         return self
 
     def start_controller(self) -> None:
@@ -116,20 +98,19 @@ class Cluster:
             prepare(self.brokers[number])
         self.brokers[number].format(self.id, self.toolbox)
         self.start_broker(number)
-        until("every broker knows the new one", lambda: self.unfenced() == set(self.brokers))
 
     def corelane(self, *arguments: str) -> str:
         """What `corelane cluster` prints. It asks one broker for the others."""
         line = [str(Corelane.binary), "cluster", *arguments, "--bootstrap-server", self.running()[0].address]
         done = subprocess.run(line, check=False, capture_output=True, text=True, timeout=MOVE_SECONDS_MAX)
         assert done.returncode == 0, f"{line}: {done.stdout}{done.stderr}"
+        self.settle()
         return done.stdout
 
     def remove_broker(self, number: int) -> None:
         """It has nothing any more, and the cluster forgets it."""
         self.brokers.pop(number).stop()
-        with Connection(self.controller.address) as connection:
-            answered = connection.call("UnregisterBroker", 0, broker_id=number)
+        answered = self.change("UnregisterBroker", 0, broker_id=number)
         assert answered.error == 0, answered
 
     def change_program(self, number: int, kind: str) -> None:
@@ -143,6 +124,7 @@ class Cluster:
     def start_broker(self, number: int) -> None:
         self.spawn(self.brokers[number])
         self.brokers[number].wait_until_ready()
+        self.settle()
 
     def kill(self, number: int) -> None:
         self.resume(number)
@@ -185,6 +167,22 @@ class Cluster:
             if node.is_alive():
                 node.kill()
         self.links.close()
+
+    # --- Changes of metadata ---------------------------------------------------------------------------------------
+
+    def settle(self) -> None:
+        """The barrier: returns when the brokers have applied all changes that the controller has acknowledged. It
+        leaves out brokers that a test has paused or cut off from the controller."""
+        if self.controller.is_alive():
+            following = [broker for broker in self.running() if not self.links.is_cut(broker.node_id, CONTROLLER_ID)]
+            await_metadata(self.controller.address, [broker.address for broker in following])
+
+    def change(self, name: str, version: int, **fields: object) -> SimpleNamespace:
+        """Sends a request to the controller, and returns the response when the brokers have applied the change."""
+        with Connection(self.controller.address) as connection:
+            response = connection.call(name, version, **fields)
+        self.settle()
+        return response
 
     # --- What the cluster says of itself ---------------------------------------------------------------------------
 
@@ -252,6 +250,7 @@ class Cluster:
         line = [*arguments, *target] if name == "kafka-cluster" else [*target, *arguments]
         status, output, errors = self.toolbox.run(name, *line)
         assert status == 0, f"{name} {line} ended with {status}:\n{output}\n{errors}"
+        self.settle()
         return str(output)
 
     def elect_preferred_leaders(self) -> None:
@@ -266,6 +265,7 @@ class Cluster:
             return True
 
         until("preferred leaders are elected", elected)
+        self.settle()
 
     # --- Topics ----------------------------------------------------------------------------------------------------
 
@@ -277,8 +277,7 @@ class Cluster:
             "assignments": [{"index": index, "broker_ids": list(each)} for index, each in enumerate(assignment)],
             "configs": [{"name": key.replace("_", "."), "value": str(value)} for key, value in configs.items()],
         }
-        with Connection(self.controller.address) as connection:
-            created = connection.call("CreateTopics", 7, topics=[topic]).topics[0]
+        created = self.change("CreateTopics", 7, topics=[topic]).topics[0]
         assert created.error == 0, f"create {name}: error {created.error} {created.error_message}"
         for index, replicas in enumerate(assignment):
             running = [number for number in replicas if self.brokers[number].is_alive()]
@@ -287,10 +286,8 @@ class Cluster:
 
     def delete_topic(self, name: str) -> None:
         """Returns when all brokers that run know of it."""
-        with Connection(self.controller.address) as connection:
-            deleted = connection.call("DeleteTopics", 6, topics=[{"name": name}]).topics[0]
+        deleted = self.change("DeleteTopics", 6, topics=[{"name": name}]).topics[0]
         assert deleted.error == 0, deleted
-        until(f"{name} is gone", lambda: not any(self.partitions(name, broker) for broker in self.running()))
 
     def log(self, number: int, topic: str, index: int = 0) -> bytes:
         """All batches that a broker has on disk, whatever its segments are."""

@@ -7,6 +7,9 @@ from types import SimpleNamespace
 from harness.messages import APIS, Api
 from harness.wire import Reader, Writer, read_fields, write_fields
 
+# A wait that outlasts the timeout of a connection. A request with it fails its test unless something else ends the wait.
+FOR_EVER_MS = 600_000
+
 
 class Connection:
     """Requests go out as they are asked for and answers are read when asked for, so a test can pipeline."""

@@ -68,6 +68,12 @@ class NoLinks:
     def relay(self, _node: int, port: int) -> int:
         return port
 
+    def delay(self, _source: int, _seconds: float) -> None:
+        """Nothing can be delayed."""
+
+    def is_cut(self, _one: int, _other: int) -> bool:
+        return False
+
     def heal(self) -> None:
         """Nothing can be cut."""
 
@@ -83,6 +89,7 @@ class Links(NoLinks):
         super().__init__()
         self._listeners: list[socket.socket] = []
         self._silent: dict[Way, asyncio.Event] = {}
+        self._delays: dict[int | None, float] = {}
         self._refused: set[frozenset[int]] = set()
         self._open: dict[asyncio.Task[None], frozenset[int]] = {}
         # A test that computes something would hold up the relays for 5 ms at each packet.
@@ -101,6 +108,13 @@ class Links(NoLinks):
         self._listeners.append(listener)
         asyncio.run_coroutine_threadsafe(self._accept(listener, node, port), self._loop)
         return int(listener.getsockname()[1])
+
+    def delay(self, source: int, seconds: float) -> None:
+        """Everything that this node sends arrives so much later. `heal` does not end that."""
+        self._delays[source] = seconds
+
+    def is_cut(self, one: int, other: int) -> bool:
+        return (one, other) in self._silent or (other, one) in self._silent or frozenset((one, other)) in self._refused
 
     def silence(self, one: int, other: int) -> None:
         """Nothing arrives between the two any more, and neither notices it: a cable is cut. What was on its way arrives
@@ -211,10 +225,10 @@ class Links(NoLinks):
                 data = await self._loop.sock_recv(source, PIECE_BYTES_MAX)
             except ConnectionError:
                 data = b""
+            # Even without a delay: nothing else here yields while the sockets are ready.
+            await asyncio.sleep(self._delays.get(way[0], 0))
             await self._passage(way)
             await self._loop.sock_sendall(target, data)
-            # None of these yields while the sockets are ready.
-            await asyncio.sleep(0)
 
     async def _passage(self, way: Way) -> None:
         while (silent := self._silent.get(way)) is not None:

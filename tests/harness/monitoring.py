@@ -5,7 +5,6 @@ import http.client
 import json
 import re
 import subprocess
-import time
 import urllib.parse
 from collections.abc import Callable
 from pathlib import Path
@@ -13,11 +12,10 @@ from typing import Any
 
 from harness.broker import free_port
 from harness.paths import REPOSITORY, WORK
+from harness.waiting import NotYet, until
 
 FILES = REPOSITORY / "packaging" / "monitoring"
 PROGRAMS = WORK / "prometheus" / "usr" / "bin"
-# Far above what it takes; see harness.broker.
-READY_SECONDS_MAX = 60
 
 
 def ask(port: int, path: str, host: str = "localhost") -> tuple[int, str]:
@@ -79,13 +77,13 @@ class Prometheus:
         """Names of the alerts that fire."""
         return {alert["labels"]["alertname"] for alert in self.get("alerts")["alerts"] if alert["state"] == "firing"}
 
-    def wait(self, what: str, until: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + READY_SECONDS_MAX
-        while True:
-            try:
-                if until():
-                    return
-            except OSError:
-                assert self.process.poll() is None, self.output.read_text()
-            assert time.monotonic() < deadline, f"{what} did not happen; firing: {self.firing()}"
-            time.sleep(0.1)
+    def wait(self, what: str, look: Callable[[], bool]) -> None:
+        """`until`, which fails at once if Prometheus ends."""
+
+        def checked() -> bool:
+            assert self.process.poll() is None, self.output.read_text()
+            if not look():
+                raise NotYet(f"firing: {self.firing()}")
+            return True
+
+        until(what, checked)

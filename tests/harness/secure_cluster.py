@@ -9,11 +9,12 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from harness.broker import Corelane, free_port
-from harness.cluster import MOVE_SECONDS_MAX, Cluster, until
+from harness.cluster import MOVE_SECONDS_MAX, Cluster
 from harness.connection import Connection
 from harness.links import NoLinks
 from harness.nodes import KafkaController
 from harness.toolbox import Toolbox
+from harness.waiting import until
 from security.certificates import Authority
 
 MECHANISM = "SCRAM-SHA-512"
@@ -165,4 +166,5 @@ class SecureCluster(Cluster):
                 "--command-config", str(self.admin)]
         done = subprocess.run(line, check=False, capture_output=True, text=True, timeout=MOVE_SECONDS_MAX)
         assert done.returncode == 0, f"{line}: {done.stdout}{done.stderr}"
+        self.settle()
         return done.stdout

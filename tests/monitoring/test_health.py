@@ -1,13 +1,13 @@
 """What load balancers, Kubernetes and Strimzi ask a broker."""
 
 import json
-import time
 
 import pytest
 
-from harness.broker import READY_SECONDS_MAX, free_port
+from harness.broker import free_port
 from harness.monitoring import ask
 from harness.topics import create_topic
+from harness.waiting import until
 
 # Opening them takes long enough to be seen.
 PARTITIONS = 1_500
@@ -22,18 +22,10 @@ def start(brokers, port: int, address: str = "localhost"):
     return brokers.create("corelane-2", **{"corelane.admin.address": f"{address}:{port}"}).start()
 
 
-def until(port: int, path: str, status: int) -> str:
-    """The answer once it has this status."""
-    deadline = time.monotonic() + READY_SECONDS_MAX
-    while (answer := ask(port, path))[0] != status:
-        assert time.monotonic() < deadline, answer
-        time.sleep(0.02)
-    return answer[1]
-
-
 def test_a_broker_that_serves_is_alive_and_ready(brokers, port):
     start(brokers, port)
-    assert json.loads(until(port, "/readyz", 200)) == {"status": "running", "logs_left": 0}
+    until("the broker is ready", lambda: ask(port, "/readyz")[0] == 200)
+    assert json.loads(ask(port, "/readyz")[1]) == {"status": "running", "logs_left": 0}
     assert ask(port, "/healthz")[0] == 200
     assert ask(port, "/v1/ready/")[0] == 204
     assert json.loads(ask(port, "/v1/broker-state")[1]) == {"brokerState": 3}

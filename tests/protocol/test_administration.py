@@ -1,6 +1,5 @@
 """What the requests that administer one node answer, and what they leave behind."""
 
-import time
 
 import pytest
 
@@ -18,6 +17,7 @@ from harness.errors import (
 )
 from harness.messages import APIS
 from harness.topics import create_topic
+from harness.waiting import until_equal
 
 NONE = 0
 
@@ -69,10 +69,7 @@ def described(session, kind, name, key):
 
 def comes_to_be_told(session, kind, name, key, expected):
     """Kafka answers a change before every part of it knows."""
-    deadline = time.monotonic() + 10
-    while (told := described(session, kind, name, key)) != expected:
-        assert time.monotonic() < deadline, told
-        time.sleep(0.02)
+    until_equal(lambda: described(session, kind, name, key), expected)
 
 
 def alter(session, kind, name, *changes, version=1, validate_only=False):

@@ -7,6 +7,7 @@ import pytest
 
 from harness import message_set
 from harness.batch import HEADER, Batch, decode_all, with_crc
+from harness.connection import FOR_EVER_MS
 from harness.errors import (
     CORRUPT_MESSAGE,
     INVALID_PARTITIONS,
@@ -288,15 +289,13 @@ def test_zstd_is_not_for_old_readers(session, broker, topic, version):
 
 @pytest.mark.parametrize("version", [0, 3])
 def test_a_fetch_waits_for_messages(session, connect, made, version):
-    asked = {"max_wait_ms": 5_000, "min_bytes": 1, "topics": [{"name": made, "partitions": [
+    asked = {"max_wait_ms": FOR_EVER_MS, "min_bytes": 1, "topics": [{"name": made, "partitions": [
         {"index": 0, "fetch_offset": 0, "max_bytes": 1 << 20}
     ]}]}
     waiting = session.send("Fetch", version, **asked)
-    began = time.monotonic()
     assert produce(connect(), made, message_set.encode(*messages(0, b"a"))).error == 0
     found = session.receive("Fetch", version, waiting).topics[0].partitions[0]
     assert [one.value for one in message_set.decode(found.records)] == [b"a"]
-    assert time.monotonic() - began < 4
 
 
 # --- Others ----------------------------------------------------------------------------------------------------------

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from harness.broker import Corelane, free_port
-from harness.cluster import until
 from harness.connection import Connection
 from harness.secured import PASSWORD, USER, WAYS, Secured
+from harness.waiting import until
 from harness.web import Registry, avro, registry_for, served
 from security.logins import PASSWORDS, secure
 

@@ -13,8 +13,8 @@ import pytest
 from confluent_kafka import Producer
 
 from harness.broker import Corelane, free_port
-from harness.cluster import until
 from harness.topics import create_topic
+from harness.waiting import until
 from harness.web import Registry, avro, registry_for
 
 QUICK_CLEANER = {"log.initial.task.delay.ms": 0, "log.cleaner.backoff.ms": 100}

@@ -1,13 +1,22 @@
 """ACLs in a cluster: the controllers store them, and each broker decides by them, also on what other brokers ask."""
 
 import pytest
-from test_acls import AUTHORIZER, CLUSTER_ACTION, DESCRIBE, TOPIC, WRITE, acl, cluster
+from test_acls import AUTHORIZER, CLUSTER_ACTION, DESCRIBE, DESCRIBE_CONFIGS, GROUP, TOPIC, WRITE, acl, cluster
 
+from harness import barrier
 from harness.batch import small
-from harness.cluster import Cluster, until
-from harness.connection import Connection
+from harness.cluster import Cluster
 from harness.errors import TOPIC_AUTHORIZATION_FAILED
 from harness.session import Session
+from harness.waiting import until
+
+
+class GuardedCluster(Cluster):
+    def start_controller(self):
+        """The barrier must be allowed to read its marker."""
+        super().start_controller()
+        marker = acl(GROUP, barrier.GROUP, DESCRIBE_CONFIGS) | {"principal": "User:ANONYMOUS"}
+        until("the right is there", lambda: self.change("CreateAcls", 3, creations=[marker]).results[0].error == 0)
 
 
 @pytest.fixture
@@ -15,7 +24,7 @@ def guarded(toolbox, tmp_path, broker_kind):
     """Two brokers for whom nobody who connects without a login is a super user. For the controller everybody is."""
     if broker_kind != "corelane-1":
         pytest.skip("a cluster has brokers with one shard and with two")
-    made = Cluster(tmp_path, ["corelane", "corelane"], toolbox)
+    made = GuardedCluster(tmp_path, ["corelane", "corelane"], toolbox)
     for broker in made.brokers.values():
         broker.settings |= {"authorizer.class.name": AUTHORIZER, "super.users": "User:admin"}
     try:
@@ -24,10 +33,10 @@ def guarded(toolbox, tmp_path, broker_kind):
         made.end()
 
 
+@pytest.mark.cluster
 def test_brokers_decide_by_the_acls_of_the_controllers(guarded):
     def on_controller(name: str, **values: object) -> list:
-        with Connection(guarded.controller.address) as connection:
-            answer = connection.call(name, 3, **values)
+        answer = guarded.change(name, 3, **values)
         return getattr(answer, "results", None) or answer.filter_results
 
     def allow(*acls: dict) -> None:
@@ -45,8 +54,8 @@ def test_brokers_decide_by_the_acls_of_the_controllers(guarded):
     allow(acl(TOPIC, "open", WRITE))
     for partition in range(2):
         # It is acknowledged once the other broker has it.
-        until("the client may write", lambda index=partition: write("open", index) == 0)
+        assert write("open", partition) == 0
     assert write("closed") == TOPIC_AUTHORIZATION_FAILED
     on_topics = {"resource_type_filter": TOPIC, "pattern_type_filter": 1, "operation": 1, "permission_type": 1}
     assert len(on_controller("DeleteAcls", filters=[on_topics])[0].matching_acls) == 2
-    until("the right is gone", lambda: write("open") == TOPIC_AUTHORIZATION_FAILED)
+    assert write("open") == TOPIC_AUTHORIZATION_FAILED

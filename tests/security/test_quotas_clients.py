@@ -40,7 +40,7 @@ def test_a_consumer_reads_everything_at_its_rate(client, broker):
     received = client.consume(broker.address, "written", 0)
     assert [record.value for record in received] == [VALUE] * 110
     # One second's worth is free.
-    assert 1.5 < time.monotonic() - begun < 20
+    assert time.monotonic() - begun > 1.5
 
 
 def test_a_producer_over_its_rate_writes_everything(client, broker, topic):

@@ -5,7 +5,9 @@ import time
 
 import pytest
 
+from harness.barrier import settle
 from harness.connection import Connection
+from harness.waiting import until
 
 HERE, OTHER, BUSY = "127.0.0.1", "127.0.0.2", "127.0.0.3"
 
@@ -45,7 +47,7 @@ def set_quota(broker, address: str, rate: float) -> None:
     entry = {"entity": [{"type": "ip", "name": address}], "ops": [{"key": "connection_creation_rate", "value": rate}]}
     with Connection(broker.address) as connection:
         assert connection.call("AlterClientQuotas", 1, entries=[entry]).entries[0].error == 0
-    time.sleep(0.5 if broker.is_reference else 0)
+    settle(broker)
 
 
 @pytest.mark.alone
@@ -54,10 +56,7 @@ def test_an_address_has_its_limit_and_its_quota(brokers, broker_kind, opened):
     broker = brokers.create(broker_kind, **settings).start()
     assert come(opened, broker, OTHER, 4) == [True, True, False, False]
     opened[0].socket.close()
-    deadline = time.monotonic() + 5
-    while come(opened, broker, OTHER) != [True]:
-        assert time.monotonic() < deadline, "there is room again"
-        time.sleep(0.02)
+    until("there is room again", lambda: come(opened, broker, OTHER) == [True])
     assert come(opened, broker, HERE) == [True]
     # A window brings twenty. Those that come then are kept waiting, and are not served.
     set_quota(broker, BUSY, 2)
@@ -74,7 +73,7 @@ def test_a_full_node_serves_the_next_connection_when_one_ends(brokers, broker_ki
     with Connection(broker.address) as connection:
         limit = {"type": 4, "name": "", "configs": values}
         assert connection.call("IncrementalAlterConfigs", 1, resources=[limit]).results[0].error == 0
-    time.sleep(1 if broker.is_reference else 0)
+    settle(broker)
     assert come(opened, broker, HERE, 3) == [True] * 3
     late = From(broker, OTHER)
     opened.append(late)

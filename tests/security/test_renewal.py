@@ -12,9 +12,10 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 
 from harness.batch import small
 from harness.broker import free_port
-from harness.cluster import Cluster, until
+from harness.cluster import Cluster
 from harness.session import Session
 from harness.topics import create_topic
+from harness.waiting import until
 from security.certificates import Authority, Identity
 from security.test_tls import SECONDS, TlsBroker, first_error, key_store, librdkafka, lists_topics
 
@@ -193,6 +194,7 @@ def test_a_renewed_trust_store_lets_other_clients_in(brokers, broker_kind, autho
     assert "alert" in first_error(old)
 
 
+@pytest.mark.cluster
 def test_a_broker_of_a_cluster_renews_its_certificate(broker_kind, authority, toolbox, tmp_path):
     if broker_kind != "corelane-2":
         pytest.skip("one broker of a cluster is enough")

@@ -9,7 +9,7 @@ import pytest
 from logins import SCRAM_MODULE, SecureBroker, login_module, secure
 
 from harness.broker import free_port
-from harness.cluster import Cluster, until
+from harness.cluster import Cluster
 from harness.connection import Connection
 from harness.errors import (
     DELEGATION_TOKEN_EXPIRED,
@@ -18,6 +18,7 @@ from harness.errors import (
     DELEGATION_TOKEN_REQUEST_NOT_ALLOWED,
     INVALID_PRINCIPAL_TYPE,
 )
+from harness.waiting import until
 
 pytestmark = pytest.mark.in_turn
 
@@ -155,6 +156,7 @@ def test_a_token_counts_after_a_restart(brokers, broker_kind, toolbox, tmp_path)
     assert base64.b64encode(made.hmac).decode() not in log and "token-secret" not in log.replace("override", "")
 
 
+@pytest.mark.cluster
 def test_brokers_of_a_cluster_take_each_others_tokens(broker_kind, toolbox, tmp_path):
     if broker_kind != "corelane-2":
         pytest.skip("a cluster has brokers with one shard and with two")

@@ -6,8 +6,8 @@ import subprocess
 import textwrap
 
 from harness.broker import Corelane, free_port
-from harness.cluster import until
 from harness.paths import REPOSITORY
+from harness.waiting import until
 
 
 def test_from_nothing_to_tls_users_and_acls(tmp_path):

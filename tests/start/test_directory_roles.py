@@ -2,11 +2,11 @@
 
 import re
 import subprocess
-import time
 
 import pytest
 
 from harness.broker import Corelane, free_port
+from harness.waiting import until
 
 # The commands and messages are Corelane's own.
 ASKS_KAFKA = False
@@ -70,10 +70,6 @@ def test_a_member_refuses_the_directory_of_a_single_node(member, brokers, broker
 def test_a_member_that_finds_no_controller_can_be_stopped(member):
     form(member)
     member.spawn()
-    deadline = time.monotonic() + 20
-    while "no controller can be reached" not in member.output_tail():
-        assert time.monotonic() < deadline, member.output_tail()
-        time.sleep(0.05)
-    asked_at = time.monotonic()
+    until("it says so", lambda: "no controller can be reached" in member.output_tail())
+    # A stop that waited for the registration would end with another status, when that has timed out.
     member.stop()
-    assert time.monotonic() - asked_at < 5

@@ -12,6 +12,7 @@ from harness.broker import Broker
 from harness.errors import KAFKA_STORAGE_ERROR, NOT_LEADER_OR_FOLLOWER, UNKNOWN_TOPIC_OR_PARTITION
 from harness.session import Session
 from harness.topics import create_topic
+from harness.waiting import until
 
 pytestmark = pytest.mark.in_turn
 
@@ -53,10 +54,7 @@ def test_an_empty_partition_holds_one_file(brokers, broker_kind):
     create_topic(broker, "first")
     before = open_files(broker)
     create_topic(broker, "t", partitions=PARTITIONS)
-    deadline = time.monotonic() + 10
-    while (opened := open_files(broker) - before) > PARTITIONS + OTHER_FILES_MAX:
-        assert time.monotonic() < deadline, f"{opened} files for {PARTITIONS} partitions"
-        time.sleep(0.1)
+    until("each partition has one file open", lambda: open_files(broker) - before <= PARTITIONS + OTHER_FILES_MAX)
 
 
 @CORELANE

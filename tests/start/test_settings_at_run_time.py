@@ -1,12 +1,12 @@
 """Settings that infrastructure scripts and operators change while a broker runs: both brokers answer the same."""
 
 import socket
-import time
 
 import pytest
 
 from harness.connection import Connection
 from harness.errors import INVALID_CONFIG, INVALID_REQUEST
+from harness.waiting import until_equal
 
 TOPIC, BROKER = 2, 4
 SET = 0
@@ -21,10 +21,7 @@ def alter(broker, kind: int, resource: str, name: str, value: str):
 
 def wait_until_described(broker, kind: int, resource: str, name: str, row: tuple) -> None:
     """Kafka's broker hears of a change some milliseconds after its controller has answered."""
-    deadline = time.monotonic() + 20
-    while (found := described(broker, kind, resource, name)) != {row}:
-        assert time.monotonic() < deadline, (name, found, row)
-        time.sleep(0.02)
+    until_equal(lambda: described(broker, kind, resource, name), {row})
 
 
 def described(broker, kind: int, resource: str, name: str):

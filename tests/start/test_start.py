@@ -93,7 +93,10 @@ def test_without_arguments(tmp_path):
     "number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP], ids=["SIGTERM", "Ctrl-C", "closed-terminal"]
 )
 def test_a_signal_ends_it_cleanly(corelane, clients, number):
-    broker = corelane().start()
+    broker = corelane()
+    # The broker would inherit that SIGHUP is ignored, if the tests run under nohup.
+    broker.before = ["env", "--default-signal"]
+    broker.start()
     create_topic(broker, "t")
     clients["confluent-kafka"].produce(broker.address, "t", numbered(10))
     # An idle connection and one that waits for data must not hold it up.
@@ -103,9 +106,9 @@ def test_a_signal_ends_it_cleanly(corelane, clients, number):
         ])
         time.sleep(0.1)
         started = time.monotonic()
-        process, broker.process = broker.process, None
-        process.send_signal(number)
-        assert process.wait(ENDS_SECONDS_MAX) == 0
+        broker.process.send_signal(number)
+        assert broker.process.wait(ENDS_SECONDS_MAX) == 0
+        broker.process = None
         assert time.monotonic() - started < 5
         idle.expect_close()
     assert (broker.directory / ".kafka_cleanshutdown").exists()
@@ -119,8 +122,9 @@ def test_it_goes_on_after_the_terminal_if_told_to(corelane):
     broker.before = ["nohup"]
     broker.start()
     broker.process.send_signal(signal.SIGHUP)
-    time.sleep(0.5)
-    assert broker.is_alive()
+    # The kernel drops a signal that is ignored, so there is nothing to wait for.
+    ignored = re.search(r"SigIgn:\s*(\w+)", open(f"/proc/{broker.process.pid}/status").read())[1]
+    assert int(ignored, 16) >> (signal.SIGHUP - 1) & 1
     with Connection(broker.address) as connection:
         assert connection.call("Metadata", 1, topics=[]).brokers
     broker.stop()
