@@ -4,6 +4,7 @@ import pytest
 
 from crash.work import Work
 from harness.cluster import Cluster
+from harness.patient_cluster import PatientCluster
 from harness.toolbox import Toolbox
 
 # The kinds of brokers 1, 2 and 3.
@@ -48,6 +49,21 @@ def shared_cluster(cluster_kind, cluster_toolbox, tmp_path_factory):
 def cluster(shared_cluster):
     yield shared_cluster
     shared_cluster.repair()
+
+
+@pytest.fixture(scope="session")
+def shared_patient_cluster(cluster_toolbox, tmp_path_factory):
+    cluster = PatientCluster(tmp_path_factory.mktemp("patient"), cluster_toolbox)
+    try:
+        yield cluster.start()
+    finally:
+        cluster.end()
+
+
+@pytest.fixture
+def patient_cluster(shared_patient_cluster):
+    yield shared_patient_cluster
+    shared_patient_cluster.repair()
 
 
 @pytest.fixture

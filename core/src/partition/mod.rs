@@ -35,7 +35,7 @@ use crate::log::aborted::AbortedTransaction;
 use crate::log::compaction::{CompactedLog, CompactedSegment, CompactionRules, LastBatches};
 use crate::log::epochs::LeaderEpochs;
 use crate::log::index::{IndexBuilder, IndexOptions, TimeEntry};
-use crate::log::producers::{EndedTransaction, ProducerStates, ProducerVerdict};
+use crate::log::producers::{EndedTransaction, ProducerStates, ProducerVerdict, VerificationGuard};
 use crate::log::read_plan::BatchAt;
 use crate::log::retention::{Expired, LogEnds, RetainedSegment, RetentionRules};
 use crate::log::roll::{ActiveSegment, IncomingBatch, RollRules};
@@ -432,6 +432,17 @@ impl Partition {
     #[must_use]
     pub fn must_verify_producer(&self, producer: ProducerId, epoch: ProducerEpoch, adds: bool) -> bool {
         (adds || self.settings.verifies_transactions) && self.producers.may_begin_transaction(producer, epoch)
+    }
+
+    /// See [`ProducerStates::guard_verification`].
+    pub fn guard_verification(
+        &mut self,
+        producer: ProducerId,
+        epoch: ProducerEpoch,
+        adds: bool,
+        fresh: VerificationGuard,
+    ) -> Option<VerificationGuard> {
+        self.producers.guard_verification(producer, epoch, adds, fresh)
     }
 
     /// The coordinator is being asked about a batch. None behind it may come first.

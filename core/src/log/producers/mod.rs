@@ -10,6 +10,7 @@ use std::fmt;
 use super::aborted::AbortedTransaction;
 use crate::base::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use crate::limits::{PARTITION_PRODUCERS_MAX, PRODUCER_BATCHES_MAX};
+use crate::protocol::ErrorCode;
 use crate::record::{BatchHeader, EndMarker};
 
 mod snapshot;
@@ -241,16 +242,32 @@ pub struct ProducerStates {
     verifications: BTreeMap<ProducerId, Verification>,
 }
 
+/// Ties a coordinator's answer to the transaction that it was asked about. The marker that ends the transaction removes the
+/// guard, so an answer that arrives after the marker does not count. A partition takes its guards in ascending order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VerificationGuard(pub u64);
+
 /// Whether the transaction of a producer may begin here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Verification {
     epoch: ProducerEpoch,
+    guard: Option<VerificationGuard>,
     /// The coordinator says so.
     is_verified: bool,
     /// By a client that relies on being added by its first batch (KIP-890): it numbers them from 0 in each epoch.
     adds: bool,
     /// The lowest sequence about which it was asked: nothing may come before that.
     lowest: Sequence,
+}
+
+impl Verification {
+    /// Whether a marker of this epoch may end the transaction that is being verified, and not only an earlier one.
+    ///
+    /// With KIP-890 an end raises the epoch. The next transaction has the marker's epoch, and its first batch often arrives
+    /// before that marker.
+    fn is_ended_by(&self, marker_epoch: ProducerEpoch) -> bool {
+        if self.adds { marker_epoch > self.epoch } else { marker_epoch >= self.epoch }
+    }
 }
 
 impl ProducerStates {
@@ -334,6 +351,44 @@ impl ProducerStates {
         !self.entries.get(&producer).is_some_and(is_open) && !self.has_said_so(producer, epoch)
     }
 
+    /// Takes a guard before the coordinator is asked: the one that the transaction has, or else `fresh`. `None` if a later
+    /// generation of the producer is being verified, or too many producers are.
+    pub fn guard_verification(
+        &mut self,
+        producer: ProducerId,
+        epoch: ProducerEpoch,
+        adds: bool,
+        fresh: VerificationGuard,
+    ) -> Option<VerificationGuard> {
+        let asked = self.verification(producer, epoch)?;
+        asked.adds |= adds;
+        Some(*asked.guard.get_or_insert(fresh))
+    }
+
+    /// The guard of the transaction that is being verified for this generation of a producer.
+    #[must_use]
+    pub fn guard(&self, producer: ProducerId, epoch: ProducerEpoch) -> Option<VerificationGuard> {
+        self.verifications.get(&producer).filter(|asked| asked.epoch == epoch)?.guard
+    }
+
+    /// Checks that the guard which was taken before the coordinator was asked is still in place.
+    ///
+    /// # Errors
+    /// The transaction has ended meanwhile, or the producer has a later epoch.
+    pub fn check_guard(
+        &self,
+        producer: ProducerId,
+        epoch: ProducerEpoch,
+        guard: Option<VerificationGuard>,
+    ) -> Result<(), ErrorCode> {
+        if guard.is_some() && self.guard(producer, epoch) == guard {
+            return Ok(());
+        }
+        let written = self.entries.get(&producer).map(|entry| entry.epoch);
+        let latest = written.max(self.verifications.get(&producer).map(|asked| asked.epoch));
+        Err(if latest > Some(epoch) { ErrorCode::INVALID_PRODUCER_EPOCH } else { ErrorCode::INVALID_TXN_STATE })
+    }
+
     /// The coordinator is being asked whether a transaction may begin here with this batch.
     pub fn await_verification(&mut self, batch: &BatchHeader, adds: bool) {
         if batch.base_sequence() < Sequence(0) {
@@ -345,7 +400,8 @@ impl ProducerStates {
         }
     }
 
-    /// The coordinator says that the transaction of a producer may begin here.
+    /// Lets the transaction of a producer begin here. A coordinator's answer must pass [`check_guard`](Self::check_guard)
+    /// first.
     pub fn verify(&mut self, producer: ProducerId, epoch: ProducerEpoch) {
         if let Some(asked) = self.verification(producer, epoch) {
             asked.is_verified = true;
@@ -354,15 +410,17 @@ impl ProducerStates {
 
     /// What is known of this generation of a producer; `None` if there is a later one, or there are too many.
     fn verification(&mut self, producer: ProducerId, epoch: ProducerEpoch) -> Option<&mut Verification> {
-        let fresh = Verification { epoch, is_verified: false, adds: false, lowest: Sequence(i32::MAX) };
+        let fresh = Verification { epoch, guard: None, is_verified: false, adds: false, lowest: Sequence(i32::MAX) };
         let known = self.verifications.get(&producer).map(|known| known.epoch);
         if known.is_some_and(|known| known > epoch) {
             return None;
         }
         if known != Some(epoch) {
             if self.verifications.len() >= PARTITION_PRODUCERS_MAX {
-                // Who was refused and never came again.
-                self.verifications.retain(|_, known| known.is_verified);
+                // Refused producers may never come again. Recent ones may still wait for their answers.
+                let newest = self.verifications.values().filter_map(|known| known.guard).max().unwrap_or_default();
+                let recent = VerificationGuard(newest.0.saturating_sub(PARTITION_PRODUCERS_MAX as u64 / 2));
+                self.verifications.retain(|_, known| known.is_verified || known.guard > Some(recent));
             }
             if self.verifications.len() >= PARTITION_PRODUCERS_MAX {
                 return None;
@@ -454,7 +512,9 @@ impl ProducerStates {
     ) -> Option<EndedTransaction> {
         let producer = batch.producer_id();
         let first_offset = self.entries.get(&producer).and_then(|entry| entry.transaction_start);
-        self.verifications.remove(&producer);
+        if self.verifications.get(&producer).is_some_and(|asked| asked.is_ended_by(batch.producer_epoch())) {
+            self.verifications.remove(&producer);
+        }
         self.update(producer, batch.producer_epoch(), |entry| {
             entry.set_epoch(batch.producer_epoch());
             entry.coordinator_epoch = marker.coordinator_epoch;

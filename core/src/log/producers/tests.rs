@@ -108,6 +108,44 @@ fn a_transaction_begins_with_its_first_batch() {
 }
 
 #[test]
+fn a_marker_removes_the_guard_of_the_transaction_that_it_ends() {
+    let (producer, epoch) = (ProducerId(1), ProducerEpoch(4));
+    let abort = EndMarker { committed: false, coordinator_epoch: 3 };
+    for (name, adds, marker_epoch, expected) in [
+        ("an abort that keeps the epoch", false, 4, Err(ErrorCode::INVALID_TXN_STATE)),
+        ("a fence", false, 5, Err(ErrorCode::INVALID_PRODUCER_EPOCH)),
+        ("a repeated marker of an earlier epoch", false, 3, Ok(())),
+        ("an abort that raises the epoch", true, 5, Err(ErrorCode::INVALID_PRODUCER_EPOCH)),
+        ("the end of the transaction before", true, 4, Ok(())),
+    ] {
+        let mut states = ProducerStates::new();
+        let guard = states.guard_verification(producer, epoch, adds, VerificationGuard(1));
+        assert_eq!(states.guard_verification(producer, epoch, adds, VerificationGuard(2)), guard, "{name}");
+        assert_eq!(states.check_guard(producer, epoch, guard), Ok(()), "{name}");
+        states.end_transaction(&marker(1, marker_epoch), abort, Offset(0), AT);
+        assert_eq!(states.check_guard(producer, epoch, guard), expected, "{name}");
+        // The guard of the next transaction does not let a late answer in.
+        let next = states.guard_verification(producer, epoch, adds, VerificationGuard(3));
+        assert_eq!(states.check_guard(producer, epoch, guard), expected, "{name}");
+        assert_eq!(states.check_guard(producer, epoch, next), Ok(()), "{name}");
+    }
+}
+
+#[test]
+fn producers_that_were_refused_long_ago_make_room_for_new_guards() {
+    let (mut states, epoch) = (ProducerStates::new(), ProducerEpoch(0));
+    let mut before = None;
+    for number in 1..3 * PARTITION_PRODUCERS_MAX as u64 {
+        let producer = ProducerId(number.cast_signed());
+        let guard = states.guard_verification(producer, epoch, false, VerificationGuard(number));
+        for (producer, guard) in before.replace((producer, guard)).into_iter().chain([(producer, guard)]) {
+            assert_eq!(states.check_guard(producer, epoch, guard), Ok(()));
+        }
+    }
+    assert!(states.verifications.len() <= PARTITION_PRODUCERS_MAX);
+}
+
+#[test]
 fn sequences_wrap() {
     let mut states = ProducerStates::new();
     assert_eq!(offer(&mut states, &batch(1, 0, i32::MAX - 1, 4), 0), ProducerVerdict::Append);
