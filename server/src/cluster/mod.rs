@@ -4,7 +4,8 @@
 //!
 //! | state | this broker | the controllers |
 //! | --- | --- | --- |
-//! | starting | reads the metadata log; its logs are not open yet | know it as fenced: it leads nothing |
+//! | starting | reads the metadata log and opens its logs; it leads, follows and coordinates nothing | may still know an earlier run, or a second process, by its `node.id` |
+//! | registered | finds its own registration in the metadata, and follows leaders | know it as fenced: it leads nothing |
 //! | ready | has applied the metadata and recovered its logs, and asks to be unfenced | may elect it from now on |
 //! | running | serves clients | |
 //! | stopping | goes on serving, and asks for leave to go | move its leaderships away, then let it go |
@@ -124,7 +125,7 @@ fn registration<S: ShardSys>(
     BrokerRegistrationRequest {
         broker_id: settings.config.node_id,
         cluster_id: KafkaString::copied(&meta.cluster_id),
-        incarnation_id: Uuid::from_random(shard.random_bits()),
+        incarnation_id: shard.catalog().start.incarnation_id.unwrap_or(Uuid::ZERO),
         listeners: listeners.collect(),
         features: features.collect(),
         rack: settings.config.rack.clone().map(Into::into),

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use corelane_core::base::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, Uuid};
 use corelane_core::config::{BrokerConfig, ThrottledReplicas, TopicConfig, TopicOverrides};
 use corelane_core::log::index::IndexOptions;
 use corelane_core::log::roll::RollRules;
@@ -63,6 +63,8 @@ pub(crate) struct StartFacts {
     pub(crate) cluster_id: String,
     /// This node, if it is a broker of a cluster: then it has only those partitions that name it as a replica.
     pub(crate) cluster_node: Option<NodeId>,
+    /// Tells this process from others with the same `node.id`, if it is a broker of a cluster.
+    pub(crate) incarnation_id: Option<Uuid>,
     /// What the controllers of the cluster serve, once one of them was asked. Requests that go on to them are advertised by it.
     pub(crate) controller_versions: Arc<OnceLock<ApiRanges>>,
     /// Ports of each listener, drawn by the system where 0 was asked for: one, or one for each shard.
@@ -93,6 +95,9 @@ pub struct Catalog {
     pub(crate) tls: TlsListeners,
     /// The certificates and logins for new connections to other nodes.
     pub(crate) access: ClusterAccess,
+    /// Epoch of this process's own registration in a cluster, even after another process has replaced it; −1 before there is
+    /// one.
+    pub(crate) broker_epoch: BrokerEpoch,
     /// Those of a topic that overrides nothing.
     defaults: Arc<TopicSettings>,
     topics: SharedMap<TopicId, Arc<Topic>>,
@@ -107,7 +112,8 @@ impl Catalog {
         access: ClusterAccess,
     ) -> Self {
         let defaults = Arc::new(TopicSettings::new(Arc::default(), &broker));
-        Self { start, image: Arc::default(), broker, tls, access, defaults, topics: SharedMap::new() }
+        let broker_epoch = BrokerEpoch::NONE;
+        Self { start, image: Arc::default(), broker, tls, access, broker_epoch, defaults, topics: SharedMap::new() }
     }
 
     /// The catalog of a new image, which differs from that of `before` by `delta`, for a broker that was started with the
@@ -123,6 +129,7 @@ impl Catalog {
             Arc::new(fixed.with_dynamic(own, of_all))
         };
         let mut next = Self { image, ..before.clone() };
+        next.broker_epoch = next.own_registration().unwrap_or(before.broker_epoch);
         if Arc::ptr_eq(&before.broker, &broker) || TopicConfig::has_same_defaults(&before.broker, &broker) {
             next.broker = broker;
             for change in &delta.topics {
@@ -193,12 +200,25 @@ impl Catalog {
         partition.is_some_and(|partition| self.start.cluster_node.is_none_or(|node| partition.replicas.contains(&node)))
     }
 
+    /// Whether the cluster knows this broker by the registration of this process. Otherwise the roles of its `node.id` belong to
+    /// an earlier run or to a second process, and this one must not lead, follow or coordinate.
+    pub(crate) fn is_registered(&self) -> bool {
+        self.own_registration().is_some()
+    }
+
+    fn own_registration(&self) -> Option<BrokerEpoch> {
+        let broker = self.image.broker(self.start.cluster_node?)?;
+        (Some(broker.incarnation_id) == self.start.incarnation_id).then_some(broker.broker_epoch)
+    }
+
     /// Who leads a partition, as this node's replica needs to know it.
     pub(crate) fn leadership(&self, key: PartitionKey) -> Leadership {
         let partition = self.topics.get(&key.topic).and_then(|topic| topic.image.partition(key.index));
         let epoch = partition.map_or(LeaderEpoch(0), |partition| partition.leader_epoch);
         match self.start.cluster_node {
-            Some(node) if partition.is_some_and(|partition| partition.leader != Some(node)) => {
+            Some(node)
+                if !self.is_registered() || partition.is_some_and(|partition| partition.leader != Some(node)) =>
+            {
                 Leadership::Theirs(epoch)
             }
             _ => Leadership::Ours(epoch),

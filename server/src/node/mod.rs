@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use corelane_core::base::ShardId;
+use corelane_core::base::{ShardId, Uuid};
 use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS, STOP_WAIT_MS_MAX};
 use corelane_core::log::CleanShutdown;
 use corelane_core::metadata::TokenChange;
@@ -139,6 +139,7 @@ async fn lead<S: ShardSys>(
         cluster_id: claimed.meta.cluster_id.clone(),
         controller_versions: Arc::default(),
         cluster_node: shard.is_in_cluster().then_some(shard.settings.config.node_id),
+        incarnation_id: shard.is_in_cluster().then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.ports(shard)).collect(),
         throttles: Arc::default(),
         // A directory of a cluster has never been in another form.

@@ -51,7 +51,7 @@ impl<S: ShardSys> Shard<S> {
         let int = |value: u32| i32::try_from(value).unwrap_or(i32::MAX);
         FetcherSettings {
             replica: node,
-            broker_epoch: catalog.image.broker(node).map(|broker| broker.broker_epoch).unwrap_or_default(),
+            broker_epoch: catalog.broker_epoch,
             metadata_version: catalog.image.feature_level(METADATA_VERSION),
             wait_ms_max: int(config.wait_ms_max),
             bytes_min: int(config.bytes_min),

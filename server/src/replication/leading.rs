@@ -129,8 +129,7 @@ pub(crate) async fn keep_isr<S: ShardSys>(shard: Rc<Shard<S>>) {
             look_at_all(&shard, now);
             look_at = now.plus_ms(ISR_LOOK_MS);
         }
-        let (node, catalog) = (shard.settings.config.node_id, shard.catalog());
-        let broker_epoch = catalog.image.broker(node).map(|broker| broker.broker_epoch).unwrap_or_default();
+        let (node, broker_epoch) = (shard.settings.config.node_id, shard.catalog().broker_epoch);
         let request =
             shard.leading.requests.borrow_mut().next_request(node, broker_epoch, ALTER_PARTITION_VERSION, now);
         let Some(request) = request else {

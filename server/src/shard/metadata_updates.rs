@@ -73,7 +73,7 @@ impl<S: ShardSys> Shard<S> {
             self.open_logs(&catalog, part).await;
             unopened.set(unopened.get() - part.len());
         }
-        let roles = if self.is_in_cluster() { self.changed_roles(&catalog, delta) } else { Vec::new() };
+        let roles = if self.is_in_cluster() { self.changed_roles(&before, &catalog, delta) } else { Vec::new() };
         let may_have_settings =
             !Arc::ptr_eq(&before.broker, &catalog.broker) || before.image.features != catalog.image.features;
         self.quotas.set(!catalog.image.quotas.is_empty());
@@ -127,13 +127,29 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// The partitions here whose place in the cluster has changed, those that this node leads first.
-    fn changed_roles(&self, catalog: &Catalog, delta: &MetadataDelta) -> Vec<(PartitionKey, Arc<Topic>)> {
+    fn changed_roles(
+        &self,
+        before: &Catalog,
+        catalog: &Catalog,
+        delta: &MetadataDelta,
+    ) -> Vec<(PartitionKey, Arc<Topic>)> {
         let mut changed = Vec::new();
-        for change in &delta.topics {
-            let Some(topic) = catalog.topic_by_id(change.id) else { continue };
-            let keys = change.partitions.iter().map(|index| PartitionKey { topic: change.id, index: *index });
-            let here = keys.filter(|key| self.owner_of(*key) == self.sys.shard() && catalog.holds(*key));
-            changed.extend(here.map(|key| (key, Arc::clone(topic))));
+        let mut add = |topic: &Arc<Topic>, index| {
+            let key = PartitionKey { topic: topic.image.id, index };
+            if self.owner_of(key) == self.sys.shard() && catalog.holds(key) {
+                changed.push((key, Arc::clone(topic)));
+            }
+        };
+        if before.is_registered() == catalog.is_registered() {
+            for change in &delta.topics {
+                let Some(topic) = catalog.topic_by_id(change.id) else { continue };
+                change.partitions.iter().for_each(|index| add(topic, *index));
+            }
+        } else {
+            // All roles begin and end with the registration of this process.
+            for topic in catalog.topics() {
+                topic.image.partitions().for_each(|(index, _)| add(topic, index));
+            }
         }
         changed.sort_by_key(|(key, _)| matches!(catalog.leadership(*key), Leadership::Theirs(_)));
         changed
@@ -165,7 +181,7 @@ impl<S: ShardSys> Shard<S> {
             }
             Leadership::Theirs(epoch) => {
                 self.leading.resign(key);
-                match partition.leader {
+                match partition.leader.filter(|_| catalog.is_registered()) {
                     // Nothing waits for the disk of a partition whose leadership is as before.
                     Some(_) if !has_changed && self.following.follows(key) => {}
                     Some(leader) if log.can_be_continued().await => self.follow(&log, leader, epoch),
