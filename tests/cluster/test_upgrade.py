@@ -14,13 +14,12 @@ from harness.cluster import KINDS, Cluster
 from harness.nodes import CorelaneBroker
 from harness.paths import REPOSITORY, WORK
 
-# The first version that replicates partitions.
-RELEASED = "c82f19b"
+RELEASED = "f55f2ce"
 RECORDS_PER_SECOND = 300
 
 
 def build_released() -> Path:
-    source, target = WORK / "released", WORK / "released-target"
+    source, target = WORK / f"released-{RELEASED}", WORK / "released-target"
     if not source.exists():
         subprocess.run(["git", "worktree", "add", "--detach", source, RELEASED], cwd=REPOSITORY, check=True)
     subprocess.run(

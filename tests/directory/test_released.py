@@ -7,6 +7,7 @@ first start of a later release moves them.
 
 import json
 import random
+import re
 import subprocess
 import tarfile
 import time
@@ -17,8 +18,9 @@ import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
 
-from harness.broker import ApacheKafka, Corelane
+from harness.broker import ApacheKafka, Corelane, free_port
 from harness.waiting import until
+from harness.web import registry_for
 
 pytestmark = pytest.mark.in_turn
 
@@ -37,6 +39,13 @@ RECORDS = {
     ("events", 0): (335, 199180483), ("events", 1): (347, 662555812), ("events", 2): (330, 2207391044),
     ("state", 0): (125, 1597372926), ("state", 1): (125, 70763551), ("strict", 0): (250, 4182335163),
 }  # fmt: skip
+# The same of format 2 (commit f55f2ce), as that release read them.
+TRANSACTIONAL_IDS_2 = {"copier-1": 5, "copier-2": 1000, "etl.nightly": 7, "payments": 1001, "t": 6, "zz-top": 8}
+RECORDS_2 = {
+    ("events", 0): (335, 1363728443), ("events", 1): (347, 4246748544), ("events", 2): (330, 1840997806),
+    ("state", 0): (125, 2790011472), ("state", 1): (125, 1619736874), ("strict", 0): (250, 1306634320),
+}  # fmt: skip
+SCHEMAS_2 = {1: ("orders-value", 1), 2: ("orders-value", 2), 3: ("people-value", 1), 4: ("clicks-value", 1)}
 
 
 def groups(address):
@@ -109,6 +118,33 @@ def test_a_released_directory_opens_whole(brokers, broker_kind, tmp_path, reques
             assert_whole(kafka.address)
         finally:
             kafka.end()
+
+
+def test_a_directory_of_format_2_opens_whole(brokers, broker_kind):
+    """It also has a SCRAM user with a right and a quota, and schemas."""
+    if broker_kind == "kafka":
+        pytest.skip("the directory is one of Corelane's")
+    broker = released(brokers, broker_kind, "f55f2ce")
+    secured = f"127.0.0.1:{free_port()}"
+    broker.settings |= {
+        "listeners": f"PLAINTEXT://{broker.address},SASL_PLAINTEXT://{secured}",
+        "sasl.enabled.mechanisms": "SCRAM-SHA-512",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:ANONYMOUS",
+    }
+    ann = {"bootstrap.servers": secured, "security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512",
+           "sasl.username": "ann", "sasl.password": "example-password", "log_level": 0}  # fmt: skip
+    for end in (broker.kill, broker.stop):
+        broker.start()
+        assert groups(broker.address) == {group: {("events", 0): offset} for group, offset in GROUPS.items()}
+        assert transactional_ids(broker.address) == TRANSACTIONAL_IDS_2
+        assert records(broker.address) == RECORDS_2
+        assert set(AdminClient(ann).list_topics(timeout=60).topics) == {"events"}
+        quotas = subprocess.check_output([Corelane.binary, "quotas", "list", "-b", broker.address], text=True)
+        assert re.search(r"ann .*producer_byte_rate\W+1234567", quotas), quotas
+        with registry_for(broker.address, "_schemas") as registry:
+            assert {each["id"]: (each["subject"], each["version"]) for each in registry.call("GET /schemas")} == SCHEMAS_2
+        end()
 
 
 def test_a_kill_in_the_middle_loses_nothing(brokers, broker_kind, full):
