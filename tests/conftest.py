@@ -5,6 +5,7 @@ import gc
 import os
 import re
 import shutil
+import signal
 import zlib
 
 import pytest
@@ -31,6 +32,9 @@ def pytest_addoption(parser):
 
 def pytest_configure(config):
     os.environ.setdefault("KAFKA_JAVA_OPTIONS", " ".join(("-XX:-UseG1GC", *QUICK_START)))
+    # A shell starts a background job with SIGINT ignored. Children inherit that, but not a handler.
+    if signal.getsignal(signal.SIGINT) == signal.SIG_IGN:
+        signal.signal(signal.SIGINT, lambda *_: None)
     if config.option.without_io_uring:
         Broker.in_child = staticmethod(without_io_uring(errno.EPERM))
     if config.option.security:
