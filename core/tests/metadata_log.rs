@@ -472,10 +472,6 @@ fn records_that_we_cannot_act_on_are_refused_by_name() {
         assert_eq!(error.position, FilePosition(disk.bytes.len() as u64));
         error
     };
-    let error = with(&[1, 29, 0, 0]);
-    let unsupported = MetadataRecordError::Unsupported("UnregisterControllerRecord");
-    assert_eq!(error.fault, ReplayFault::Record(end, unsupported));
-    assert!(error.to_string().contains("UnregisterControllerRecord"), "{error}");
     assert_eq!(with(&[1, 99, 0]).fault, ReplayFault::Record(end, MetadataRecordError::UnknownType(99)));
     assert_eq!(with(&[2, 2, 0]).fault, ReplayFault::Record(end, MetadataRecordError::FrameVersion(2)));
     for (value, what) in [
@@ -488,8 +484,8 @@ fn records_that_we_cannot_act_on_are_refused_by_name() {
         assert!(matches!(fault, ReplayFault::Record(_, MetadataRecordError::Malformed(..))), "{what}: {fault:?}");
     }
 
-    let newer = MetadataRecord::feature_level("metadata.version", 31);
-    assert_eq!(replay(&followed_by(&disk, &[newer])).unwrap_err().fault, ReplayFault::MetadataVersion(31));
+    let newer = MetadataRecord::feature_level("metadata.version", 34);
+    assert_eq!(replay(&followed_by(&disk, &[newer])).unwrap_err().fault, ReplayFault::MetadataVersion(34));
     let outside = MetadataRecord::topic("../../etc", Uuid([9; 16]));
     let error = replay(&followed_by(&disk, &[outside])).unwrap_err();
     assert!(matches!(error.fault, ReplayFault::Contradiction(_, ApplyError::TopicName(_))), "{error}");

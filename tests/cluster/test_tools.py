@@ -30,8 +30,8 @@ MOVING = [
     (r"(HighWatermark|MaxFollowerLag|MaxFollowerLagTimeMs): +-?\d+", r"\1: N"),
     (r"(?m)^(\d+\s+\S+)\s+\d+\s+-?\d+\s+-?\d+\s+-?\d+\s+(\w+)", r"\1 N \2"),
     (r"Epoch: \d+", "Epoch: N"),
-    # Kafka's brokers take older levels than Corelane's, and the tool asks any of them, whichever it is pointed at.
-    (r"(metadata\.version\s+SupportedMinVersion:) \S+", r"\1 V"),
+    # Kafka's brokers take other levels than Corelane's, and the tool asks any of them, whichever it is pointed at.
+    (r"((?:metadata|share)\.version)\s+SupportedMinVersion: .*(FinalizedVersionLevel)", r"\1 \2"),
 ]
 
 

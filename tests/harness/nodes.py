@@ -79,13 +79,15 @@ class Node(Broker):
 class KafkaNode(Node):
     kind = "kafka"
     is_reference = True
+    # The folder of its jars.
+    libraries = "kafka"
     java_options: tuple[str, ...] = ("-Xmx256m", *QUICK_START)
 
     def command(self) -> list[str]:
         return [
             "java", *self.java_options,
             f"-Dlog4j2.configurationFile={KAFKA}/log4j2.properties", "-Dkafka.log.level=INFO",
-            "-cp", f"{WORK}/kafka/libs/*", "kafka.Kafka", str(self.properties_path),
+            "-cp", f"{WORK}/{self.libraries}/libs/*", "kafka.Kafka", str(self.properties_path),
         ]
 
 

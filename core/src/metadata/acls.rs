@@ -21,6 +21,9 @@ pub fn create_acls(
     let mut records = Vec::new();
     let answers = wanted.iter().map(|acl| {
         acl.check()?;
+        if acls.has_address_ranges {
+            acl.check_host()?;
+        }
         if acls.contains(acl) {
             return Ok(());
         }
@@ -66,9 +69,10 @@ fn too_many(what: &str) -> Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metadata::{apply, image_records};
+    use crate::metadata::{METADATA_VERSION, apply, image_records};
     use crate::protocol::KafkaString;
-    use crate::security::acl::{Operation, PatternType, Permission, ResourceType};
+    use crate::security::Principal;
+    use crate::security::acl::{AclRules, Client, Operation, PatternType, Permission, ResourceType};
 
     fn acl(topic: &str, principal: &'static str) -> Acl {
         Acl {
@@ -91,6 +95,27 @@ mod tests {
             host: None,
             operation: Operation::ANY,
             permission: Permission::ANY,
+        }
+    }
+
+    #[test]
+    fn address_ranges_act_from_their_metadata_version_on() {
+        let mut image = MetadataImage::default();
+        let from = |host: &'static str, permission| Acl { host: host.into(), permission, ..acl("t", "User:*") };
+        let wanted = [from("*", Permission::ALLOW), from("10.0.0.0/8", Permission::DENY)];
+        let mut drawn = 0..;
+        let mut random = || drawn.next().unwrap();
+        create_acls(&image, &wanted, &mut random).records.iter().for_each(|record| apply(&mut image, record).unwrap());
+        for (level, has_ranges) in [(31, false), (32, true)] {
+            apply(&mut image, &MetadataRecord::feature_level(METADATA_VERSION, level)).unwrap();
+            let may_read = |address: &str| {
+                let client = Client::new(&Principal::anonymous(), address.parse().unwrap());
+                AclRules::default().decide(&image.acls, &client, Operation::READ, ResourceType::TOPIC, "t").allows()
+            };
+            assert_eq!((may_read("10.1.2.3"), may_read("11.1.2.3")), (!has_ranges, true));
+            let malformed = [from("10.0.0.0/33", Permission::DENY), from("", Permission::DENY)];
+            let answers = create_acls(&image, &malformed, &mut random).answers;
+            assert!(answers.iter().all(|answer| answer.is_err() == has_ranges));
         }
     }
 

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use corelane_protocol::KafkaString;
 use corelane_protocol::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord};
 
+use super::broker::{METADATA_VERSION, METADATA_VERSION_WITH_ADDRESS_RANGES};
 use super::image::{
     BrokerEpoch, BrokerRegistration, ConfigResource, ConfigResourceKind, MetadataImage, Partition, PartitionEpoch,
     Topic, directory,
@@ -96,6 +97,10 @@ pub fn apply(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), A
                 0 => drop(features.remove(feature.name.as_str())),
                 level => drop(features.insert(feature.name.to_string(), level)),
             }
+            if feature.name == METADATA_VERSION {
+                let has_ranges = feature.feature_level >= METADATA_VERSION_WITH_ADDRESS_RANGES;
+                Arc::make_mut(&mut image.acls).has_address_ranges = has_ranges;
+            }
         }
         MetadataRecord::Topic(topic) => {
             let (name, id) = (topic.name.as_str(), topic.topic_id);
@@ -128,7 +133,10 @@ pub fn apply(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), A
         MetadataRecord::RemoveAccessControlEntry(entry) => {
             Arc::make_mut(&mut image.acls).remove(entry.id).ok_or(ApplyError::UnknownAcl(entry.id))?;
         }
-        MetadataRecord::RegisterController(_) | MetadataRecord::ZkMigrationState(_) | MetadataRecord::NoOp(_) => {}
+        MetadataRecord::RegisterController(_)
+        | MetadataRecord::UnregisterController(_)
+        | MetadataRecord::ZkMigrationState(_)
+        | MetadataRecord::NoOp(_) => {}
         MetadataRecord::BeginTransaction(_) => {
             return Err(ApplyError::Transaction("a transaction begins in another"));
         }

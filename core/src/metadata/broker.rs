@@ -7,15 +7,22 @@ use super::features::{
 };
 use super::image::{BrokerEpoch, BrokerRegistration, Endpoint, MetadataImage, Partition, directory};
 use super::records::{BrokerId, MetadataRecord};
+use super::scram::scram_record;
 use crate::base::{NodeId, Offset, PartitionIndex, ProducerId, TopicId, Uuid};
 use crate::limits::PRODUCER_ID_BLOCK;
 
 /// Name of the feature that says which records a metadata log may hold.
 pub const METADATA_VERSION: &str = "metadata.version";
 
-/// The one `metadata.version` that we write and read: 4.3-IV0. Lower ones lack records that we write; higher ones may
-/// hold records that we do not know.
+/// The `metadata.version` of a new single node: 4.3-IV0. Lower levels lack records that it writes. With a higher one,
+/// Kafka 4.3 and earlier releases of Corelane could not open the directory.
 pub const METADATA_VERSION_LEVEL: i16 = 30;
+
+/// From this `metadata.version` on, 4.4-IV1, the host of an ACL may be a range of addresses.
+pub(super) const METADATA_VERSION_WITH_ADDRESS_RANGES: i16 = 32;
+
+/// The highest `metadata.version` whose records this release knows: 4.4-IV2.
+pub(super) const METADATA_VERSION_LEVEL_MAX: i16 = 33;
 
 /// A broker at its start.
 #[derive(Clone, Debug, PartialEq)]
@@ -43,6 +50,16 @@ pub fn bootstrap_records() -> Vec<MetadataRecord> {
         MetadataRecord::feature_level(GROUP_VERSION, GROUP_VERSION_LEVEL),
         MetadataRecord::feature_level(TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL),
     ]
+}
+
+/// What was chosen when a directory was formatted, beyond [`bootstrap_records`]: a higher `metadata.version`, and users.
+#[must_use]
+pub fn formatted_records(formatted: &MetadataImage) -> Vec<MetadataRecord> {
+    let level = formatted.feature_level(METADATA_VERSION);
+    let is_higher = (METADATA_VERSION_LEVEL + 1..=METADATA_VERSION_LEVEL_MAX).contains(&level);
+    let level = is_higher.then(|| MetadataRecord::feature_level(METADATA_VERSION, level));
+    let users = formatted.scram_credentials().map(|(name, mechanism, secret)| scram_record(name, mechanism, secret));
+    level.into_iter().chain(users).collect()
 }
 
 /// The records of a broker's start. `first_offset` is where the first of them will stand: it becomes the broker epoch.

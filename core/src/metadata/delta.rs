@@ -59,6 +59,7 @@ impl Touched {
             | MetadataRecord::UnfenceBroker(_)
             | MetadataRecord::BrokerRegistrationChange(_)
             | MetadataRecord::RegisterController(_)
+            | MetadataRecord::UnregisterController(_)
             | MetadataRecord::FeatureLevel(_)
             | MetadataRecord::ProducerIds(_)
             | MetadataRecord::AccessControlEntry(_)

@@ -2,7 +2,9 @@
 //!
 //! Clients change their ways by what is finalized. A feature is supported from the level on that acts here.
 
-use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL};
+use super::broker::{
+    METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL_MAX, METADATA_VERSION_WITH_ADDRESS_RANGES,
+};
 use super::image::{MetadataImage, SupportedFeature};
 use super::records::MetadataRecord;
 use super::topics::Decision;
@@ -23,6 +25,16 @@ pub const GROUP_VERSION_LEVEL: i16 = 1;
 /// Name of the feature that says which protocol the voters of the metadata log speak.
 pub const KRAFT_VERSION: &str = "kraft.version";
 
+pub(super) const SHARE_VERSION: &str = "share.version";
+pub(super) const STREAMS_VERSION: &str = "streams.version";
+
+/// The kinds of groups that the cluster has turned on and this broker does not serve.
+#[must_use]
+pub fn unserved_groups(image: &MetadataImage) -> Vec<&'static str> {
+    let kinds = [(SHARE_VERSION, "share groups"), (STREAMS_VERSION, "streams groups")];
+    kinds.into_iter().filter(|(feature, _)| image.feature_level(feature) > 0).map(|(_, kind)| kind).collect()
+}
+
 /// Levels that this software can run.
 #[must_use]
 pub fn supported_features() -> Vec<SupportedFeature> {
@@ -34,7 +46,7 @@ pub fn supported_features() -> Vec<SupportedFeature> {
     vec![
         feature(GROUP_VERSION, 0, GROUP_VERSION_LEVEL),
         feature(KRAFT_VERSION, 0, 1),
-        feature(METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL),
+        feature(METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL_MAX),
         feature(TRANSACTION_VERSION, 0, TRANSACTION_VERSION_LEVEL),
     ]
 }
@@ -117,7 +129,10 @@ fn refusal(image: &MetadataImage, update: &FeatureUpdate) -> Option<String> {
     if *level > current && *upgrade_type != UpgradeType::Upgrade {
         return refused("Can't downgrade to a newer version.");
     }
-    let may_change = [TRANSACTION_VERSION, GROUP_VERSION].contains(&name.as_str());
+    if name == METADATA_VERSION && *level < current && current >= METADATA_VERSION_WITH_ADDRESS_RANGES {
+        return refused("Refusing to perform the requested downgrade because it might delete metadata information.");
+    }
+    let may_change = [METADATA_VERSION, TRANSACTION_VERSION, GROUP_VERSION].contains(&name.as_str());
     if !may_change || !(feature.min_supported_version..=feature.max_supported_version).contains(level) {
         let (min, max) = (feature.min_supported_version, feature.max_supported_version);
         return refused(&format!("Local controller {node} only supports versions {min}-{max}, and is at {current}."));
@@ -161,6 +176,18 @@ mod tests {
             asked("sharp.version", 1, 1),
         ] {
             assert!(level(wrong.clone()).is_err(), "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn the_metadata_version_never_goes_back_over_a_change_of_metadata() {
+        for (from, to, is_allowed) in
+            [(30, 33, true), (30, 34, false), (31, 30, true), (32, 31, false), (33, 32, false)]
+        {
+            let mut image = MetadataImage::default();
+            image.features = std::sync::Arc::new([(METADATA_VERSION.to_owned(), from)].into());
+            let decided = update_features(&image, &[asked(METADATA_VERSION, to, if to > from { 1 } else { 3 })]);
+            assert_eq!(decided.answers[0].is_ok(), is_allowed, "{from} to {to}");
         }
     }
 

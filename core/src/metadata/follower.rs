@@ -12,11 +12,12 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::broker::METADATA_VERSION;
+use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL_MAX};
 use super::control::Voter;
 use super::delta::MetadataDelta;
 use super::features::{
-    GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL,
+    GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
+    TRANSACTION_VERSION_LEVEL,
 };
 use super::image::{MetadataImage, SupportedFeature};
 use super::replay::{Replay, ReplayError, ReplayFault};
@@ -32,8 +33,8 @@ use crate::protocol::messages::{FetchRequest, FetchResponse, FetchSnapshotReques
 use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::{Batch, Batches};
 
-/// The levels of `metadata.version` with which a broker of a cluster works: from 3.9-IV0 to 4.3-IV0.
-pub const METADATA_VERSIONS: RangeInclusive<i16> = 21..=30;
+/// The levels of `metadata.version` with which a broker of a cluster works: from 3.9-IV0 to 4.4-IV2.
+pub const METADATA_VERSIONS: RangeInclusive<i16> = 21..=METADATA_VERSION_LEVEL_MAX;
 
 /// The features that a broker of a cluster registers with. A controller refuses a broker that lacks one which the cluster
 /// has finalized, whether or not the broker would ever need it.
@@ -50,8 +51,9 @@ pub fn cluster_features() -> Vec<SupportedFeature> {
         feature(TRANSACTION_VERSION, 0, TRANSACTION_VERSION_LEVEL),
         feature(GROUP_VERSION, 0, GROUP_VERSION_LEVEL),
         feature("eligible.leader.replicas.version", 0, 1),
-        feature("share.version", 0, 1),
-        feature("streams.version", 0, 1),
+        // Neither kind of group is served. A default cluster has both finalized, so the claim is needed to join.
+        feature(SHARE_VERSION, 0, 2),
+        feature(STREAMS_VERSION, 0, 1),
     ]
 }
 
@@ -386,8 +388,8 @@ impl MetadataFollower {
         }
         let (min, max) = (METADATA_VERSIONS.start(), METADATA_VERSIONS.end());
         Err(format!(
-            "the cluster's metadata.version is {level}, and this version works with {min} (3.9-IV0) to {max} (4.3-IV0); \
-             change it with kafka-features, or use another version of Corelane"
+            "the cluster's metadata.version is {level}, and this version works with {min} (3.9-IV0) to {max} (4.4-IV2); \
+             raise a lower level with kafka-features; a higher one needs a newer Corelane"
         ))
     }
 

@@ -5,12 +5,13 @@
 //! them as they came, so nothing is lost when this broker starts from its own one.
 
 use bytes::Bytes;
-use corelane_protocol::records::RegisterControllerRecord;
+use corelane_protocol::records::{RegisterControllerRecord, UnregisterControllerRecord};
 use corelane_protocol::wire::Reader;
 use corelane_protocol::{KafkaString, Record};
 
 use super::image::MetadataImage;
 use super::record_codec::{MetadataRecordError, read, read_frame};
+use crate::base::NodeId;
 
 /// Names what a record is about, among those of its type.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,6 +30,7 @@ impl KeptKey {
 /// Where a record goes among those that are kept.
 enum Change {
     Put(KeptKey),
+    Remove(KeptKey),
     /// Nobody knows what it is about.
     Append,
 }
@@ -41,6 +43,7 @@ pub(super) fn keep(image: &mut MetadataImage, value: &Bytes) -> Result<(), Metad
     let value = Bytes::copy_from_slice(value);
     match change(value.clone())? {
         Change::Put(key) => drop(image.kept.insert_cow(key, value)),
+        Change::Remove(key) => drop(image.kept.remove_cow(&key)),
         Change::Append => std::sync::Arc::make_mut(&mut image.unknown_records).push(value),
     }
     Ok(())
@@ -49,10 +52,15 @@ pub(super) fn keep(image: &mut MetadataImage, value: &Bytes) -> Result<(), Metad
 fn change(value: Bytes) -> Result<Change, MetadataRecordError> {
     let mut reader = Reader::new(value);
     let (id, version) = read_frame(&mut reader)?;
+    let controller = |id: NodeId| KeptKey::new::<RegisterControllerRecord>(vec![id.to_string().into()]);
     Ok(match i16::try_from(id).unwrap_or(-1) {
         RegisterControllerRecord::ID => {
             let record: RegisterControllerRecord = read(&mut reader, version)?;
-            Change::Put(KeptKey::new::<RegisterControllerRecord>(vec![record.controller_id.to_string().into()]))
+            Change::Put(controller(record.controller_id))
+        }
+        UnregisterControllerRecord::ID => {
+            let record: UnregisterControllerRecord = read(&mut reader, version)?;
+            Change::Remove(controller(record.controller_id))
         }
         _ => Change::Append,
     })
@@ -61,7 +69,6 @@ fn change(value: Bytes) -> Result<Change, MetadataRecordError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::NodeId;
     use crate::metadata::record_codec::write;
 
     fn controller(id: i32, zk_migration_ready: bool) -> Bytes {
@@ -79,6 +86,17 @@ mod tests {
         }
         let kept: Vec<Bytes> = image.kept_records().cloned().collect();
         assert_eq!(kept, [controller(1, true), controller(2, false), unknown.clone(), unknown]);
+    }
+
+    #[test]
+    fn an_unregistered_controller_is_forgotten() {
+        let mut image = MetadataImage::default();
+        // As Kafka 4.4.0 writes it for controller 1.
+        let unregistered = Bytes::from_static(&[1, 29, 0, 0, 0, 0, 1, 0]);
+        for value in [controller(1, false), controller(2, false), unregistered] {
+            keep(&mut image, &value).unwrap();
+        }
+        assert_eq!(image.kept_records().cloned().collect::<Vec<_>>(), [controller(2, false)]);
     }
 
     #[test]

@@ -233,12 +233,12 @@ impl MetadataLog {
         Ok((log, state))
     }
 
-    /// Queues the first records of all, with those that make `users`.
+    /// Queues the first records of all, followed by those that were chosen when the directory was `formatted`.
     ///
     /// # Errors
     /// As [`propose`](Self::propose).
-    pub fn begin_with(&mut self, users: Vec<MetadataRecord>, now: Timestamp) -> Result<Offset, ProposeError> {
-        let records: Vec<MetadataRecord> = bootstrap_records().into_iter().chain(users).collect();
+    pub fn begin_with(&mut self, formatted: Vec<MetadataRecord>, now: Timestamp) -> Result<Offset, ProposeError> {
+        let records: Vec<MetadataRecord> = bootstrap_records().into_iter().chain(formatted).collect();
         self.propose(&records, now)
     }
 

@@ -36,14 +36,14 @@ pub use apply::{ApplyError, apply};
 pub use batches::EncodeBatchError;
 pub use broker::{
     METADATA_VERSION, METADATA_VERSION_LEVEL, ProducerIdBlock, StartingBroker, allocate_producer_ids,
-    bootstrap_records, register_broker,
+    bootstrap_records, formatted_records, register_broker,
 };
 pub use configs::{ConfigAlteration, ConfigOperation, alter_configs};
 pub use control::{ControlRecord, ControlRecordError, KRAFT_VERSION_DYNAMIC, Voter, VoterEndpoint};
 pub use delta::{MetadataDelta, TopicChange, Touched};
 pub use features::{
     FeatureUpdate, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL,
-    UpgradeType, supported_features, update_features,
+    UpgradeType, supported_features, unserved_groups, update_features,
 };
 pub use follower::{
     Followed, FollowerIdentity, LogChange, METADATA_VERSIONS, MetadataFollower, MetadataRequest, cluster_features,

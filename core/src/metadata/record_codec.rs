@@ -1,6 +1,6 @@
 //! The bytes of one metadata record: a frame of three small integers (frame version, type, version), then the message.
 //!
-//! Written are the versions that belong to the one `metadata.version` that we run; read are all.
+//! Written are the versions that belong to `metadata.version` 30 to 33; read are all.
 
 use std::fmt;
 
@@ -14,10 +14,6 @@ use crate::base::ProducerId;
 /// The version of the frame; there has never been another.
 const FRAME_VERSION: u32 = 1;
 
-/// Records of Kafka's that this broker cannot act on yet. They are refused by name, since passing over one would lose what
-/// it says.
-const UNSUPPORTED: [(u32, &str); 1] = [(29, "UnregisterControllerRecord")];
-
 /// Why bytes are no metadata record that this broker understands.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MetadataRecordError {
@@ -25,8 +21,6 @@ pub enum MetadataRecordError {
     FrameVersion(u32),
     /// A type that Kafka has no record for.
     UnknownType(u32),
-    /// A record that Kafka has and this broker does not act on.
-    Unsupported(&'static str),
     /// The frame or the record is malformed, or has a version that this broker does not know.
     Malformed(&'static str, DecodeError),
     /// A field has a value that it cannot have.
@@ -38,7 +32,6 @@ impl fmt::Display for MetadataRecordError {
         match self {
             Self::FrameVersion(version) => write!(f, "record frame version {version} is not known, only 1 is"),
             Self::UnknownType(id) => write!(f, "record type {id} is not known"),
-            Self::Unsupported(name) => write!(f, "a {name}, which this version of Corelane does not act on"),
             Self::Malformed(name, error) => write!(f, "malformed {name}: {error}"),
             Self::Value(name, what) => write!(f, "{name}: {what}"),
         }
@@ -54,12 +47,7 @@ impl std::error::Error for MetadataRecordError {}
 pub fn decode_record(value: Bytes) -> Result<MetadataRecord, MetadataRecordError> {
     let mut reader = Reader::new(value);
     let (id, version) = read_frame(&mut reader)?;
-    let Some(record) = MetadataRecord::read(id, &mut reader, version) else {
-        let unsupported = UNSUPPORTED.into_iter().find(|(number, _)| *number == id);
-        return Err(unsupported
-            .map_or(MetadataRecordError::UnknownType(id), |(_, name)| MetadataRecordError::Unsupported(name)));
-    };
-    let record = record?;
+    let record = MetadataRecord::read(id, &mut reader, version).ok_or(MetadataRecordError::UnknownType(id))??;
     check_values(&record)?;
     Ok(record)
 }
@@ -77,7 +65,7 @@ pub(super) fn read_frame(reader: &mut Reader) -> Result<(u32, i16), MetadataReco
     Ok((id, version))
 }
 
-/// Writes one record, in the version that belongs to the one `metadata.version` that we run.
+/// Writes one record, in the version that belongs to `metadata.version` 30 to 33.
 ///
 /// # Errors
 /// A text or list is longer than the format can carry. Decisions check that before.
@@ -171,6 +159,7 @@ mod tests {
             schema::BrokerRegistrationChangeRecord { log_dirs: vec![Uuid([2; 16])], ..unchanged.clone() }.into(),
             schema::BrokerRegistrationChangeRecord { fenced: -1, cordoned_log_dirs: Some(vec![]), ..unchanged }.into(),
             schema::RegisterControllerRecord { controller_id: broker_id, ..Default::default() }.into(),
+            schema::UnregisterControllerRecord { controller_id: broker_id }.into(),
             MetadataRecord::feature_level("transaction.version", 2),
             MetadataRecord::topic("t", topic_id),
             schema::RemoveTopicRecord { topic_id }.into(),

@@ -92,6 +92,8 @@ metadata_records! {
     ClientQuota(ClientQuotaRecord);
     /// A controller said who it is. Says nothing that an image needs.
     RegisterController(RegisterControllerRecord);
+    /// A controller left for good (Kafka 4.4).
+    UnregisterController(UnregisterControllerRecord);
     /// A delegation token is there, or lives longer.
     DelegationToken(DelegationTokenRecord);
     /// A delegation token is gone.

@@ -9,7 +9,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::apply::{ApplyError, apply};
-use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL};
+use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL_MAX};
 use super::control::{ControlRecord, ControlRecordError, Voter};
 use super::delta::Touched;
 use super::image::{MetadataImage, MetadataPosition};
@@ -71,7 +71,7 @@ pub enum ReplayFault {
     SnapshotName,
     /// A snapshot does not begin with its header or does not end with its footer.
     SnapshotFrame,
-    /// The log is of another `metadata.version` than the one that this broker writes.
+    /// The log is of a `metadata.version` that a single node does not work with.
     MetadataVersion(i16),
 }
 
@@ -99,7 +99,9 @@ impl fmt::Display for ReplayFault {
             Self::SnapshotFrame => f.write_str("the snapshot is not whole: its header or footer is missing"),
             Self::MetadataVersion(level) => write!(
                 f,
-                "the cluster's metadata.version is {level}; this version of Corelane works with {METADATA_VERSION_LEVEL} only"
+                "the cluster's metadata.version is {level}; a single node of this version of Corelane works with \
+                 {METADATA_VERSION_LEVEL} (4.3-IV0) to {METADATA_VERSION_LEVEL_MAX} (4.4-IV2). Raise a lower level with \
+                 Kafka's kafka-features; a higher one needs a newer Corelane"
             ),
         }
     }
@@ -309,7 +311,9 @@ impl Replay {
         let mut image = self.image;
         image.position = MetadataPosition { end_offset, epoch: self.last_epoch, appended_at: self.last_append };
         let level = image.feature_level(METADATA_VERSION);
-        if level != METADATA_VERSION_LEVEL && !(level == 0 && image.topic_count() == 0 && image.brokers.is_empty()) {
+        let is_known = (METADATA_VERSION_LEVEL..=METADATA_VERSION_LEVEL_MAX).contains(&level);
+        let is_new = level == 0 && image.topic_count() == 0 && image.brokers.is_empty();
+        if !is_known && !is_new {
             let (file, position) = (self.last_file, FilePosition(0));
             return Err(ReplayError { file, position, fault: ReplayFault::MetadataVersion(level) });
         }
@@ -354,15 +358,15 @@ impl Replay {
             } else {
                 let value = payload.slice_ref(value);
                 let record = match decode_record(value.clone()) {
-                    Err(MetadataRecordError::Unsupported(_) | MetadataRecordError::UnknownType(_))
-                        if self.following.is_some() =>
-                    {
+                    Err(MetadataRecordError::UnknownType(_)) if self.following.is_some() => {
                         self.keep_record(&value).map_err(|error| ReplayFault::Record(offset, error))?;
                         continue;
                     }
                     decoded => decoded.map_err(|error| ReplayFault::Record(offset, error))?,
                 };
-                if matches!(record, MetadataRecord::RegisterController(_)) && self.following.is_some() {
+                if matches!(record, MetadataRecord::RegisterController(_) | MetadataRecord::UnregisterController(_))
+                    && self.following.is_some()
+                {
                     self.keep_record(&value).map_err(|error| ReplayFault::Record(offset, error))?;
                 }
                 self.apply_record(&record).map_err(|error| ReplayFault::Contradiction(offset, error))?;

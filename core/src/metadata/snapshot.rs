@@ -33,12 +33,12 @@ pub fn encode_snapshot(
     encode(values, image.position.appended_at, voters, now)
 }
 
-/// The file `bootstrap.checkpoint`: what Kafka begins a metadata log with, and insists on at every start.
+/// The file `bootstrap.checkpoint`: what Kafka 4.3 begins a metadata log with, and insists on at every start.
 ///
 /// # Errors
 /// None in practice.
-pub fn bootstrap_checkpoint(users: &[MetadataRecord], now: Timestamp) -> Result<Bytes, EncodeBatchError> {
-    let values = bootstrap_records().into_iter().chain(users.iter().cloned()).map(|record| encode_record(&record));
+pub fn bootstrap_checkpoint(formatted: &[MetadataRecord], now: Timestamp) -> Result<Bytes, EncodeBatchError> {
+    let values = bootstrap_records().into_iter().chain(formatted.iter().cloned()).map(|record| encode_record(&record));
     encode(values, Timestamp(0), &[], now).map(|batches| batches.concat().into())
 }
 

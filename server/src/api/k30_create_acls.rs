@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::messages::create_acls_request::AclCreation;
 use corelane_core::protocol::messages::create_acls_response::AclCreationResult;
 use corelane_core::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use corelane_core::security::acl::{Acl, Operation, PatternType, Permission, ResourceType};
@@ -19,6 +20,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let results = match acls::check(shard, request, Operation::ALTER, "No Authorizer is configured.") {
         Err(refusal) => vec![result(refusal); count],
         Ok(()) => {
+            warn_of_idle_ranges(shard, &creations);
             let wanted = creations.into_iter().map(|creation| Acl {
                 resource_type: ResourceType(creation.resource_type),
                 resource_name: creation.resource_name,
@@ -41,4 +43,14 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         }
     };
     request.respond(&CreateAclsResponse { results, ..Default::default() })
+}
+
+/// Kafka 4.3 stores such an ACL too, and it never holds for anybody.
+fn warn_of_idle_ranges<S: ShardSys>(shard: &Shard<S>, creations: &[AclCreation]) {
+    if !shard.catalog().image.acls.has_address_ranges && creations.iter().any(|creation| creation.host.contains('/')) {
+        tracing::warn!(
+            "an ACL for a range of addresses holds for nobody until metadata.version is raised to 32 (4.4-IV1) with \
+             kafka-features"
+        );
+    }
 }

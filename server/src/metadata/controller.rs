@@ -35,8 +35,8 @@ use corelane_core::limits::METADATA_ROOM_BYTES;
 use corelane_core::log::MetaProperties;
 use corelane_core::log::names::{PartitionDirectory, metadata_snapshot_name};
 use corelane_core::metadata::{
-    BrokerEpoch, Endpoint, METADATA_TOPIC_NAME, MetadataLog, MetadataRecord, NodeIdentity, QuorumState, Replay,
-    StartingBroker, Voter, VoterEndpoint, bootstrap_checkpoint, scram_record, voters_snapshot,
+    BrokerEpoch, Endpoint, METADATA_TOPIC_NAME, MetadataImage, MetadataLog, MetadataRecord, NodeIdentity, QuorumState,
+    Replay, StartingBroker, Voter, VoterEndpoint, bootstrap_checkpoint, formatted_records, voters_snapshot,
 };
 use corelane_core::partition::Leadership;
 use corelane_core::record::{Batch, ValidBatch};
@@ -90,7 +90,7 @@ impl<S: ShardSys> Controller<S> {
         let identity = NodeIdentity { id: settings.config.node_id, directory_id, controller: controller_endpoint() };
         if found.recovered.image.position.end_offset == Offset(0) {
             let voters = [identity.voter()];
-            write_bootstrap(shard, root, &directory, &voters).await.map_err(broken)?;
+            write_bootstrap(shard, root, &directory, &voters, &found.recovered.image).await.map_err(broken)?;
             found = snapshots::read(&shard.sys, &directory).await.map_err(broken)?;
         }
         let ReadMetadata { recovered, snapshots: found } = found;
@@ -135,9 +135,9 @@ impl<S: ShardSys> Controller<S> {
             cleanly_stopped,
         };
         let is_new = controller.machine.borrow().proposed().features.is_empty();
-        let users = if is_new { read_first_users(shard, root).await? } else { Vec::new() };
-        if !users.is_empty() {
-            let begun = controller.machine.borrow_mut().begin_with(users, now);
+        let formatted = if is_new { read_formatted(shard, root).await? } else { Vec::new() };
+        if !formatted.is_empty() {
+            let begun = controller.machine.borrow_mut().begin_with(formatted, now);
             begun.map_err(|error| broken(io::Error::other(error)))?;
         }
         let proposed = controller.machine.borrow_mut().start_broker(&broker, now);
@@ -258,8 +258,8 @@ async fn read_quorum_state<S: ShardSys>(
     bytes.map(parse).transpose().map_err(|error| broken(&error))
 }
 
-/// The users that `format` has put beside a metadata log that begins, as records.
-async fn read_first_users<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Result<Vec<MetadataRecord>, StartError> {
+/// The users and the level that `format` has put beside a metadata log that begins.
+async fn read_formatted<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Result<Vec<MetadataRecord>, StartError> {
     let path = root.join(BOOTSTRAP);
     let broken = |error: &dyn std::fmt::Display| StartError(format!("{} cannot be used: {error}", path.display()));
     let Some(bytes) = shard.sys.read_file(path.clone()).await.map_err(|error| broken(&error))? else {
@@ -269,21 +269,22 @@ async fn read_first_users<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Res
     // It has the form of a snapshot.
     let name = metadata_snapshot_name(Offset(0), LeaderEpoch(0));
     replay.snapshot(&name, bytes).map_err(|error| broken(&error))?;
-    let users = replay.image().scram_credentials();
-    Ok(users.map(|(name, mechanism, credential)| scram_record(name, mechanism, credential)).collect())
+    Ok(formatted_records(replay.image()))
 }
 
-/// What Kafka expects beside a metadata log that begins. What is there already stays: it may have users.
+/// What Kafka expects beside a metadata log that begins. A `bootstrap.checkpoint` that is there stays: it may have
+/// users. Kafka 4.4 formats them into the first snapshot instead. That is replaced last, so a crash loses none.
 async fn write_bootstrap<S: ShardSys>(
     shard: &Rc<Shard<S>>,
     root: &Path,
     directory: &Path,
     voters: &[Voter],
+    first_snapshot: &MetadataImage,
 ) -> io::Result<()> {
     let now = shard.sys.wall();
     let path = root.join(BOOTSTRAP);
-    if shard.sys.read_file(path.clone()).await?.is_none() {
-        let bootstrap = bootstrap_checkpoint(&[], now).map_err(io::Error::other)?;
+    if !first_snapshot.features.is_empty() || shard.sys.read_file(path.clone()).await?.is_none() {
+        let bootstrap = bootstrap_checkpoint(&formatted_records(first_snapshot), now).map_err(io::Error::other)?;
         shard.sys.replace_file(&path, bootstrap).await?;
     }
     let snapshot = voters_snapshot(voters, now).map_err(io::Error::other)?;

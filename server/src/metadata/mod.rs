@@ -6,6 +6,34 @@ pub(crate) mod log_options;
 pub(crate) mod snapshots;
 
 use corelane_core::base::PartitionIndex;
+use corelane_core::config::validate_topic_config;
+use corelane_core::metadata::{MetadataDelta, MetadataImage, unserved_groups};
 
 /// The metadata log's partition.
 pub(crate) const METADATA_PARTITION: PartitionIndex = PartitionIndex(0);
+
+/// Says at a start which kinds of groups the cluster has turned on in vain.
+pub(crate) fn warn_of_unserved_groups(image: &MetadataImage) {
+    let kinds = unserved_groups(image);
+    if !kinds.is_empty() {
+        tracing::warn!(
+            "the cluster has {} turned on, but this broker does not serve them; their stored state is kept",
+            kinds.join(" and ")
+        );
+    }
+}
+
+/// Names the topic settings that Kafka's controllers have stored, and that this broker would have refused.
+pub(crate) fn warn_of_ignored_settings(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta) {
+    for topic in delta.topics.iter().map(|change| &*change.name) {
+        let Some(overrides) = after.topic_config(topic) else { continue };
+        let known = before.topic_config(topic);
+        for (name, value) in overrides.iter() {
+            if known.and_then(|known| known.get(name)) != Some(value)
+                && let Err(why) = validate_topic_config(name, value)
+            {
+                tracing::warn!(topic, "this broker does not apply a setting of a topic: {why}");
+            }
+        }
+    }
+}

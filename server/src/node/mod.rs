@@ -182,6 +182,7 @@ async fn lead<S: ShardSys>(
 
     let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard))).collect();
     start_tasks(shard, listeners);
+    crate::metadata::warn_of_unserved_groups(&shard.catalog().image);
     let partitions = shard.catalog().held_partitions();
     shard.phase.set(Phase::Running);
     ready(Ready { listening, cluster_id: claimed.meta.cluster_id, partitions });

@@ -29,6 +29,7 @@ impl<S: ShardSys> Shard<S> {
     /// Hands an image to every shard, with what is different in it, and waits until all have taken it over.
     pub(crate) async fn publish(self: &Rc<Self>, image: Arc<MetadataImage>, delta: Arc<MetadataDelta>) {
         let before = self.catalog();
+        crate::metadata::warn_of_ignored_settings(&before.image, &image, &delta);
         let mut catalog = Catalog::next(&before, image, &delta, &self.settings.config);
         if delta.configs.contains(&broker_resource(self.settings.config.node_id.to_string())) {
             // As in Kafka, each change of this broker's settings has it look whether its certificates are renewed.

@@ -79,6 +79,9 @@ pub(super) fn explain(record: &MetadataRecord) -> String {
         MetadataRecord::RegisterController(controller) => {
             Text(format!("RegisterController({:?})", controller_registration(controller)))
         }
+        MetadataRecord::UnregisterController(controller) => {
+            text!(UnregisterController { id: controller.controller_id })
+        }
         MetadataRecord::FeatureLevel(feature) => {
             text!(FeatureLevel { name: feature.name, level: feature.feature_level })
         }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use corelane_protocol::{ApiKey, ErrorCode, KafkaString};
 
-use crate::vector_files::read;
+use crate::vector_files::{SINCE_4_4, read};
 use corelane_protocol::samples::{Field, codecs, fields};
 
 /// The lines of a file of facts that begin with `kind`, in words.
@@ -75,7 +75,8 @@ fn place(words: &[String]) -> Place {
 
 fn our_fields() -> BTreeMap<Place, Field> {
     let place = |field: &Field| (field.message.to_owned(), field.owner.to_owned(), field.name.replace('_', ""));
-    fields().into_iter().map(|field| (place(&field), field)).collect()
+    let judged = fields().into_iter().filter(|field| !SINCE_4_4.contains(&field.message));
+    judged.map(|field| (place(&field), field)).collect()
 }
 
 #[test]

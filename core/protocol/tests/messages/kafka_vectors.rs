@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::vector_files::{Vector, parse, read};
+use crate::vector_files::{SINCE_4_4, Vector, parse, read};
 use corelane_protocol::samples::{Codec, codecs};
 
 /// What Kafka's classes know and we have no use for: message, the newest version left out, and why.
@@ -37,6 +37,7 @@ fn bytes_of_kafkas_own_classes_survive_a_round_trip() {
     };
     let codecs: BTreeMap<_, _> = codecs().into_iter().map(|codec| (codec.name, codec)).collect();
     let mut unjudged: BTreeSet<_> = codecs.values().flat_map(all_versions).collect();
+    unjudged.retain(|(name, _)| !SINCE_4_4.contains(&name.as_str()));
     let mut not_ours = BTreeSet::new();
     // Where both releases know a version the newer one is right: some were early access in the older.
     let mut seen = BTreeSet::new();

@@ -45,3 +45,6 @@ pub(crate) fn parse(content: Vec<u8>) -> Vec<Vector> {
     }
     vectors
 }
+
+/// Messages that Kafka 4.3.1 has no class for. tests/cluster/test_newest_kafka.py has Kafka 4.4.0 write them.
+pub(crate) const SINCE_4_4: &[&str] = &["UnregisterControllerRecord"];

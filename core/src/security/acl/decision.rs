@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
+use super::address_range::AddressRange;
 use super::codes::{Operation, Permission, ResourceType};
 use super::entry::Acl;
 use super::store::{Acls, OfPattern};
@@ -85,11 +86,14 @@ impl Client {
     }
 
     /// The ACLs of a pattern that hold for it.
-    fn acls_in<'a>(&self, of_pattern: &'a OfPattern) -> impl Iterator<Item = &'a Acl> {
+    fn acls_in<'a>(&self, of_pattern: &'a OfPattern, has_address_ranges: bool) -> impl Iterator<Item = &'a Acl> {
         let of_all = of_pattern.get(EVERY_USER).into_iter().flatten();
         let own = of_pattern.get(self.principal.as_str()).into_iter().flatten();
         let acls = of_all.chain(own).map(AsRef::as_ref);
-        acls.filter(|acl: &&Acl| acl.host == WILDCARD || acl.host == self.host())
+        let is_in_range = |host: &str| AddressRange::parse(host).is_some_and(|range| range.contains(self.address));
+        acls.filter(move |acl: &&Acl| {
+            acl.host == WILDCARD || acl.host == self.host() || (has_address_ranges && is_in_range(&acl.host))
+        })
     }
 }
 
@@ -111,7 +115,7 @@ impl AclRules {
         if let Some(patterns) = acls.patterns(resource_type) {
             for of_pattern in patterns.fitting(name) {
                 has_acls = true;
-                for acl in client.acls_in(of_pattern).filter(|acl| acl.covers(operation)) {
+                for acl in client.acls_in(of_pattern, acls.has_address_ranges).filter(|acl| acl.covers(operation)) {
                     match acl.permission {
                         Permission::DENY => return Rule::Acl(acl),
                         Permission::ALLOW => allow = Some(acl),
@@ -141,7 +145,9 @@ impl AclRules {
         }
         let Some(patterns) = acls.patterns(resource_type) else { return self.allows_without_acl };
         let has = |of_pattern: &OfPattern, permission: Permission| {
-            client.acls_in(of_pattern).any(|acl| acl.permission == permission && acl.covers(operation))
+            client
+                .acls_in(of_pattern, acls.has_address_ranges)
+                .any(|acl| acl.permission == permission && acl.covers(operation))
         };
         let mut all = patterns.literal.into_iter().chain(&patterns.prefixed);
         !all.any(|(_, acls)| has(acls, Permission::DENY))
@@ -159,7 +165,9 @@ impl AclRules {
         let Some(patterns) = acls.patterns(resource_type) else { return false };
         let has = |of_pattern: &OfPattern, permission: Permission| {
             let is_for_it = |acl: &Acl| acl.operation == operation || acl.operation == Operation::ALL;
-            client.acls_in(of_pattern).any(|acl| acl.permission == permission && is_for_it(acl))
+            client
+                .acls_in(of_pattern, acls.has_address_ranges)
+                .any(|acl| acl.permission == permission && is_for_it(acl))
         };
         if let Some(all) = patterns.literal.get(WILDCARD) {
             if has(all, Permission::DENY) {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::WILDCARD;
+use super::address_range::AddressRange;
 use super::codes::{Operation, PatternType, Permission, ResourceType};
 use crate::base::Uuid;
 use crate::protocol::records::AccessControlEntryRecord;
@@ -22,7 +23,7 @@ pub struct Acl {
     pub pattern_type: PatternType,
     /// For whom it holds, with the type: `User:alice`.
     pub principal: KafkaString,
-    /// From which address, as text, or `*`.
+    /// From which address, as text, or from which range of addresses, or `*`.
     pub host: KafkaString,
     /// What one may do, or not.
     pub operation: Operation,
@@ -83,6 +84,21 @@ impl Acl {
                  principal name)",
                 self.principal
             )
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::new(ErrorCode::INVALID_REQUEST, fault))
+    }
+
+    /// Checks the host of an ACL that somebody wants to add to a cluster that has address ranges.
+    ///
+    /// # Errors
+    /// The host is empty, or a malformed range.
+    pub fn check_host(&self) -> Result<(), Refusal> {
+        let fault = if self.host.is_empty() {
+            "Host pattern cannot be null or empty".to_owned()
+        } else if self.host.contains('/') && AddressRange::parse(&self.host).is_none() {
+            format!("Invalid CIDR notation '{}': write a range as 10.0.0.0/8 or 2001:db8::/32", self.host)
         } else {
             return Ok(());
         };

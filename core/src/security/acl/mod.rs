@@ -5,6 +5,7 @@
 //! delete or alter something implies that one may describe it; a Deny implies nothing.
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
 
+mod address_range;
 mod codes;
 mod decision;
 mod entry;

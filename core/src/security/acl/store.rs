@@ -28,6 +28,9 @@ pub(super) struct Patterns {
 pub struct Acls {
     by_id: SharedMap<Uuid, Arc<Acl>>,
     by_type: SharedMap<ResourceType, Patterns>,
+    /// A host may be a range of addresses. This follows the cluster's `metadata.version`, so that a new release of the
+    /// broker alone never turns a stored ACL on.
+    pub has_address_ranges: bool,
 }
 
 impl Acls {
