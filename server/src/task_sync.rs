@@ -261,6 +261,14 @@ pub(crate) async fn all_of<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     .await
 }
 
+/// Like [`all_of`], but gives up once `timeout` ends. A future that has not ended by then has no result.
+pub(crate) async fn all_until<F: Future>(futures: Vec<F>, timeout: impl Future<Output = ()>) -> Vec<Option<F::Output>> {
+    let mut results: Vec<_> = futures.iter().map(|_| None).collect();
+    let keeping = futures.into_iter().zip(&mut results).map(|(future, result)| async { *result = Some(future.await) });
+    first_of(all_of(keeping.collect()), timeout).await;
+    results
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

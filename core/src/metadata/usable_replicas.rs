@@ -22,9 +22,15 @@ impl MetadataImage {
 
     /// The replica in a consumer's rack that it had better read from (KIP-392); `None` if the leader is there too, or nobody is.
     ///
-    /// Only replicas in sync count: they have everything that a consumer can have seen.
+    /// Only replicas in sync count, and of those only the ones that have the consumer's offset. Each replica applies its own
+    /// retention, so their logs may begin at different offsets.
     #[must_use]
-    pub fn replica_in_rack(&self, partition: &Partition, rack: &str) -> Option<NodeId> {
+    pub fn replica_in_rack(
+        &self,
+        partition: &Partition,
+        rack: &str,
+        has_offset: impl Fn(NodeId) -> bool,
+    ) -> Option<NodeId> {
         let is_there = |id: &NodeId| {
             let broker = self.broker(*id).filter(|broker| !broker.fenced);
             broker.is_some_and(|broker| broker.rack.as_deref() == Some(rack))
@@ -32,7 +38,7 @@ impl MetadataImage {
         if partition.leader.as_ref().is_some_and(is_there) {
             return None;
         }
-        partition.isr.iter().copied().find(is_there)
+        partition.isr.iter().copied().find(|id| is_there(id) && has_offset(*id))
     }
 }
 
@@ -74,10 +80,11 @@ mod tests {
             leader: Some(NodeId(1)),
             ..Default::default()
         };
-        let nearest = |rack| image.replica_in_rack(&partition, rack);
+        let nearest = |rack| image.replica_in_rack(&partition, rack, |_| true);
         assert_eq!(nearest("a"), None, "the leader is there");
         assert_eq!(nearest("b"), Some(NodeId(3)), "the other one is not in sync");
         assert_eq!(nearest("c"), None, "not in sync");
         assert_eq!(nearest("d"), None, "nobody is there");
+        assert_eq!(image.replica_in_rack(&partition, "b", |id| id != NodeId(3)), None, "it lacks the offset");
     }
 }

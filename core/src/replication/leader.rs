@@ -303,6 +303,13 @@ impl LeaderReplicas {
         starts.fold(own_start, Offset::min)
     }
 
+    /// Whether a follower said in its last fetch that a consumer can read its log from `offset` on.
+    #[must_use]
+    pub fn has_offset(&self, follower: NodeId, offset: Offset) -> bool {
+        let log = self.follower(follower).and_then(|follower| follower.log_start.zip(follower.log_end));
+        log.is_some_and(|(start, end)| (start..=end).contains(&offset))
+    }
+
     fn min_isr(&self, rules: &ReplicaRules) -> usize {
         rules.min_isr.min(self.followers.len().saturating_add(1))
     }

@@ -4,7 +4,7 @@ use std::cell::OnceCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::{Monotonic, Offset, PartitionIndex, ShardId, Timestamp};
+use corelane_core::base::{Offset, PartitionIndex, Timestamp};
 use corelane_core::coordinator::Claim;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -29,7 +29,6 @@ use crate::shard::calls::Append;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming};
-use crate::task_sync::{Either, first_of};
 
 /// Shortest timeout of a request. In Kafka even a timeout of 0 succeeds, because it writes before it checks the time.
 /// Here the way to another shard takes some of the time.
@@ -58,7 +57,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     request.peer.affinity.note(appends.owners());
     // The first poll of each call puts the batches into the queues of their partitions, or into the rings to their
     // owners. This keeps the order of requests.
-    let results = appends.ask(|owner, items| append(shard, owner, items, deadline)).await;
+    let results = appends.ask(|owner, items| shard.ask(owner, Append(items, deadline))).await;
     for (place, result) in results {
         if let Err(error) = &result {
             place.count_refused(error.code);
@@ -121,29 +120,6 @@ impl ResultPlace {
         if let Some(traffic) = &self.traffic {
             traffic.refused(code, self.bytes);
         }
-    }
-}
-
-/// Has an owner append batches. After `deadline`, if there is one, the client gets REQUEST_TIMED_OUT. As in Kafka, the
-/// batches may still be appended.
-async fn append<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
-    owner: ShardId,
-    items: Vec<AppendItem>,
-    deadline: Option<Monotonic>,
-) -> Vec<AppendResult> {
-    let count = items.len();
-    let appended = shard.ask(owner, Append(items));
-    match deadline {
-        None => appended.await,
-        Some(deadline) => match first_of(appended, shard.sys.sleep_until(deadline)).await {
-            Either::First(results) => results,
-            Either::Second(()) => {
-                let late =
-                    || AppendError::new(ErrorCode::REQUEST_TIMED_OUT, "not durable within the request's timeout");
-                (0..count).map(|_| Err(late())).collect()
-            }
-        },
     }
 }
 

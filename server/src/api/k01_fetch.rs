@@ -16,12 +16,12 @@ use corelane_core::config::FetchPath;
 use corelane_core::fetch_session::{Outcome, SessionFetch, SessionRequest, Wanted};
 use corelane_core::log::aborted::AbortedTransaction as Aborted;
 use corelane_core::log::read_plan::{ReadLimits, Walked};
-use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::fetch_response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use corelane_core::protocol::messages::{FetchRequest, FetchResponse};
 use corelane_core::protocol::wire::{SPLICE_BYTES_MIN, WrittenPiece, stand_in};
+use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::legacy::Format;
 use corelane_core::record::{Codec, CompressionRule};
@@ -75,7 +75,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let quota_bytes = if replica.is_none() { quota::fetch_bytes_max(shard, request) } else { usize::MAX };
     let (bytes_min, bytes_max) = (bytes_min.min(quota_bytes as u64), bytes_max.min(quota_bytes));
     let reads_by_rack = shard.settings.config.cluster.as_ref().is_some_and(|cluster| cluster.reads_by_rack);
-    let rack = Some(&*asked.rack_id).filter(|rack| reads_by_rack && replica.is_none() && !rack.is_empty());
+    let rack = Some(&asked.rack_id).filter(|rack| reads_by_rack && replica.is_none() && !rack.is_empty());
     let denied = denied(shard, request, &fetch, replica.is_some());
     let denied = denied.as_slice();
     let options = FetchOptions { deadline, bytes_min, bytes_max, committed_only, replica, rack, denied };
@@ -118,7 +118,7 @@ struct FetchOptions<'a> {
     /// The follower that asks, with its broker epoch if it says so.
     replica: Option<(NodeId, Option<BrokerEpoch>)>,
     /// Where the consumer is, if it may be sent to a replica there.
-    rack: Option<&'a str>,
+    rack: Option<&'a KafkaString>,
     /// For each partition whether the client may not read it. Empty if it may read all of them.
     denied: &'a [bool],
 }
@@ -375,7 +375,7 @@ async fn ask_owners<S: ShardSys>(
     request.peer.affinity.note(questions.owners());
     let watched_on = RefCell::new(Vec::new());
     let ask = async |owner, items| {
-        let (found, is_watched) = shard.ask(owner, Read(items, long_poll)).await;
+        let (found, is_watched) = shard.ask(owner, Read(items, long_poll, rack.cloned())).await;
         watched_on.borrow_mut().extend(is_watched.then_some(owner));
         found
     };
@@ -386,22 +386,10 @@ async fn ask_owners<S: ShardSys>(
             } else {
                 result.leader.map(|(node, epoch)| (view.replica(partition, node), epoch))
             };
-            *slot = match rack.and_then(|rack| nearest(shard, catalog, partition, rack)) {
-                Some(nearest) if result.error == ErrorCode::NONE && result.diverging.is_none() => {
-                    ReadResult { preferred: Some(nearest), range: None, aborted: Vec::new(), ..result }
-                }
-                _ => ReadResult { leader, ..result },
-            };
+            *slot = ReadResult { leader, ..result };
         }
     }
     (results, watched_on.into_inner())
-}
-
-/// The replica in a consumer's rack that it had better read from, if this broker leads the partition.
-fn nearest<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog, key: PartitionKey, rack: &str) -> Option<NodeId> {
-    let partition = catalog.topic_by_id(key.topic)?.image.partition(key.index)?;
-    let is_led_here = partition.leader == Some(shard.settings.config.node_id);
-    catalog.image.replica_in_rack(partition, rack).filter(|_| is_led_here)
 }
 
 /// The partition that a session names, if clients of this version can read its records.

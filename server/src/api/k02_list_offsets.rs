@@ -30,6 +30,8 @@ use crate::storage::segment_times::SegmentsItem;
 
 /// First version whose response has leader epochs.
 const VERSION_WITH_EPOCHS: i16 = 4;
+/// First version whose clients know OFFSET_NOT_AVAILABLE (KIP-207).
+const VERSION_WITH_NOT_AVAILABLE: i16 = 5;
 
 pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ListOffsetsRequest = request.decode()?;
@@ -155,9 +157,10 @@ fn partition_response(
         offset: Offset(-1),
         epoch: LeaderEpoch::NONE,
     });
+    let is_unknown = error == ErrorCode::OFFSET_NOT_AVAILABLE && version < VERSION_WITH_NOT_AVAILABLE;
     ListOffsetsPartitionResponse {
         partition_index,
-        error_code: error,
+        error_code: if is_unknown { ErrorCode::LEADER_NOT_AVAILABLE } else { error },
         timestamp,
         offset,
         leader_epoch: if version >= VERSION_WITH_EPOCHS { epoch } else { LeaderEpoch::NONE },

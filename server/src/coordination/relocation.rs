@@ -231,7 +231,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
                 follower: None,
                 is_held_back: false,
             };
-            let read = Read(vec![item], None);
+            let read = Read(vec![item], None, None);
             let (results, _) = self.shard.ask(self.shard.owner_of(partition), read).await;
             let found = results.into_iter().next().ok_or_else(|| self.failed(index, &"no answer"))?;
             if found.error != ErrorCode::NONE {
@@ -258,7 +258,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
         let partition = self.key(index);
         for batch in batches(moved).map_err(io::Error::other)? {
             let batch = Incoming::Valid(ValidBatch::internal(batch));
-            let append = Append(vec![AppendItem { partition, batch, claim: None, acks: Acks::All }]);
+            let append = Append(vec![AppendItem { partition, batch, claim: None, acks: Acks::All }], None);
             let results = self.shard.ask(self.shard.owner_of(partition), append).await;
             if let Some(Err(error)) = results.into_iter().next() {
                 return Err(self.failed(index, &error.message));

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use corelane_core::base::{Monotonic, Offset, ShardId};
+use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, ShardId, Timestamp};
 use corelane_core::limits::ISR_LOOK_MS;
 use corelane_core::metadata::Partition;
 use corelane_core::protocol::ErrorCode;
@@ -12,7 +12,7 @@ use corelane_core::replication::{FollowerFetch, LeaderLog, LeaderReplicas, Repli
 use crate::shard::calls::{AlterPartition, Changed, Serve};
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::read::ReadResult;
+use crate::storage::read::{self, ListItem, ListResult, ListTarget, ReadItem, ReadResult};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{Either, first_of};
 
@@ -31,6 +31,8 @@ impl<S: ShardSys> Shard<S> {
         let replicas = LeaderReplicas::lead(node, partition, LeaderLog { end, high_watermark }, before, now);
         self.leading.replicas.borrow_mut().insert(log.key, replicas);
         self.advance(log);
+        // A follower that DeleteRecords waits for may be gone.
+        self.leading.fetched.raise();
     }
 
     /// Raises the high watermark of a partition as far as its replicas allow.
@@ -92,7 +94,7 @@ impl<S: ShardSys> Shard<S> {
         start: Offset,
         deadline: Monotonic,
     ) -> Result<Offset, ErrorCode> {
-        if !self.leading.replicas.borrow().contains_key(&key) {
+        if !self.is_in_cluster() {
             return Ok(start);
         }
         loop {
@@ -117,6 +119,37 @@ impl<S: ShardSys> Shard<S> {
         let all = self.leading.replicas.borrow();
         all.get(&key).is_some_and(|replicas| replicas.high_watermark() < replicas.epoch_start())
     }
+
+    /// Looks up an offset. A client gets no answer that the last leader may have contradicted: it would think that records were
+    /// lost.
+    pub(crate) async fn list_offset(&self, item: ListItem) -> ListResult {
+        let is_behind = !item.is_follower && self.awaits_followers(item.partition);
+        let found = read::list_offset(self.partitions.served(item.partition), item).await;
+        let depends_on_end = item.target == ListTarget::Latest || found.offset < Offset(0);
+        if is_behind && depends_on_end && found.error.is_none() {
+            let error = ErrorCode::OFFSET_NOT_AVAILABLE;
+            return ListResult { error, timestamp: Timestamp::NONE, offset: Offset(-1), epoch: LeaderEpoch::NONE };
+        }
+        found
+    }
+
+    /// The followers in a consumer's rack that it had better read from (KIP-392), by the place of each read.
+    pub(crate) fn replicas_in_rack(&self, items: &[ReadItem], rack: &str) -> Vec<(usize, NodeId)> {
+        let (catalog, led) = (self.catalog(), self.leading.replicas.borrow());
+        let in_rack = |item: &ReadItem| {
+            let replicas = led.get(&item.partition)?;
+            let partition = catalog.topic_by_id(item.partition.topic)?.image.partition(item.partition.index)?;
+            catalog.image.replica_in_rack(partition, rack, |id| replicas.has_offset(id, item.wanted.offset))
+        };
+        items.iter().enumerate().filter_map(|(place, item)| Some((place, in_rack(item)?))).collect()
+    }
+}
+
+/// Sends a consumer to another replica in place of the records, unless its read has failed.
+pub(crate) fn redirect<File>(result: &mut ReadResult<File>, replica: NodeId) {
+    if result.error.is_none() && result.diverging.is_none() {
+        (result.preferred, result.range, result.aborted) = (Some(replica), None, Vec::new());
+    }
 }
 
 /// Has the controllers change ISRs, until the node stops.
@@ -140,6 +173,7 @@ pub(crate) async fn keep_isr<S: ShardSys>(shard: Rc<Shard<S>>) {
         };
         match shard.ask(CONTROLLER_SHARD, AlterPartition(request)).await {
             Ok(response) => take_answer(&shard, response),
+            Err(_) if shard.stopping.get() => return,
             Err(error) => {
                 tracing::warn!(%error, "in-sync replicas could not be changed; asking again");
                 shard.leading.requests.borrow_mut().failed(shard.sys.now());

@@ -27,7 +27,7 @@ pub(crate) struct Leading {
     pub(super) requests: RefCell<IsrRequests>,
     /// Raised when there are more of them.
     pub(super) changed: Signal,
-    /// Raised when a follower has said how far it is.
+    /// Raised when a follower has said how far it is, and when the followers of a partition have changed.
     pub(super) fetched: Signal,
     /// How often replicas were asked to leave, and to come back.
     pub(crate) isr_changes: Cell<IsrChanges>,
@@ -52,7 +52,9 @@ impl Leading {
 
     /// Forgets the followers of a partition that this broker no longer leads.
     pub(crate) fn resign(&self, key: PartitionKey) {
-        self.replicas.borrow_mut().remove(&key);
+        if self.replicas.borrow_mut().remove(&key).is_some() {
+            self.fetched.raise();
+        }
     }
 }
 

@@ -19,7 +19,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_core::base::{Offset, PartitionIndex, ShardId, TopicId};
+use corelane_core::base::{Monotonic, Offset, PartitionIndex, ShardId, TopicId};
 use corelane_core::group::{self, RequestContext};
 use corelane_core::metadata::{
     AlteredQuotas, CreatedTopic, FeatureUpdate, MetadataDelta, ProducerIdBlock, TokenChange, TopicAnswer, TopicDeletion,
@@ -173,10 +173,11 @@ type Answering = Pin<Box<dyn Future<Output = ()>>>;
 pub type Changed<T> = Result<T, String>;
 
 calls! { <File>
-    /// Appends batches, in order. One result for each.
-    Append(Vec<AppendItem>) -> Vec<AppendResult>;
-    /// Finds what can be read: one result for each item, and whether the watch is left there.
-    Read(Vec<ReadItem>, Option<LongPoll>) -> (Vec<ReadResult<File>>, bool);
+    /// Appends batches, in order. One result for each; a timeout for those that are not acknowledged by the deadline.
+    Append(Vec<AppendItem>, Option<Monotonic>) -> Vec<AppendResult>;
+    /// Finds what can be read: one result for each item, and whether the watch is left there. A consumer that names its
+    /// rack may be sent to a replica there.
+    Read(Vec<ReadItem>, Option<LongPoll>, Option<KafkaString>) -> (Vec<ReadResult<File>>, bool);
     /// Looks offsets up by timestamp. One result for each item.
     List(Vec<ListItem>) -> Vec<ListResult>;
     /// Looks offsets up by the time at which segments were last written to. One result for each item.

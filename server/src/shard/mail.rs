@@ -35,7 +35,7 @@ pub(crate) async fn deliver<S: ShardSys>(shard: Rc<Shard<S>>) {
             }
             Mail::Exit => shard.end(),
             Mail::Call(ticket, call) => {
-                let is_append = matches!(call, Call::Append(_));
+                let is_append = matches!(call, Call::Append(..));
                 let mut answered = call.answer(Rc::clone(&shard), from, ticket);
                 // Begun in the order of arrival; what cannot be finished at once goes on as a task.
                 shard.write_batcher.set_enabled(is_append && shard.sys.holds_mail());

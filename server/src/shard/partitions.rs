@@ -15,7 +15,7 @@ use crate::storage::append::{AppendError, AppendItem, AppendResult};
 use crate::storage::checkpoints::PartitionMarks;
 use crate::storage::read::{self, ReadItem, ReadResult};
 use crate::storage::{PartitionKey, PartitionLog, WatchId};
-use crate::task_sync::all_of;
+use crate::task_sync::all_until;
 
 /// Where a log stands, and in which data directory.
 pub(super) fn marks_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> PartitionMarks {
@@ -105,18 +105,26 @@ impl<S: ShardSys> Partitions<S> {
     }
 
     /// Appends batches; one result for each. Batches take their places in the queues of their partitions at the first poll.
-    pub(super) async fn append(&self, items: Vec<AppendItem>, are_coordinators_in_place: bool) -> Vec<AppendResult> {
+    ///
+    /// A batch that is not acknowledged when `timeout` ends gets REQUEST_TIMED_OUT. As in Kafka, it may still be appended.
+    pub(super) async fn append(
+        &self,
+        items: Vec<AppendItem>,
+        are_coordinators_in_place: bool,
+        timeout: impl Future<Output = ()>,
+    ) -> Vec<AppendResult> {
         let appends = items.into_iter().map(|AppendItem { partition, batch, claim, acks }| {
             // The place in the partition's queue, or among its claims, is taken here, before anything waits.
             let appended = self.served(partition).map(|log| {
                 if !are_coordinators_in_place {
                     relocation::trust(&log, &batch);
                 }
-                log.append_verified(batch, claim, acks)
+                // A follower must not add the partition to a transaction.
+                log.check_leads().map(|()| log.append_verified(batch, claim, acks))
             });
             async move {
                 match appended {
-                    Ok(appended) => appended.await,
+                    Ok(appended) => appended?.await,
                     Err(ErrorCode::KAFKA_STORAGE_ERROR) => Err(AppendError::new(
                         ErrorCode::KAFKA_STORAGE_ERROR,
                         "the log could not be opened; the broker's log names the cause",
@@ -125,7 +133,8 @@ impl<S: ShardSys> Partitions<S> {
                 }
             }
         });
-        all_of(appends.collect()).await
+        let late = || Err(AppendError::new(ErrorCode::REQUEST_TIMED_OUT, "not durable within the request's timeout"));
+        all_until(appends.collect(), timeout).await.into_iter().map(|result| result.unwrap_or_else(late)).collect()
     }
 
     /// Finds what a fetch of shard `from` can read, and says whether its watch is left here.

@@ -17,10 +17,11 @@ use super::calls::{
     WriteCheckpoints, WriteMarkers,
 };
 use super::{Shard, ShardSys};
+use crate::replication::leading;
 use crate::storage::append::AppendResult;
 use crate::storage::checkpoints::PartitionMarks;
 use crate::storage::producers::{ActiveProducer, producers};
-use crate::storage::read::{self, EpochEndResult, ListResult, ListTarget, ReadResult};
+use crate::storage::read::{self, EpochEndResult, ListResult, ReadResult};
 use crate::storage::retention::delete_records;
 use crate::storage::segment_times::segment_offsets;
 use crate::task_sync::all_of;
@@ -28,22 +29,33 @@ use crate::task_sync::all_of;
 impl<S: ShardSys> Serve<S> for Append {
     async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<AppendResult> {
         let are_coordinators_in_place = shard.catalog.borrow().start.is_in_place();
-        shard.partitions.append(self.0, are_coordinators_in_place).await
+        let Self(items, deadline) = self;
+        let timeout = async {
+            match deadline {
+                Some(deadline) => shard.sys.sleep_until(deadline).await,
+                None => std::future::pending().await,
+            }
+        };
+        shard.partitions.append(items, are_coordinators_in_place, timeout).await
     }
 }
 
 impl<S: ShardSys> Serve<S> for Read {
     async fn serve(self, shard: &Rc<Shard<S>>, from: ShardId) -> (Vec<ReadResult<S::File>>, bool) {
-        let Self(mut items, long_poll) = self;
+        let Self(mut items, long_poll, rack) = self;
         for item in &mut items {
             item.is_held_back = item.follower.is_some_and(|fetch| shard.holds_back(item.partition, fetch.replica));
         }
         let followers =
             items.iter().enumerate().filter_map(|(place, item)| Some((place, item.partition, item.follower?)));
         let followers: Vec<_> = followers.collect();
+        let in_rack = rack.map(|rack| shard.replicas_in_rack(&items, &rack)).unwrap_or_default();
         let (mut results, is_watched) = shard.partitions.read(from, items, long_poll).await;
         for (place, partition, fetch) in followers {
             shard.followed(partition, fetch, &mut results[place]);
+        }
+        for (place, replica) in in_rack {
+            leading::redirect(&mut results[place], replica);
         }
         (results, is_watched)
     }
@@ -51,14 +63,7 @@ impl<S: ShardSys> Serve<S> for Read {
 
 impl<S: ShardSys> Serve<S> for List {
     async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<ListResult> {
-        let found = self.0.into_iter().map(|item| {
-            // The last leader may have shown more than this one can yet: consumers would think that records were lost.
-            let is_behind =
-                item.target == ListTarget::Latest && !item.is_follower && shard.awaits_followers(item.partition);
-            let log =
-                if is_behind { Err(ErrorCode::OFFSET_NOT_AVAILABLE) } else { shard.partitions.served(item.partition) };
-            read::list_offset(log, item)
-        });
+        let found = self.0.into_iter().map(|item| shard.list_offset(item));
         all_of(found.collect()).await
     }
 }
@@ -79,7 +84,7 @@ impl<S: ShardSys> Serve<S> for EpochEnds {
 impl<S: ShardSys> Serve<S> for DeleteRecords {
     async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<Result<Offset, ErrorCode>> {
         let deleted = self.0.into_iter().map(|item| {
-            let start = delete_records(shard.partitions.get(item.partition), item.before);
+            let start = delete_records(shard.partitions.served(item.partition), item.before);
             async move { shard.deleted_by_followers(item.partition, start?, item.deadline).await }
         });
         all_of(deleted.collect()).await

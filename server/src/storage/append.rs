@@ -140,6 +140,12 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Puts a batch into the queue, and starts the task that takes from it unless it runs or the write batcher defers it.
     pub(super) fn enqueue(self: &Rc<Self>, queued: QueuedBatch) {
+        // Order: producers look for the leader after this error, but not after NOT_ENOUGH_REPLICAS.
+        if !matches!(queued.batch, Incoming::Replicated(..))
+            && let Err(error) = self.check_leads()
+        {
+            return queued.refuse(error);
+        }
         if self.state.get() != State::Serving {
             return queued.refuse(self.unavailable());
         }

@@ -76,6 +76,14 @@ impl<S: Sys> PartitionLog<S> {
         self.has_min_isr.set(has_min_isr);
     }
 
+    /// Refuses what only the leader of the partition may do.
+    pub(crate) fn check_leads(&self) -> Result<(), AppendError> {
+        match self.machine.borrow().leadership() {
+            Leadership::Ours(_) => Ok(()),
+            Leadership::Theirs(_) => Err(self.led_elsewhere()),
+        }
+    }
+
     /// The error for appends that only the leader takes, or only a follower.
     pub(super) fn led_elsewhere(&self) -> AppendError {
         AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, format!("the leader of {} has changed", self.name))

@@ -23,6 +23,7 @@ use corelane_core::log::names::{FileStage, SegmentFileKind};
 use corelane_core::log::retention::Expired;
 use corelane_core::protocol::ErrorCode;
 
+use super::read::{LogOrError, readable};
 use super::segments::{SEGMENT_FILES, path_of, remove_all, staged_path_of};
 use super::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
@@ -42,15 +43,9 @@ pub struct DeleteRecordsItem {
 /// between, the records are there again unless their segments were removed, and no client was told otherwise.
 ///
 /// Segments below the start are removed at once: on a full disk the checkpoint could not be written before. So this also works
-/// on a log that refuses appends.
-pub(crate) fn delete_records<S: Sys>(
-    log: Option<Rc<PartitionLog<S>>>,
-    before: Option<Offset>,
-) -> Result<Offset, ErrorCode> {
-    let log = log.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-    if !matches!(log.state(), State::Serving | State::Paused) {
-        return Err(ErrorCode::KAFKA_STORAGE_ERROR);
-    }
+/// on a log that refuses appends, if this node leads it.
+pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>) -> Result<Offset, ErrorCode> {
+    let log = readable(log)?;
     let start = log.machine.borrow_mut().delete_records(before)?;
     log.remove_deleted_records();
     Ok(start)

@@ -296,8 +296,8 @@ pub(crate) async fn list_offset<S: Sys>(log: LogOrError<S>, item: ListItem) -> L
         ListTarget::AtOrAfter(time) => log.find_time(time, end).await,
     };
     match record {
-        Ok(Some(record)) => found(record.timestamp, record.offset),
-        Ok(None) => failed(ErrorCode::NONE),
+        Ok(Some(record)) if record.offset < end => found(record.timestamp, record.offset),
+        Ok(_) => failed(ErrorCode::NONE),
         Err(error) => {
             tracing::error!(partition = %log.name, %error, "log could not be searched");
             failed(ErrorCode::KAFKA_STORAGE_ERROR)
