@@ -87,6 +87,13 @@ pub const ISR_LOOK_MS: u64 = 500;
 /// Kafka).
 pub const REPLICA_ANSWER_MS_MAX: u64 = 30_000;
 
+/// Milliseconds that a follower waits for the steps of one response, such as syncs and cuts, before it fetches the other
+/// partitions without them. While a step lasts, the leader holds a fetch no longer than this either.
+pub const REPLICA_STEP_WAIT_MS_MAX: u16 = 10;
+
+/// Fetched bytes of one leader that a shard may hold for appends which have not ended. From here on it fetches no more.
+pub const REPLICA_UNSTORED_BYTES_MAX: usize = 32 * 1024 * 1024;
+
 /// Milliseconds that controllers get to move the leaderships of a broker that stops.
 pub const CONTROLLED_SHUTDOWN_MS_MAX: u64 = 300_000;
 

@@ -10,6 +10,7 @@ import socket
 import struct
 import sys
 import threading
+from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
@@ -91,6 +92,8 @@ class Links(NoLinks):
         self._silent: dict[Way, asyncio.Event] = {}
         self._delays: dict[int | None, float] = {}
         self._refused: set[frozenset[int]] = set()
+        # How often the connections of each node were stranded.
+        self._strandings: Counter[int | None] = Counter()
         self._open: dict[asyncio.Task[None], frozenset[int]] = {}
         # A test that computes something would hold up the relays for 5 ms at each packet.
         sys.setswitchinterval(SWITCH_SECONDS)
@@ -127,6 +130,15 @@ class Links(NoLinks):
 
         async def cut() -> None:
             self._silent.setdefault((source, target), asyncio.Event())
+
+        self._run(cut())
+
+    def strand(self, node: int) -> None:
+        """The connections that this node has now carry nothing any more, not even their end, and `heal` does not change
+        that: its machine is gone. New connections pass, as to a machine that has taken its place."""
+
+        async def cut() -> None:
+            self._strandings[node] += 1
 
         self._run(cut())
 
@@ -220,6 +232,7 @@ class Links(NoLinks):
     async def _pump(self, source: socket.socket, target: socket.socket, way: Way) -> None:
         """One way of a connection, until its source closes. Over a silent link nobody learns of that either."""
         data = b"begin"
+        strandings = [self._strandings[node] for node in way]
         while data:
             try:
                 data = await self._loop.sock_recv(source, PIECE_BYTES_MAX)
@@ -228,6 +241,8 @@ class Links(NoLinks):
             # Even without a delay: nothing else here yields while the sockets are ready.
             await asyncio.sleep(self._delays.get(way[0], 0))
             await self._passage(way)
+            if strandings != [self._strandings[node] for node in way]:
+                await asyncio.Event().wait()
             await self._loop.sock_sendall(target, data)
 
     async def _passage(self, way: Way) -> None:

@@ -32,7 +32,7 @@ SLOWDOWN_MAX = 30
 HISTORIES = "replication::tests::cluster::"
 PROVOKED = "provoked::"
 LEADER = "core/src/replication/leader.rs"
-FOLLOWING = "server/src/replication/following.rs"
+FOLLOWING = "server/src/replication/steps.rs"
 PARTITION = "core/src/partition/mod.rs"
 
 # Tells both crates which mistake to make.
@@ -135,7 +135,7 @@ MISTAKES = {
     7: Mistake(
         "a follower cuts its log at its high watermark",
         [Edit(
-            FOLLOWING, "                truncation_point(machine.epochs(), machine.log_end(), leader_end)\n",
+            FOLLOWING, "        truncation_point(machine.epochs(), machine.log_end(), leader_end)\n",
             "                let point = truncation_point(machine.epochs(), machine.log_end(), leader_end);\n"
             "                if corelane_core::planted(7) { machine.high_watermark() } else { point }\n",
         ), Edit(
@@ -163,8 +163,8 @@ MISTAKES = {
     9: Mistake(
         "a log that is cut keeps its leader epochs",
         [Edit(
-            PARTITION, "        self.log_start = before.log_start.min(self.log_end);\n",
-            "        self.log_start = before.log_start.min(self.log_end);\n"
+            PARTITION, "        self.log_start = before.log_start.clamp(first, self.log_end);\n",
+            "        self.log_start = before.log_start.clamp(first, self.log_end);\n"
             "        if crate::planted(9) {\n            self.epochs.clone_from(&before.epochs);\n        }\n",
         )],
         "a_leader_epoch_that_is_forgotten",

@@ -261,12 +261,15 @@ impl Partition {
     /// Goes on from the machine before, whose log was opened again from the same files: the settings, the log's start and
     /// what is on the device are as they are there now, not as they were when the opening began. A sync may have ended
     /// meanwhile, and readers may have seen what it covered.
+    ///
+    /// A follower may have cut its log, or begun it anew further on. So each offset is kept within the files.
     pub fn go_on_from(&mut self, before: &Self) {
         self.settings = before.settings.clone();
-        self.log_start = before.log_start.min(self.log_end);
+        let first = self.log_start;
+        self.log_start = before.log_start.clamp(first, self.log_end);
         self.epochs.advance_to(self.log_start);
-        self.replicated = before.replicated.map(|replicated| replicated.min(self.log_end));
-        if before.durable.offset <= self.written.offset {
+        self.replicated = before.replicated.map(|replicated| replicated.clamp(self.log_start, self.log_end));
+        if (first..=self.written.offset).contains(&before.durable.offset) {
             self.durable = before.durable;
         }
     }

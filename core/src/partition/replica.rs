@@ -37,6 +37,11 @@ impl Partition {
         }
     }
 
+    /// Forgets the leader epochs that begin at `offset` or later. A follower's log has no records there.
+    pub fn truncate_epochs(&mut self, offset: Offset) {
+        self.epochs.truncate_to(offset);
+    }
+
     /// Who leads.
     #[must_use]
     pub fn leadership(&self) -> Leadership {

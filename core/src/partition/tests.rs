@@ -95,6 +95,30 @@ fn a_machine_that_goes_on_from_another_shows_no_less() {
 }
 
 #[test]
+fn a_log_that_begins_anew_has_no_offset_below_its_segment() {
+    for flush_messages in [1, i64::MAX] {
+        let mut before = empty(settings(flush_messages));
+        admitted(&mut before, &batch(5));
+        before.wrote();
+        before.synced(before.sync_target().unwrap());
+        before.set_replicated(Offset(5));
+        let start = Offset(18);
+        let recovered = Recovered {
+            segments: vec![Segment::new(start, NOW)],
+            index: IndexBuilder::new(start, settings(1).index),
+            log_start: start,
+            log_end: start,
+            durable: before.durable(),
+            producers: ProducerStates::new(),
+            epochs: LeaderEpochs::default(),
+        };
+        let mut after = Partition::new(settings(flush_messages), Leadership::Theirs(LeaderEpoch(4)), recovered, 0);
+        after.go_on_from(&before);
+        assert_eq!([after.log_start(), after.high_watermark(), after.durable()], [start; 3]);
+    }
+}
+
+#[test]
 fn a_plain_topic_shows_and_acknowledges_what_is_written() {
     let mut partition = empty(settings(i64::MAX));
     let first = admitted(&mut partition, &batch(3));

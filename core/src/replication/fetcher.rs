@@ -3,7 +3,7 @@
 //! The caller repeats: send the [next request](Fetcher::next_request), hand in its response, perform the steps that come
 //! out, and report each with [`performed`](Fetcher::performed), [`retry`](Fetcher::retry) or [`stop`](Fetcher::stop). One
 //! request is in flight at a time. A partition is left out of the requests until its step is reported, because its next
-//! fetch offset tells the leader what is stored here.
+//! fetch offset tells the leader what is stored here. The other partitions go on meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,7 @@ use super::PartitionKey;
 use super::follower_log::{FollowerLog, LeaderOffsets};
 use super::follower_session::{FollowerSession, Wanted};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex};
+use crate::limits::REPLICA_STEP_WAIT_MS_MAX;
 use crate::log::epochs::EpochEnd;
 use crate::metadata::BrokerEpoch;
 use crate::protocol::messages::fetch_request::ReplicaState;
@@ -138,6 +139,8 @@ pub struct Fetcher {
     /// Partitions about which the leader is asked with ListOffsets.
     listing: BTreeSet<PartitionKey>,
     resting: BTreeSet<(Monotonic, PartitionKey)>,
+    /// Number of partitions whose steps have not been reported.
+    performing: usize,
     /// Partitions that are left out of requests for now.
     held_back: BTreeSet<PartitionKey>,
     /// The whole connection rests until then.
@@ -157,6 +160,7 @@ impl Fetcher {
             changed: BTreeSet::new(),
             listing: BTreeSet::new(),
             resting: BTreeSet::new(),
+            performing: 0,
             held_back: BTreeSet::new(),
             retry_at: None,
             in_flight: None,
@@ -239,6 +243,14 @@ impl Fetcher {
         }
     }
 
+    /// The log begins at another offset, because of its own retention. The leader learns of it with the next fetch.
+    pub fn set_log_start(&mut self, partition: PartitionKey, start: Offset) {
+        if let Some(followed) = self.partitions.get_mut(&partition).filter(|followed| followed.log.start != start) {
+            followed.log.start = start;
+            self.changed.insert(partition);
+        }
+    }
+
     /// A step failed in a way that may pass, such as on damaged records: the partition is asked for again after a while.
     pub fn retry(&mut self, partition: PartitionKey, leader_epoch: LeaderEpoch, at: Monotonic) {
         if self.is_current(partition, leader_epoch) {
@@ -280,8 +292,10 @@ impl Fetcher {
     fn fetch(&mut self) -> ReplicaRequest {
         let settings = &self.settings;
         let version = fetch_version(settings.metadata_version);
+        // A partition whose step ends meanwhile can only join the next request.
+        let wait_ms_max = if self.performing > 0 { REPLICA_STEP_WAIT_MS_MAX.into() } else { i32::MAX };
         let mut request = FetchRequest {
-            max_wait_ms: settings.wait_ms_max,
+            max_wait_ms: settings.wait_ms_max.min(wait_ms_max),
             min_bytes: settings.bytes_min,
             max_bytes: settings.bytes_max,
             ..FetchRequest::default()
@@ -331,9 +345,15 @@ impl Fetcher {
 
     /// No response came, or none that could be decoded.
     pub fn failed(&mut self, now: Monotonic) {
+        self.disconnected();
+        self.retry_at = Some(now.plus_ms(self.settings.backoff_ms));
+    }
+
+    /// The caller has given up the connection and any request on it. The next request may leave at once, on a new one.
+    pub fn disconnected(&mut self) {
         self.in_flight = None;
         self.session.begin_anew();
-        self.retry_at = Some(now.plus_ms(self.settings.backoff_ms));
+        self.retry_at = None;
     }
 
     /// Takes the response to a Fetch apart.
@@ -487,11 +507,14 @@ impl Fetcher {
         if let Phase::Resting(at) = followed.phase {
             self.resting.remove(&(at, partition));
         }
-        followed.phase = phase;
+        if std::mem::replace(&mut followed.phase, phase) == Phase::Performing {
+            self.performing = self.performing.saturating_sub(1);
+        }
         match phase {
             Phase::Resting(at) => drop(self.resting.insert((at, partition))),
             Phase::ListingEnd | Phase::ListingStart => drop(self.listing.insert(partition)),
-            Phase::Fetching | Phase::Performing | Phase::Stopped => {}
+            Phase::Performing => self.performing = self.performing.saturating_add(1),
+            Phase::Fetching | Phase::Stopped => {}
         }
     }
 }

@@ -4,11 +4,13 @@
 //! | --- | --- |
 //! | [`leading`] | what this shard knows of the followers of its partitions; changes of in-sync replicas (ISR) |
 //! | `following` | fetches from the leaders of its other partitions |
-//! | [`throttling`] | keeps both to the rates that are set while replicas are moved |
-//! | [`roles`] | the state of both |
+//! | `steps` | appends what was fetched, and cuts logs |
+//! | [`throttling`] | keeps leaders and followers to the rates that are set while replicas are moved |
+//! | [`roles`] | the state of leaders and followers |
 //!
 //! A partition changes its role when the metadata say so, in this order: it stops fetching, its log takes over the new
-//! leadership, and only then is it led or fetched again. Each shard replicates the partitions that it owns.
+//! leadership, and only then is it led or fetched again. Each shard replicates the partitions that it owns. A log that is
+//! being cut takes over its new leadership when the cut has ended; the metadata do not wait for that.
 //!
 //! | a record with acks=all | in memory | on the leader | on a follower | who was told |
 //! | --- | --- | --- | --- | --- |
@@ -23,4 +25,5 @@
 mod following;
 pub(crate) mod leading;
 pub(crate) mod roles;
+mod steps;
 pub(crate) mod throttling;

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use corelane_core::base::NodeId;
+use corelane_core::base::{NodeId, Offset};
 use corelane_core::replication::{Fetcher, IsrChange, IsrRequests, LeaderReplicas};
 
 use crate::storage::PartitionKey;
@@ -62,16 +62,42 @@ impl Leading {
 #[derive(Default)]
 pub(crate) struct Following {
     pub(super) leaders: RefCell<BTreeMap<NodeId, Rc<Leader>>>,
+    /// Partitions that take over a new leadership once the cut of their log has ended.
+    pub(crate) awaiting_cut: RefCell<BTreeSet<PartitionKey>>,
 }
 
 /// A broker that leads partitions of this shard.
 pub(super) struct Leader {
     pub(super) id: NodeId,
     pub(super) fetcher: RefCell<Fetcher>,
-    /// Raised when its partitions have changed.
+    /// Raised when its partitions have changed, and when a step that had to wait has ended.
     pub(super) changed: Signal,
     /// It has said that this broker lacks a right.
     pub(super) is_forbidden: Cell<bool>,
+    /// Partitions that make no progress, of which the broker's log has said why.
+    pub(super) warned: RefCell<BTreeSet<PartitionKey>>,
+    /// Bytes of the responses that have appends in progress.
+    pub(super) unstored_bytes: Cell<usize>,
+}
+
+impl Leader {
+    pub(super) fn new(id: NodeId, fetcher: Fetcher) -> Self {
+        Self {
+            id,
+            fetcher: RefCell::new(fetcher),
+            changed: Signal::default(),
+            is_forbidden: Cell::new(false),
+            warned: RefCell::default(),
+            unstored_bytes: Cell::new(0),
+        }
+    }
+
+    /// Waits until a condition holds that can only change with its partitions or their steps.
+    pub(super) async fn until(&self, holds: impl Fn() -> bool) {
+        while !holds() {
+            self.changed.next().await;
+        }
+    }
 }
 
 impl Following {
@@ -80,10 +106,18 @@ impl Following {
         self.leaders.borrow().values().any(|leader| leader.fetcher.borrow().follows(key))
     }
 
+    /// Has the leader of a partition learn where the log here begins. It sends consumers only to replicas that have their offset.
+    pub(crate) fn set_log_start(&self, key: PartitionKey, start: Offset) {
+        for leader in self.leaders.borrow().values() {
+            leader.fetcher.borrow_mut().set_log_start(key, start);
+        }
+    }
+
     /// Stops fetching a partition.
     pub(crate) fn unfollow(&self, key: PartitionKey) {
         for leader in self.leaders.borrow().values() {
             leader.fetcher.borrow_mut().unfollow(key);
+            leader.warned.borrow_mut().remove(&key);
             leader.changed.raise();
         }
     }

@@ -21,12 +21,17 @@ pub(crate) async fn retain<S: ShardSys>(shard: Rc<Shard<S>>) {
     shard.sys.sleep_until(shard.sys.now().plus_ms(initial_delay_ms)).await;
     while !shard.stopping.get() {
         for log in shard.partitions.all() {
-            if let Err(error) = log.apply_retention().await {
-                tracing::warn!(target: loggers::LOG_CARE, partition = %log.name, %error, "old segments could not be deleted");
-            }
+            retain_log(&shard, &log).await;
         }
         shard.sys.sleep_until(shard.sys.now().plus_ms(retention_interval_ms)).await;
     }
+}
+
+async fn retain_log<S: ShardSys>(shard: &Shard<S>, log: &Rc<PartitionLog<S>>) {
+    if let Err(error) = log.apply_retention().await {
+        tracing::warn!(target: loggers::LOG_CARE, partition = %log.name, %error, "old segments could not be deleted");
+    }
+    shard.following.set_log_start(log.key, log.machine.borrow().log_start());
 }
 
 /// Compacts what is to be compacted, the dirtiest log first.
@@ -52,7 +57,10 @@ async fn clean_dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, care: &LogCare) -> bo
         key_load: care.key_load,
         bytes_per_second: care.bytes_per_second,
     };
-    match log.clean(dirty.cleanable.end, limits).await {
+    let cleaned = log.clean(dirty.cleanable.end, limits).await;
+    // Retention passes over a log that is being cleaned.
+    retain_log(shard, &log).await;
+    match cleaned {
         Ok(was_cleaned) => was_cleaned,
         Err(error) => {
             tracing::warn!(target: loggers::LOG_CARE, partition = %log.name, %error, "log could not be cleaned");

@@ -165,6 +165,9 @@ impl<S: ShardSys> Shard<S> {
             self.following.unfollow(key);
             // A coordinator belongs to one leader epoch: others may have decided in between.
             self.stop_coordinating(&log);
+            if log.is_being_cut() {
+                return self.take_role_after_cut(log);
+            }
             let written = log.set_leadership(leadership).await;
             let is_delayed = log.machine.borrow().leadership() != leadership;
             let mut delayed = self.leading.delayed.borrow_mut();
@@ -190,6 +193,23 @@ impl<S: ShardSys> Shard<S> {
                 }
             }
         }
+    }
+
+    /// Has a log take over its place once its cut has ended. A cut may read a whole segment, and other partitions must not wait.
+    fn take_role_after_cut(self: &Rc<Self>, log: Rc<PartitionLog<S>>) {
+        if !self.following.awaiting_cut.borrow_mut().insert(log.key) {
+            return;
+        }
+        let this = Rc::clone(self);
+        self.sys.spawn("role after cut", async move {
+            log.cuts_ended().await;
+            let _guard = this.publishing.lock().await;
+            this.following.awaiting_cut.borrow_mut().remove(&log.key);
+            let catalog = this.catalog();
+            if let Some(topic) = catalog.topic_by_id(log.key.topic).filter(|_| !this.stopping.get()) {
+                this.take_role(&catalog, log.key, topic).await;
+            }
+        });
     }
 
     /// Has a partition that is led here coordinate, if it is of an internal topic and does not yet.

@@ -59,7 +59,7 @@ pub(crate) struct DirtyLog {
 
 /// The reason why a pass ended early.
 pub(super) enum PassError {
-    /// The log no longer serves, or is no longer compacted. A later pass begins anew.
+    /// The log no longer serves, is no longer compacted, or has to be cut. A later pass begins anew.
     Interrupted,
     /// The log is damaged, and every pass would fail.
     Damaged(CleaningError),
@@ -80,11 +80,18 @@ pub(super) struct CleaningState {
     retry_at: Cell<Monotonic>,
     /// A pass found the log damaged.
     is_damaged: Cell<bool>,
+    /// A pass holds the maintenance mutex, or waits for it.
+    is_running: Cell<bool>,
 }
 
 impl CleaningState {
     pub(super) fn new(cleaned_to: Option<Offset>, now: Monotonic) -> Self {
-        Self { cleaned_to: Cell::new(cleaned_to), retry_at: Cell::new(now), is_damaged: Cell::new(false) }
+        Self {
+            cleaned_to: Cell::new(cleaned_to),
+            retry_at: Cell::new(now),
+            is_damaged: Cell::new(false),
+            is_running: Cell::new(false),
+        }
     }
 
     pub(super) fn cleaned_to(&self) -> Option<Offset> {
@@ -94,6 +101,15 @@ impl CleaningState {
     /// Counts the whole log as not cleaned.
     pub(super) fn restart(&self) {
         self.cleaned_to.set(None);
+    }
+
+    /// Counts the records from `offset` on as not cleaned: after a cut, others will stand there.
+    pub(super) fn lower_to(&self, offset: Offset) {
+        self.cleaned_to.set(self.cleaned_to.get().map(|cleaned_to| cleaned_to.min(offset)));
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.is_running.get()
     }
 
     fn may_begin(&self, now: Monotonic) -> bool {
@@ -213,6 +229,13 @@ impl<S: Sys> PartitionLog<S> {
     /// # Errors
     /// The disk fails. The log is as before, or partly cleaned.
     pub(crate) async fn clean(self: &Rc<Self>, end: Offset, limits: CleaningLimits) -> io::Result<bool> {
+        self.cleaning.is_running.set(true);
+        let cleaned = self.lock_and_clean(end, limits).await;
+        self.cleaning.is_running.set(false);
+        cleaned
+    }
+
+    async fn lock_and_clean(self: &Rc<Self>, end: Offset, limits: CleaningLimits) -> io::Result<bool> {
         let _guard = self.maintenance.lock().await;
         let Some(cleanable) = self.cleanable_below(end) else { return Ok(false) };
         match self.run_pass(cleanable, limits).await {
@@ -270,10 +293,11 @@ impl<S: Sys> PartitionLog<S> {
         Ok(())
     }
 
-    /// Fails if the pass must end because the log no longer serves or is no longer compacted.
+    /// Fails if the pass must end because the log no longer serves, is no longer compacted, or has to be cut.
     fn check_interrupted(&self) -> Result<(), PassError> {
         let is_compacted = self.machine.borrow().settings().compaction.is_some();
-        if is_compacted && self.state.get() == State::Serving { Ok(()) } else { Err(PassError::Interrupted) }
+        let may_go_on = is_compacted && self.state.get() == State::Serving && !self.is_being_cut();
+        if may_go_on { Ok(()) } else { Err(PassError::Interrupted) }
     }
 
     /// The first pass: finds the last offset of each key.

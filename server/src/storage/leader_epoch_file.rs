@@ -54,7 +54,13 @@ impl LeaderEpochFile {
     /// Where the first of these epochs begins that the file lacks, if it lacks one.
     fn lacks_from(&self, epochs: &LeaderEpochs) -> Option<Offset> {
         let known = self.contents.borrow();
-        let lacks = |entry: &&EpochEntry| !known.entries().contains(entry);
+        // The first epoch begins later once the log's start has moved. A start moves it there too.
+        let first = epochs.entries().first();
+        let covers = |known: &EpochEntry, entry: &EpochEntry| {
+            known == entry
+                || (Some(entry) == first && known.epoch == entry.epoch && known.start_offset < entry.start_offset)
+        };
+        let lacks = |entry: &&EpochEntry| !known.entries().iter().any(|known| covers(known, entry));
         epochs.entries().iter().find(lacks).map(|entry| entry.start_offset)
     }
 }
@@ -69,6 +75,17 @@ impl<S: Sys> PartitionLog<S> {
         }
         let epochs = self.machine.borrow().epochs().clone();
         self.retry_opening(|| self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone())).await
+    }
+
+    /// Forgets the leader epochs that begin at `offset` or later.
+    pub(super) async fn truncate_leader_epochs(&self, offset: Offset) -> io::Result<()> {
+        let _writing = self.leader_epoch_file.writing.lock().await;
+        let mut epochs = self.machine.borrow().epochs().clone();
+        epochs.truncate_to(offset);
+        // Order: while the file has such an epoch, the leader must find it in each fetch, and send no records.
+        self.retry_opening(|| self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone())).await?;
+        self.machine.borrow_mut().truncate_epochs(offset);
+        Ok(())
     }
 
     /// The recovery point: what is below is on the device, and a start takes it for granted. It learns of an epoch from the file
@@ -88,6 +105,19 @@ mod tests {
     use crate::sys::linux::ShardOptions;
     use crate::sys::tokio::{TokioSys, run_shards};
     use crate::task_sync::all_of;
+
+    /// The file is written some time after the log's start has moved. The recovery point must not fall back meanwhile.
+    #[test]
+    fn a_file_lacks_nothing_when_only_the_start_has_moved() {
+        let mut epochs = LeaderEpochs::default();
+        epochs.assign(LeaderEpoch(1), Offset(0));
+        epochs.assign(LeaderEpoch(2), Offset(10));
+        let file = LeaderEpochFile::new(epochs.clone());
+        epochs.advance_to(Offset(15));
+        assert_eq!(file.lacks_from(&epochs), None);
+        epochs.assign(LeaderEpoch(3), Offset(20));
+        assert_eq!(file.lacks_from(&epochs), Some(Offset(20)));
+    }
 
     /// An election during a sync: if its update failed, the broker would not begin to lead.
     #[test]

@@ -106,7 +106,7 @@ use self::segment_lock::SegmentLock;
 use self::sync::SyncTask;
 use self::transaction_index::TransactionIndexes;
 use self::transaction_verification::TransactionVerification;
-use self::truncation::Cut;
+use self::truncation::{Cut, CutsInProgress};
 use self::unsynced::Unsynced;
 use self::watches::Watches;
 use self::write_batching::WriteBatcher;
@@ -159,6 +159,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     pending: PendingAppends,
     write_failure: WriteFailure,
     cut: Cell<Cut>,
+    cuts_in_progress: CutsInProgress,
     lower_entries: LowerEntries,
 
     files: Rc<LogFiles<S>>,
@@ -177,6 +178,8 @@ pub(crate) struct PartitionLog<S: Sys> {
 
     /// Held by the one task that removes or replaces segments, or reopens or closes the log.
     maintenance: Mutex,
+    /// A task waits for that mutex to remove what lies below the log's start.
+    is_removal_queued: Cell<bool>,
     segment_lock: SegmentLock,
     cleaning: CleaningState,
 

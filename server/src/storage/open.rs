@@ -27,7 +27,7 @@ use super::segments::{path_of, sync_file};
 use super::sync::SyncTask;
 use super::transaction_index::TransactionIndexes;
 use super::transaction_verification::{AskCoordinator, TransactionVerification};
-use super::truncation::Cut;
+use super::truncation::{Cut, CutsInProgress};
 use super::unsynced::{FileSet, Unsynced};
 use super::watches::Watches;
 use super::write_batching::WriteBatcher;
@@ -117,6 +117,7 @@ pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Re
         pending: PendingAppends::default(),
         write_failure: WriteFailure::none(sys.now()),
         cut: Cell::new(Cut::Done),
+        cuts_in_progress: CutsInProgress::default(),
         lower_entries: options.lower_entries,
         files: LogFiles::new(active, active_log),
         open_files: options.open_files,
@@ -130,6 +131,7 @@ pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Re
         transaction_indexes: TransactionIndexes::new(transaction_indexes),
         leader_epoch_file,
         maintenance: Mutex::default(),
+        is_removal_queued: Cell::new(false),
         segment_lock: SegmentLock::default(),
         cleaning: CleaningState::new(cleaned_to, sys.now()),
         watches: Watches::new(options.notify),

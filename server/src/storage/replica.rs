@@ -48,7 +48,8 @@ impl<S: Sys> PartitionLog<S> {
     /// Takes over who leads the partition. The epoch of a new leadership of this node is in the checkpoint file before the
     /// first batch of it is written.
     pub(crate) async fn set_leadership(self: &Rc<Self>, leadership: Leadership) -> io::Result<()> {
-        self.await_cut().await?;
+        self.cuts_ended().await;
+        self.check_cut()?;
         if let Leadership::Ours(epoch) = leadership {
             let mut epochs = self.machine.borrow().epochs().clone();
             epochs.assign(epoch, self.machine.borrow().log_end());

@@ -9,6 +9,9 @@
 //! Segments go one after the other, the oldest first. Each is out of the log on the device before the next one follows, so a
 //! crash leaves a log that begins later, never one with a gap.
 //!
+//! DeleteRecords, and a follower that takes over its leader's start, only do the first step. A task of the log does the others
+//! once no cleaning holds the segments.
+//!
 //! Nothing here needs space, because deleting is a way out when the disk is full. Files are removed without delay then. The
 //! leader epochs are written after the removal, so until then the file may name offsets below the log's start.
 
@@ -52,11 +55,14 @@ pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>)
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Removes the segments that have expired.
+    /// Removes the segments that have expired. Does nothing while the log is cleaned or cut, so that other logs do not wait.
     ///
     /// # Errors
     /// A file could not be examined, renamed or removed; the next call tries again.
     pub(crate) async fn apply_retention(self: &Rc<Self>) -> io::Result<()> {
+        if self.cleaning.is_running() || self.is_being_cut() {
+            return Ok(());
+        }
         let _guard = self.maintenance.lock().await;
         if self.state.get() != State::Serving {
             // A paused log does this itself, each time that it tries to reopen.
@@ -117,17 +123,28 @@ impl<S: Sys> PartitionLog<S> {
         self.remove_segments_below(offset).await
     }
 
-    /// Removes the segments below the log's start in the background.
+    /// Raises the log's start in memory. Segments below it are removed in the background.
+    pub(crate) fn raise_log_start(self: &Rc<Self>, offset: Offset) {
+        self.machine.borrow_mut().advance_log_start(offset);
+        self.remove_deleted_records();
+    }
+
+    /// Removes the segments and leader epochs below the log's start in the background.
     fn remove_deleted_records(self: &Rc<Self>) {
-        // Whatever holds the maintenance mutex, or takes it next, removes them otherwise.
-        if self.machine.borrow().removable().is_none() || self.maintenance.is_locked() {
+        if self.is_removal_queued.replace(true) {
             return;
         }
         let this = Rc::clone(self);
         self.sys.spawn("remove deleted records", async move {
+            let _guard = this.maintenance.lock().await;
+            this.is_removal_queued.set(false);
+            // The directory of a closed log may belong to another topic by now.
+            if matches!(this.state.get(), State::Fenced | State::Closed) {
+                return;
+            }
             let start = this.machine.borrow().log_start();
-            if let Err(error) = this.advance_log_start(start).await {
-                tracing::warn!(partition = %this.name, %error, "deleted segments could not be removed; tried again");
+            if let Err(error) = this.remove_segments_below(start).await {
+                tracing::warn!(partition = %this.name, %error, "segments or leader epochs below the log's start could not be removed; tried again");
             }
         });
     }

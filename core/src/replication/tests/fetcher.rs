@@ -260,3 +260,40 @@ fn requests_can_be_written_at_every_level_of_metadata_version() {
         request.encode(&mut Writer::new(), version).unwrap();
     }
 }
+
+#[test]
+fn a_slow_step_delays_only_its_partition() {
+    let mut fetcher = fetcher(2);
+    let usual_wait_ms = next_fetch(&mut fetcher, NOW).max_wait_ms;
+    take_over(&mut fetcher, response(7, vec![with_records(0), quiet(1)]), NOW);
+    let without = next_fetch(&mut fetcher, NOW);
+    assert_eq!(asked(&without), (vec![], vec![0]));
+    assert!(without.max_wait_ms < usual_wait_ms, "the partition must not wait long for the next request");
+    fetcher.performed(key(0), EPOCH, log(120));
+    take_over(&mut fetcher, response(7, vec![]), NOW);
+    let with = next_fetch(&mut fetcher, NOW);
+    assert_eq!((asked(&with), with.max_wait_ms), ((vec![(0, 120)], vec![]), usual_wait_ms));
+}
+
+#[test]
+fn the_leader_learns_of_retention_on_an_idle_follower() {
+    let mut fetcher = fetcher(1);
+    next_fetch(&mut fetcher, NOW);
+    take_over(&mut fetcher, response(7, vec![quiet(0)]), NOW);
+    next_fetch(&mut fetcher, NOW);
+    fetcher.set_log_start(key(0), Offset(50));
+    take_over(&mut fetcher, response(7, vec![]), NOW);
+    assert_eq!(next_fetch(&mut fetcher, NOW).topics[0].partitions[0].log_start_offset, 50);
+}
+
+#[test]
+fn a_new_connection_waits_for_nothing_of_the_last_one() {
+    let mut fetcher = fetcher(1);
+    next_fetch(&mut fetcher, NOW);
+    fetcher.disconnected();
+    assert_eq!(asked(&next_fetch(&mut fetcher, NOW)), (vec![(0, 100)], vec![]), "its request was in flight");
+    fetcher.failed(NOW);
+    assert_eq!(fetcher.next_request(NOW), None);
+    fetcher.disconnected();
+    assert_eq!(next_fetch(&mut fetcher, NOW).session_epoch, 0, "it was resting");
+}

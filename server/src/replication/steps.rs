@@ -1,0 +1,228 @@
+//! Performs the steps of a fetcher on the logs of this shard: appends, cuts, and offsets that are taken over.
+//!
+//! Most steps end at once. One that has to wait, for a sync or a cut, goes on beside the fetch loop. Its partition is left out
+//! of the requests until then, so the leader learns of nothing that is not stored, and other partitions are not delayed.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::task::{Context, Waker};
+
+use corelane_core::base::LeaderEpoch;
+use corelane_core::limits::REPLICA_STEP_WAIT_MS_MAX;
+use corelane_core::log::epochs::EpochEnd;
+use corelane_core::partition::Leadership;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::replication::{
+    FollowerLog, FollowerStep, FollowerTask, LeaderOffsets, split_records, truncation_point,
+};
+
+use super::roles::Leader;
+use crate::cluster::access::{RIGHTS, lacks_right};
+use crate::shard::{Shard, ShardSys};
+use crate::storage::{PartitionLog, State};
+use crate::task_sync::first_of;
+
+/// What the next fetch says of a log.
+pub(super) fn state_of<S: ShardSys>(log: &PartitionLog<S>) -> FollowerLog {
+    let machine = log.machine.borrow();
+    let last_epoch = machine.epochs().latest().map_or(LeaderEpoch::NONE, |last| last.epoch);
+    FollowerLog { start: machine.log_start(), end: machine.log_end(), last_epoch }
+}
+
+/// Counts the records of a response as not stored. They share one buffer, which lives until the last append has ended.
+struct Unstored {
+    leader: Rc<Leader>,
+    bytes: usize,
+}
+
+impl Unstored {
+    fn new(leader: &Rc<Leader>, tasks: &[FollowerTask]) -> Self {
+        let bytes = tasks.iter().map(record_bytes).sum();
+        leader.unstored_bytes.set(leader.unstored_bytes.get() + bytes);
+        Self { leader: Rc::clone(leader), bytes }
+    }
+}
+
+impl Drop for Unstored {
+    fn drop(&mut self) {
+        self.leader.unstored_bytes.set(self.leader.unstored_bytes.get() - self.bytes);
+    }
+}
+
+fn record_bytes(task: &FollowerTask) -> usize {
+    if let FollowerStep::Append { records, .. } = &task.step { records.len() } else { 0 }
+}
+
+/// Begins the steps of one response, and waits a moment for them, so that their partitions are in the next request.
+pub(super) async fn perform_all<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Rc<Leader>, tasks: Vec<FollowerTask>) {
+    let unstored = Rc::new(Unstored::new(leader, &tasks));
+    let unfinished = Rc::new(Cell::new(tasks.len()));
+    for task in tasks {
+        let unstored = (record_bytes(&task) > 0).then(|| Rc::clone(&unstored));
+        let (this, from, unfinished) = (Rc::clone(shard), Rc::clone(leader), Rc::clone(&unfinished));
+        let mut step = Box::pin(async move {
+            perform(&this, &from, task).await;
+            drop(unstored);
+            unfinished.set(unfinished.get() - 1);
+        });
+        // Order: the step begins while the partition is followed. A change of leader then finds its append or its cut.
+        if step.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            let leader = Rc::clone(leader);
+            shard.sys.spawn("replica step", async move {
+                step.await;
+                leader.changed.raise();
+            });
+        }
+    }
+    if unfinished.get() > 0 {
+        let timeout = shard.sys.sleep_until(shard.sys.now().plus_ms(REPLICA_STEP_WAIT_MS_MAX.into()));
+        first_of(leader.until(|| unfinished.get() == 0), timeout).await;
+    }
+}
+
+/// Performs a step on the log of a partition, and reports it to the fetcher.
+async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: FollowerTask) {
+    let FollowerTask { partition: key, leader_epoch, step } = task;
+    let Some(log) = shard.partitions.get(key).filter(|log| is_followed(log, leader_epoch)) else { return };
+    let performed = match step {
+        FollowerStep::Append { from, records, offsets } => {
+            // A log that was opened again after a failed write may end elsewhere.
+            let end = log.machine.borrow().log_end();
+            let appended = if from == end {
+                append(shard, &log, leader_epoch, records, offsets).await
+            } else {
+                Err(format!("the log ends at offset {end}, and was fetched from {from}"))
+            };
+            appended.map_err(|why| format!("fetched records could not be stored: {why}"))
+        }
+        FollowerStep::TakeOver(offsets) => {
+            take_over(&log, offsets);
+            Ok(())
+        }
+        FollowerStep::Truncate(leader_end) => truncate(&log, leader_end).await,
+        FollowerStep::BeginAnew(offset) => {
+            tracing::info!(partition = %log.name, %offset, "begun anew: the leader has nothing before that any more");
+            let begun = log.begin_anew(offset).await;
+            begun.map_err(|error| format!("the log could not begin anew at offset {offset}: {error}"))
+        }
+        FollowerStep::Refused(error) => return note_refusal(leader, &log, error),
+    };
+    let mut fetcher = leader.fetcher.borrow_mut();
+    fetcher.performed(key, leader_epoch, state_of(&log));
+    let Err(error) = performed else {
+        leader.warned.borrow_mut().remove(&key);
+        return;
+    };
+    if matches!(log.state(), State::Fenced | State::Closed) {
+        fetcher.stop(key, leader_epoch);
+    } else {
+        fetcher.retry(key, leader_epoch, shard.sys.now().plus_ms(shard.fetcher_settings().backoff_ms));
+    }
+    // A stop, a deletion of the topic and an election are no failures.
+    let is_wanted = log.state() != State::Closed && is_followed(&log, leader_epoch) && fetcher.follows(key);
+    if is_wanted && leader.warned.borrow_mut().insert(key) {
+        tracing::warn!(partition = %log.name, leader = %leader.id, %error, "replica cannot follow its leader");
+    }
+}
+
+/// Whether the metadata have named no other leader since the request.
+fn is_followed<S: ShardSys>(log: &PartitionLog<S>, leader_epoch: LeaderEpoch) -> bool {
+    log.machine.borrow().leadership() == Leadership::Theirs(leader_epoch)
+}
+
+async fn append<S: ShardSys>(
+    shard: &Rc<Shard<S>>,
+    log: &Rc<PartitionLog<S>>,
+    leader_epoch: LeaderEpoch,
+    records: bytes::Bytes,
+    offsets: LeaderOffsets,
+) -> Result<(), String> {
+    let records = split_records(records, offsets, state_of(log), leader_epoch).map_err(|fault| fault.to_string())?;
+    if let Some(offset) = records.begin_anew {
+        log.begin_anew(offset).await.map_err(|error| error.to_string())?;
+    }
+    let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();
+    log.append_replicated(records.batches).await.map_err(|error| error.message)?;
+    shard.count_received(log.key, bytes);
+    log.traffic.add(|it| &it.replication_bytes_in, bytes as u64);
+    if is_followed(log, leader_epoch) {
+        take_over(log, offsets);
+    }
+    Ok(())
+}
+
+/// Takes over the leader's high watermark and log start.
+fn take_over<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
+    let offsets = offsets.taken_over(state_of(log));
+    log.set_replicated(offsets.high_watermark);
+    if offsets.log_start > log.machine.borrow().log_start() {
+        log.raise_log_start(offsets.log_start);
+    }
+}
+
+/// Cuts the log to where it agrees with the leader's. A cut that changes nothing fails, because the next fetch would get the same
+/// answer at once.
+async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) -> Result<(), String> {
+    let before = state_of(log);
+    let to = {
+        let machine = log.machine.borrow();
+        truncation_point(machine.epochs(), machine.log_end(), leader_end)
+    };
+    tracing::info!(partition = %log.name, offset = %to, end = %before.end, "cut back to where the leader's log agrees");
+    let cut = if to < before.start { log.begin_anew(to).await } else { log.truncate_to(to).await };
+    cut.map_err(|error| format!("the log could not be cut at offset {to}: {error}"))?;
+    if state_of(log) == before {
+        let EpochEnd { epoch, end_offset } = leader_end;
+        return Err(format!(
+            "the leader asks for a cut that changes nothing: its epoch {epoch} ends at offset {end_offset}, and this log ends \
+             at offset {} in epoch {}",
+            before.end, before.last_epoch
+        ));
+    }
+    Ok(())
+}
+
+/// Says once why a leader refuses a partition, unless that passes by itself.
+fn note_refusal<S: ShardSys>(leader: &Leader, log: &PartitionLog<S>, error: ErrorCode) {
+    let (partition, name) = (&log.name, error.name());
+    if lacks_right(error) {
+        if !leader.is_forbidden.replace(true) {
+            tracing::warn!(%partition, leader = %leader.id, error = name, "leader does not let this broker fetch; {RIGHTS}");
+        }
+    } else if let Some(why) = explain_refusal(error)
+        && leader.warned.borrow_mut().insert(log.key)
+    {
+        tracing::warn!(%partition, leader = %leader.id, error = name, "replica cannot follow its leader: {why}");
+    } else {
+        tracing::debug!(%partition, %error, "leader refuses to answer");
+    }
+}
+
+/// What an operator needs to know of a refusal. `None` if one of the two brokers only has older metadata than the other.
+fn explain_refusal(error: ErrorCode) -> Option<&'static str> {
+    match error {
+        ErrorCode::NOT_LEADER_OR_FOLLOWER
+        | ErrorCode::FENCED_LEADER_EPOCH
+        | ErrorCode::UNKNOWN_LEADER_EPOCH
+        | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+        | ErrorCode::UNKNOWN_TOPIC_ID
+        | ErrorCode::INCONSISTENT_TOPIC_ID => None,
+        ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => Some(
+            "the records that it needs are only in tiered storage, which Corelane cannot read; move this replica to a broker \
+             of Apache Kafka",
+        ),
+        _ => Some("the leader answers with an error; its log may name the cause"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_lasting_refusals_are_explained() {
+        assert!(explain_refusal(ErrorCode(109)).is_some_and(|why| why.contains("tiered storage")));
+        assert!(explain_refusal(ErrorCode::KAFKA_STORAGE_ERROR).is_some());
+        assert_eq!(explain_refusal(ErrorCode::UNKNOWN_LEADER_EPOCH), None);
+    }
+}

@@ -1,0 +1,279 @@
+"""Do followers leave to leaders what is theirs, and does one slow partition, cleaning or peer delay only itself?"""
+
+import fcntl
+import os
+import signal
+import time
+from contextlib import contextmanager
+
+import pytest
+
+from harness.batch import small
+from harness.cluster import Cluster
+from harness.errors import (
+    ELECTION_NOT_NEEDED,
+    LEADER_NOT_AVAILABLE,
+    NOT_LEADER_OR_FOLLOWER,
+    OFFSET_NOT_AVAILABLE,
+    REQUEST_TIMED_OUT,
+)
+from harness.session import PRODUCE_VERSION, Session
+from harness.waiting import until
+
+CLUSTERS = ["corelane"]
+ASKS_KAFKA = False
+HOUR_MS = 3_600_000
+SEGMENT_BYTES = 1 << 20
+LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
+
+
+class UnequalCluster(Cluster):
+    """Only broker 2 applies retention, and its cleaner never ends a pass. It has one shard, the others have two."""
+
+    def settings_of(self, number):
+        if number != 2:
+            return {"log.initial.task.delay.ms": HOUR_MS, "log.cleaner.backoff.ms": HOUR_MS}
+        return {
+            "log.initial.task.delay.ms": 0,
+            "log.retention.check.interval.ms": 50,
+            "log.cleaner.backoff.ms": 50,
+            "log.cleaner.io.max.bytes.per.second": 1,
+        }
+
+
+@pytest.fixture(scope="module")
+def shared_cluster(cluster_kind, cluster_toolbox, tmp_path_factory):
+    cluster = UnequalCluster(tmp_path_factory.mktemp("followers"), [cluster_kind] * 3, cluster_toolbox)
+    try:
+        yield cluster.start()
+    finally:
+        cluster.end()
+
+
+def ask(cluster, number, question, *arguments, **how):
+    """Calls a method of `Session` on a broker."""
+    with Session(cluster.brokers[number].address) as session:
+        return getattr(session, question)(*arguments, **how)
+
+
+def produce(cluster, number, topic, value=b"value", acks=-1, **fields):
+    assert ask(cluster, number, "produce", topic, small(value, **fields), acks=acks).error == 0
+
+
+def delete_records(cluster, number, topic, offset):
+    topics = [{"name": topic, "partitions": [{"index": 0, "offset": offset}]}]
+    return ask(cluster, number, "call", "DeleteRecords", 2, topics=topics).topics[0].partitions[0]
+
+
+def elect(cluster, topic, *replicas):
+    """Has the first of the replicas lead. Returns when all brokers have applied that."""
+    order = [{"name": topic, "partitions": [{"index": 0, "replicas": list(replicas)}]}]
+    assert cluster.change("AlterPartitionReassignments", 0, topics=order).topics[0].partitions[0].error == 0
+    answer = cluster.change("ElectLeaders", 2, election_type=0, topics=[{"name": topic, "partitions": [0]}])
+    assert answer.topics[0].partitions[0].error in (0, ELECTION_NOT_NEEDED), answer
+
+
+def folder(cluster, number, topic):
+    return cluster.brokers[number].directory / f"{topic}-0"
+
+
+def test_only_the_leader_deletes_records(cluster):
+    cluster.create_topic("erased", [1, 2, 3])
+    for _ in range(2):
+        produce(cluster, 1, "erased")
+    for follower in (2, 3):
+        until("the follower shows both", lambda number=follower: ask(cluster, number, "fetch", "erased", 1).records)
+        assert delete_records(cluster, follower, "erased", 1).error == NOT_LEADER_OR_FOLLOWER
+        assert ask(cluster, follower, "fetch", "erased", 0).log_start_offset == 0
+    deleted = delete_records(cluster, 1, "erased", 1)
+    assert (deleted.error, deleted.low_watermark) == (0, 1)
+    assert [ask(cluster, number, "fetch", "erased", 1).log_start_offset for number in (1, 2, 3)] == [1, 1, 1]
+
+
+def test_a_former_leader_sends_producers_away(cluster):
+    """Also if too few replicas were in sync when it last led."""
+    cluster.create_topic("former", [1, 2, 3], min_insync_replicas=3)
+    cluster.links.silence(1, 3)
+    produce(cluster, 1, "former", acks=1)
+    cluster.await_isr("former", 1, 2)
+    elect(cluster, "former", 2, 1, 3)
+    assert ask(cluster, 1, "produce", "former", small(b"value")).error == NOT_LEADER_OR_FOLLOWER
+
+
+def test_only_the_partition_with_a_silent_follower_times_out(cluster):
+    cluster.create_topic("partly", [2, 1], [2, 3], min_insync_replicas=2)
+    cluster.links.silence(2, 3)
+    partitions = [{"index": index, "records": small(b"value").encode()} for index in range(2)]
+    topics = [{"name": "partly", "partitions": partitions}]
+    answer = ask(cluster, 2, "call", "Produce", PRODUCE_VERSION, timeout_ms=2_000, topics=topics)
+    assert [partition.error for partition in answer.topics[0].partitions] == [0, REQUEST_TIMED_OUT]
+
+
+def test_a_new_leader_does_not_deny_records_that_it_cannot_show_yet(cluster):
+    now = int(time.time() * 1_000)
+    cluster.create_topic("elected", [1, 2, 3], min_insync_replicas=3)
+    produce(cluster, 1, "elected", base_timestamp=now)
+    until("the next leader shows the first record", lambda: ask(cluster, 2, "fetch", "elected", 0).records)
+    cluster.links.silence(3, 1)
+    cluster.links.silence(3, 2)
+    produce(cluster, 1, "elected", acks=1, base_timestamp=now + 1)
+    until("it has the second", lambda: cluster.log(2, "elected") == cluster.log(1, "elected"))
+    elect(cluster, "elected", 2, 1, 3)
+
+    def listed(timestamp, version=7):
+        answer = ask(cluster, 2, "list_offset", "elected", timestamp, version=version)
+        return answer.error, answer.offset
+
+    assert listed(EARLIEST) == listed(now) == (0, 0)
+    assert listed(LATEST) == listed(now + 1) == listed(MAX_TIMESTAMP) == (OFFSET_NOT_AVAILABLE, -1)
+    assert listed(LATEST, version=4) == listed(now + 1, version=4) == (LEADER_NOT_AVAILABLE, -1)
+    cluster.links.heal()
+    until("the second record is found", lambda: listed(now + 1) == (0, 1))
+
+
+def test_a_consumer_is_not_sent_to_a_follower_that_lacks_its_offset(cluster):
+    cluster.create_topic("expired", [1, 2])
+    produce(cluster, 1, "expired", base_timestamp=1)
+    until("the follower's retention has run", lambda: ask(cluster, 2, "fetch", "expired", 1).log_start_offset == 1)
+    until("the leader serves the record", lambda: ask(cluster, 1, "fetch", "expired", 0, rack_id="rack-2").records)
+    assert ask(cluster, 1, "fetch", "expired", 1, rack_id="rack-2").preferred_read_replica == 2
+
+
+def test_a_cleaning_delays_nothing_else(cluster):
+    cluster.create_topic("beside", [1, 2], min_insync_replicas=2)
+    cluster.create_topic(
+        "cleaned", [1, 2], min_insync_replicas=2, cleanup_policy="compact,delete", segment_bytes=SEGMENT_BYTES
+    )
+    for _ in range(3):
+        produce(cluster, 1, "cleaned", bytes(SEGMENT_BYTES * 2 // 3))
+    # The cleaner writes the recovery point down just before it begins.
+    points = cluster.brokers[2].directory / "recovery-point-offset-checkpoint"
+    until("the follower cleans", lambda: any(f"cleaned 0 {end}\n" in points.read_text() for end in (1, 2, 3)))
+
+    assert delete_records(cluster, 1, "cleaned", 1).error == 0
+    produce(cluster, 1, "beside", base_timestamp=1)
+    until("retention goes on", lambda: ask(cluster, 2, "fetch", "beside", 1).log_start_offset == 1)
+
+    # A leadership without records is cut off again, which ends the cleaning.
+    elect(cluster, "cleaned", 2, 1)
+    elect(cluster, "cleaned", 1, 2)
+    produce(cluster, 1, "cleaned")
+    until("the deleted segment is gone", lambda: not (folder(cluster, 2, "cleaned") / f"{0:020}.log").exists())
+    cluster.delete_topic("cleaned")
+
+
+@contextmanager
+def stalling(path):
+    """A process that opens this new file for writing has to wait, as for a slow disk (fcntl(2), leases). Gives a
+    function that says whether one has tried."""
+    before = signal.signal(signal.SIGIO, signal.SIG_IGN)
+    descriptor = os.open(path, os.O_RDONLY | os.O_CREAT | os.O_EXCL)
+    try:
+        fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_RDLCK)
+        yield lambda: fcntl.fcntl(descriptor, fcntl.F_GETLEASE) == fcntl.F_UNLCK
+        assert path.exists(), "the kernel has ended the lease, so something has waited for it"
+    finally:
+        os.close(descriptor)
+        signal.signal(signal.SIGIO, before)
+
+
+def test_a_slow_cut_delays_neither_other_partitions_nor_metadata(cluster):
+    cluster.create_topic("unhindered", [1, 2], min_insync_replicas=2)
+    cluster.create_topic("stalled", [1, 2], min_insync_replicas=2)
+    produce(cluster, 1, "stalled")
+    elect(cluster, "stalled", 2, 1)
+    with stalling(folder(cluster, 2, "stalled") / "leader-epoch-checkpoint.tmp") as is_stalled:
+        elect(cluster, "stalled", 1, 2)
+        until("the follower cuts its log", is_stalled)
+        produce(cluster, 1, "unhindered")
+        elect(cluster, "stalled", 2, 1)
+        cluster.create_topic("meanwhile", [2, 1])
+    cluster.await_leader("stalled", 2)
+    produce(cluster, 2, "stalled")
+    cluster.await_equal_logs("stalled")
+
+
+@pytest.mark.parametrize("records", [0, 1])
+def test_a_cut_does_not_read_the_segment_from_its_start(cluster, records):
+    """A wrong byte in the first batch shows it: a scan from there would notice."""
+    topic = f"unread-{records}"
+    cluster.create_topic(topic, [1, 2], min_insync_replicas=2)
+    for _ in range(10):
+        produce(cluster, 1, topic, b"v" * 5_000)
+    if records:
+        # A stop leaves a producer snapshot, behind which the producers are read again.
+        cluster.brokers[2].stop()
+        cluster.start_broker(2)
+        cluster.await_isr(topic, 1, 2)
+    with open(folder(cluster, 2, topic) / f"{0:020}.log", "r+b") as segment:
+        os.pwrite(segment.fileno(), b"w", 1_000)
+    elect(cluster, topic, 2, 1)
+    if records:
+        cluster.links.silence(1, 2)
+        produce(cluster, 2, topic, b"lost" * 5_000, acks=1)
+    elect(cluster, topic, 1, 2)
+    cluster.links.heal()
+    until("both have a new record", lambda: ask(cluster, 1, "produce", topic, small(b"new")).error == 0)
+    leaders, followers = cluster.log(1, topic), cluster.log(2, topic)
+    assert followers == leaders[:1_000] + b"w" + leaders[1_001:]
+    assert b"lost" not in followers
+
+
+def test_a_follower_that_begins_anew_forgets_its_leader_epochs(cluster):
+    cluster.create_topic("anew", [1, 3, 2])
+    produce(cluster, 1, "anew")
+    cluster.brokers[2].stop()
+    produce(cluster, 1, "anew")
+    for replicas in ([3, 1, 2], [1, 3, 2]):
+        elect(cluster, "anew", *replicas)
+        for _ in range(2):
+            produce(cluster, replicas[0], "anew")
+    assert delete_records(cluster, 1, "anew", 5).error == 0
+    cluster.start_broker(2)
+    cluster.await_isr("anew", 1, 2, 3)
+    leaders, followers = (folder(cluster, number, "anew") / "leader-epoch-checkpoint" for number in (1, 2))
+    cluster.brokers[2].stop()
+    until("both have the same epochs", lambda: leaders.read_text() == followers.read_text())
+
+
+@pytest.mark.parametrize("how", ["stops", "vanishes"])
+def test_followers_do_not_ask_the_last_run_of_a_leader(cluster, how):
+    """Such a request fails, at once or after half a minute, and the follower then rests."""
+    cluster.create_topic(how, [3, 2], min_insync_replicas=2)
+    produce(cluster, 3, how)
+    if how == "stops":
+        cluster.brokers[3].stop()
+    else:
+        cluster.links.strand(3)
+        cluster.kill(3)
+    until("the follower leads", lambda: cluster.partition(how).leader_id == 2)
+    cluster.start_broker(3)
+    cluster.await_isr(how, 2, 3)
+    output = cluster.brokers[2].log_path
+    before = output.stat().st_size
+    elect(cluster, how, 3, 2)
+    with Session(cluster.brokers[3].address, timeout_seconds=60) as session:
+        until("both have a new record", lambda: session.produce(how, small(b"new")).error == 0)
+    assert b"cannot be fetched" not in output.read_bytes()[before:]
+
+
+def test_a_follower_names_the_address_that_it_cannot_reach(cluster):
+    cluster.create_topic("unreached", [1, 3])
+    address = cluster.brokers[1].settings["advertised.listeners"].rpartition("//")[2]
+    cluster.links.refuse(1, 3)
+    until("the log names it", lambda: f"address={address}" in cluster.brokers[3].log_path.read_text())
+
+
+def test_a_clean_stop_under_load_is_no_failure_to_store(cluster):
+    cluster.create_topic("busy", *[[1, 2]] * 20)
+    output = cluster.brokers[2].log_path
+    before = output.stat().st_size
+    partitions = [{"index": index, "records": small(b"value").encode()} for index in range(20)]
+    topics = [{"name": "busy", "partitions": partitions}]
+    process = cluster.brokers[2].process
+    with Session(cluster.brokers[1].address) as session:
+        process.terminate()
+        while process.poll() is None:
+            session.call("Produce", PRODUCE_VERSION, acks=1, topics=topics)
+    assert process.returncode == 0
+    assert b"could not be stored" not in output.read_bytes()[before:]
