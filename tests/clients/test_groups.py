@@ -14,6 +14,7 @@ from harness.drivers import CLIENTS
 from harness.members import ABILITIES, SESSION_MS, Group
 from harness.records import Record, by_partition
 from harness.topics import create_topic
+from harness.waiting import until
 
 # Kafka's number of a group among what has settings.
 GROUP_RESOURCE = 32
@@ -132,6 +133,13 @@ def committed(broker, group: str, topic: str) -> dict[int, int]:
         consumer.close()
 
 
+def member_count(broker, group: Group) -> int:
+    with Connection(broker.address) as connection:
+        if group.protocol == "consumer":
+            return len(connection.call("ConsumerGroupDescribe", 0, groups=[group.name]).groups[0].members)
+        return len(connection.call("DescribeGroups", 5, groups=[group.name]).groups[0].members)
+
+
 def one_leaves_and_one_crashes(stage: Stage, **how) -> Group:
     """Three members share the partitions; one leaves, one crashes; at every time everything is read, and nothing twice
     that was committed."""
@@ -143,9 +151,9 @@ def one_leaves_and_one_crashes(stage: Stage, **how) -> Group:
     writer.await_read(group)
 
     third.leave()
-    took = group.wait("two members share", lambda: group.settled([first, second], PARTITIONS))
-    # A member that says good-bye is not waited for.
-    assert took < group.session_ms / 1000, f"{took:.1f} s after a clean leave"
+    # A member that says good-bye is not waited for. Its last heartbeat may be half a session old.
+    until("the member has left", lambda: member_count(stage.broker, group) <= 2, group.session_ms / 2000)
+    group.wait("two members share", lambda: group.settled([first, second], PARTITIONS))
     writer.write(300)
     writer.await_read(group)
 

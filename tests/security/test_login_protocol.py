@@ -124,6 +124,7 @@ def short_sessions(module_brokers, broker_kind, tmp_path_factory):
     return module_brokers.shared[name]
 
 
+@pytest.mark.alone
 def test_who_logs_in_anew_stays(short_sessions):
     with short_sessions.connect() as connection:
         begun = time.monotonic()

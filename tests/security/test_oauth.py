@@ -155,6 +155,7 @@ def test_a_client_acts_as_the_token_says(secure, provider):
         assert "different from the token's principal name" in answer.error_message
 
 
+@pytest.mark.alone
 def test_a_session_ends_with_its_token(secure, provider):
     with Connection(secure.address) as connection:
         answer = say(connection, provider.token(seconds=2))

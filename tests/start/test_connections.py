@@ -106,6 +106,7 @@ def impatient(module_brokers, broker_kind):
     return broker
 
 
+@pytest.mark.alone
 def test_idle_connections_are_closed(impatient):
     silent, half = Connection(impatient.address), Connection(impatient.address)
     half.socket.sendall(produce_frame(b"x" * 100_000)[:50_000])

@@ -272,14 +272,18 @@ def test_a_second_signal_ends_it_at_once(corelane, clients, way):
         unread.send("Fetch", 12, max_wait_ms=0, min_bytes=1, max_bytes=1 << 26, topics=[
             {"name": "t", "partitions": [{"index": 0, "fetch_offset": 0, "max_bytes": 1 << 26}]}
         ])
-        time.sleep(0.5)
-        process, broker.process = broker.process, None
-        process.send_signal(signal.SIGTERM)
-        time.sleep(0.5)
+        unread.socket.recv(1, socket.MSG_PEEK)
+        with Connection(broker.address) as idle:
+            idle.call("ApiVersions", 0)
+            process = broker.process
+            process.send_signal(signal.SIGTERM)
+            # The stop has begun.
+            idle.expect_close(ENDS_SECONDS_MAX)
         assert process.poll() is None, "it waits for the answer to be taken"
         process.send_signal(signal.SIGINT)
         # The status tells: a clean stop, some seconds later, has another one. The end itself waits for a sync in progress.
-        assert process.wait(10) == -signal.SIGINT
+        assert process.wait(ENDS_SECONDS_MAX) == -signal.SIGINT
+        broker.process = None
     assert not (broker.directory / ".kafka_cleanshutdown").exists()
     broker.start()
     assert len(clients["confluent-kafka"].consume(broker.address, "t", 0)) == len(large)
