@@ -15,11 +15,13 @@ pub struct Error(Box<Details>);
 struct Details {
     path: String,
     message: String,
+    is_in_reference: bool,
 }
 
 impl Error {
     pub(crate) fn new(message: impl fmt::Display) -> Self {
-        Self(Box::new(Details { path: String::new(), message: format!("{:.MESSAGE_BYTES_MAX$}", message.to_string()) }))
+        let message = format!("{:.MESSAGE_BYTES_MAX$}", message.to_string());
+        Self(Box::new(Details { path: String::new(), message, is_in_reference: false }))
     }
 
     /// Adds the enclosing field or index to the path.
@@ -28,8 +30,12 @@ impl Error {
         self
     }
 
+    /// Names only the innermost reference. A long chain of them would push the reason out of the message.
     pub(crate) fn in_reference(self, name: &str) -> Self {
-        Self::new(format!("in the reference '{name:.80}': {self}"))
+        let mut error =
+            if self.0.is_in_reference { self } else { Self::new(format!("in the reference '{name:.80}': {self}")) };
+        error.0.is_in_reference = true;
+        error
     }
 }
 
@@ -44,7 +50,7 @@ pub(crate) fn prepend(path: &mut String, segment: impl fmt::Display) {
 
 impl fmt::Display for Error {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Details { path, message } = &*self.0;
+        let Details { path, message, .. } = &*self.0;
         if path.is_empty() { out.write_str(message) } else { write!(out, "at {path}: {message}") }
     }
 }

@@ -6,8 +6,9 @@ use std::fmt;
 
 use indexmap::IndexMap;
 
+use crate::Reference;
 use crate::error::{Error, Result, bail, ensure};
-use crate::limits::{DEPTH_MAX, JSON_VALUES_MAX, OUTPUT_BYTES_MAX};
+use crate::limits::{DEPTH_MAX, JSON_VALUES_MAX, OUTPUT_BYTES_MAX, SCHEMA_VALUES_MAX};
 
 pub(crate) type Members = IndexMap<String, Json>;
 
@@ -23,8 +24,21 @@ pub(crate) enum Json {
 
 impl Json {
     pub(crate) fn parse(text: &str) -> Result<Self> {
+        Self::parse_counting(text, &mut 0, JSON_VALUES_MAX)
+    }
+
+    /// A schema and its references, which share one limit.
+    pub(crate) fn parse_schema(text: &str, references: &[Reference]) -> Result<(Self, Vec<Self>)> {
+        let mut values = 0;
+        let mut parse = |text| Self::parse_counting(text, &mut values, SCHEMA_VALUES_MAX);
+        let document = parse(text)?;
+        let others = references.iter().map(|it| parse(&it.text).map_err(|error| error.in_reference(&it.name)));
+        Ok((document, others.collect::<Result<_>>()?))
+    }
+
+    fn parse_counting(text: &str, values: &mut usize, values_max: usize) -> Result<Self> {
         let text = crate::without_bom(text);
-        let mut parser = Parser { rest: text, values: 0 };
+        let mut parser = Parser { rest: text, values, values_max };
         parser.document().map_err(|error| {
             let read = &text[..text.len() - parser.rest.len()];
             let line = read.matches('\n').count() + 1;
@@ -210,7 +224,8 @@ impl Decimal {
 
 struct Parser<'a> {
     rest: &'a str,
-    values: usize,
+    values: &'a mut usize,
+    values_max: usize,
 }
 
 impl Parser<'_> {
@@ -232,8 +247,8 @@ impl Parser<'_> {
 
     fn value(&mut self, depth: usize) -> Result<Json> {
         ensure!(depth < DEPTH_MAX, "the nesting is deeper than the limit of {DEPTH_MAX} levels");
-        self.values += 1;
-        ensure!(self.values <= JSON_VALUES_MAX, "there are more values than the limit of {JSON_VALUES_MAX}");
+        *self.values += 1;
+        ensure!(*self.values <= self.values_max, "there are more values than the limit of {}", self.values_max);
         if self.eat("[") {
             let mut items = Vec::new();
             while !self.eat("]") {

@@ -12,6 +12,8 @@ pub const RECORD_BYTES_MAX: usize = 1 << 20;
 pub const OUTPUT_BYTES_MAX: usize = 16 << 20;
 /// Values in one JSON document.
 pub const JSON_VALUES_MAX: usize = 500_000;
+/// Values in the JSON of a schema and of all its references. Each takes up to 400 bytes once it is parsed.
+pub const SCHEMA_VALUES_MAX: usize = 250_000;
 /// A full name or a URI. Everything inside a scope repeats the scope's name.
 pub const NAME_BYTES_MAX: usize = 512;
 /// Levels of any recursion of ours. They fit into a stack of 2 MiB, also in a debug build.

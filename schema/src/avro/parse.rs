@@ -12,11 +12,7 @@ use crate::limits::{Budget, NAME_BYTES_MAX};
 
 impl Avro {
     pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self> {
-        let documents: Vec<Json> = references
-            .iter()
-            .map(|reference| Json::parse(&reference.text).map_err(|error| error.in_reference(&reference.name)))
-            .collect::<Result<_>>()?;
-        let document = Json::parse(text)?;
+        let (document, documents) = Json::parse_schema(text, references)?;
         let mut parser = Parser::default();
         let mut seen = HashSet::new();
         for (reference, document) in references.iter().zip(&documents) {

@@ -34,12 +34,8 @@ const TYPE_KEYWORDS: [(&str, &[&str]); 4] = [
 
 impl JsonSchema {
     pub(crate) fn parse(text: &str, references: &[Reference]) -> Result<Self> {
-        let document = Json::parse(text)?;
+        let (document, others) = Json::parse_schema(text, references)?;
         check_is_schema(&document)?;
-        let others: Vec<Json> = references
-            .iter()
-            .map(|reference| Json::parse(&reference.text).map_err(|error| error.in_reference(&reference.name)))
-            .collect::<Result<_>>()?;
         let draft = document.get("$schema").and_then(Json::as_str).unwrap_or_default();
         let mut compiler = Compiler { since_2019: draft.contains("/draft/20"), ..Compiler::default() };
         compiler.resolver.add("", &document)?;

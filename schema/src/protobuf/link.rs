@@ -86,7 +86,7 @@ struct Preparation {
 
 impl Preparation {
     fn file(&self, file: &mut FileDescriptorProto) -> Result<()> {
-        let scope_bytes = file.package().len();
+        let scope = file.package().to_owned();
         self.reduce(&mut file.options, None);
         for service in &mut file.service {
             self.reduce(&mut service.options, None);
@@ -94,18 +94,19 @@ impl Preparation {
         }
         file.extension.iter_mut().try_for_each(|field| self.field(field))?;
         file.enum_type.iter_mut().try_for_each(|definition| self.enumeration(definition))?;
-        self.messages(&mut file.message_type, scope_bytes)
+        self.messages(&mut file.message_type, &scope)
     }
 
-    fn messages(&self, messages: &mut [DescriptorProto], scope_bytes: usize) -> Result<()> {
+    fn messages(&self, messages: &mut [DescriptorProto], scope: &str) -> Result<()> {
         messages
             .iter_mut()
-            .try_for_each(|message| self.message(message, scope_bytes).map_err(|error| error.within(message.name())))
+            .try_for_each(|message| self.message(message, scope).map_err(|error| error.within(message.name())))
     }
 
-    fn message(&self, message: &mut DescriptorProto, scope_bytes: usize) -> Result<()> {
-        let name_bytes = scope_bytes + 1 + message.name().len();
-        ensure!(name_bytes <= NAME_BYTES_MAX, "the full name exceeds the limit of {NAME_BYTES_MAX} bytes");
+    fn message(&self, message: &mut DescriptorProto, scope: &str) -> Result<()> {
+        let name = format!("{scope}.{}", message.name());
+        ensure!(name.len() <= NAME_BYTES_MAX, "the full name exceeds the limit of {NAME_BYTES_MAX} bytes");
+        check_kept_option(name.trim_start_matches('.'), message)?;
         let reserved = message.reserved_range.iter().map(|range| (range.start(), range.end() - 1));
         check_ranges(
             reserved.chain(message.extension_range.iter().map(|range| (range.start(), range.end() - 1))).collect(),
@@ -121,7 +122,7 @@ impl Preparation {
         message.field.iter_mut().chain(&mut message.extension).try_for_each(|field| self.field(field))?;
         move_synthetic_oneofs_last(message);
         message.enum_type.iter_mut().try_for_each(|definition| self.enumeration(definition))?;
-        self.messages(&mut message.nested_type, name_bytes)
+        self.messages(&mut message.nested_type, &name)
     }
 
     fn field(&self, field: &mut FieldDescriptorProto) -> Result<()> {
@@ -151,6 +152,25 @@ impl Preparation {
             *options = essential;
         }
     }
+}
+
+/// The library encodes the options that [`link`] keeps by the schema's own definition of them, decodes them by the standard
+/// one, and panics if the two differ. A true copy of descriptor.proto passes: serializers register it as a reference.
+fn check_kept_option(full_name: &str, message: &DescriptorProto) -> Result<()> {
+    let (name, number) = match full_name {
+        "google.protobuf.FieldOptions" => ("packed", 2),
+        "google.protobuf.MessageOptions" => ("map_entry", 7),
+        "google.protobuf.EnumOptions" => ("allow_alias", 2),
+        _ => return Ok(()),
+    };
+    let is_standard = |field: &FieldDescriptorProto| {
+        (field.name(), field.number(), field.label(), field.r#type()) == (name, number, Label::Optional, Type::Bool)
+    };
+    ensure!(
+        message.field.iter().any(is_standard),
+        "{full_name} differs from the message in google/protobuf/descriptor.proto; use another package"
+    );
+    Ok(())
 }
 
 fn is_valid_entry(entry: &DescriptorProto) -> bool {

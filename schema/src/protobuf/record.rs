@@ -6,9 +6,10 @@
 use std::io;
 
 use prost::Message as _;
+use prost_reflect::prost_types::Any;
 use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value};
 
-use super::Protobuf;
+use super::{Protobuf, cost};
 use crate::error::{Error, Result, bail, ensure};
 use crate::limits::{Budget, OUTPUT_BYTES_MAX, PROTOBUF_RECORD_DEPTH_MAX};
 use crate::wire::{read_zigzag, write_zigzag};
@@ -45,8 +46,9 @@ impl Protobuf {
 
     pub(crate) fn decode(&self, mut payload: &[u8]) -> Result<String> {
         let descriptor = self.read_message_type(&mut payload)?;
-        let message = DynamicMessage::decode(descriptor, payload).map_err(Error::new)?;
-        check_fields(&message, &mut Budget::default())?;
+        let mut budget = Budget::default();
+        let message = cost::decode(descriptor, payload, &mut budget)?;
+        check_fields(&message, &mut budget)?;
         let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
         let mut serializer = serde_json::Serializer::with_formatter(BoundedBytes(Vec::new()), BoundedDepth(0));
         message.serialize_with_options(&mut serializer, &options).map_err(Error::new)?;
@@ -66,6 +68,7 @@ impl Protobuf {
         let mut payload = Vec::new();
         write_zigzag(indexes.len() as i64, &mut payload);
         indexes.iter().for_each(|index| write_zigzag((*index).into(), &mut payload));
+        cost::charge_json(descriptor.parent_pool(), json, &mut Budget::default())?;
         let message = DynamicMessage::deserialize(descriptor, &mut serde_json::Deserializer::from_str(json))
             .map_err(Error::new)?;
         check_fields(&message, &mut Budget::default())?;
@@ -77,6 +80,7 @@ impl Protobuf {
 /// The library would drop unknown fields from the JSON, and accept a message without its required fields.
 fn check_fields(message: &DynamicMessage, budget: &mut Budget) -> Result<()> {
     let descriptor = message.descriptor();
+    budget.enter()?;
     budget.spend(descriptor.fields().len() + descriptor.extensions().len())?;
     if let Some(unknown) = message.unknown_fields().next() {
         bail!("the record has a field {} that {} does not declare", unknown.number(), descriptor.full_name())
@@ -84,14 +88,34 @@ fn check_fields(message: &DynamicMessage, budget: &mut Budget) -> Result<()> {
     for field in descriptor.fields().filter(|field| field.is_required()) {
         ensure!(message.has_field(&field), "the required field '{}' is missing", field.name());
     }
-    for (field, value) in message.fields() {
-        let items = value.as_list().unwrap_or(std::slice::from_ref(value));
-        let entries = value.as_map().into_iter().flat_map(|map| map.values());
-        for inner in items.iter().chain(entries).filter_map(Value::as_message) {
-            check_fields(inner, budget).map_err(|error| error.within(field.name()))?;
-        }
+    if let Some(content) = content_of_any(message, budget)? {
+        check_fields(&content, budget)?;
     }
+    for (field, value) in message.fields() {
+        check_value(value, budget).map_err(|error| error.within(field.name()))?;
+    }
+    for (field, value) in message.extensions() {
+        check_value(value, budget).map_err(|error| error.within(field.name()))?;
+    }
+    budget.leave();
     Ok(())
+}
+
+fn check_value(value: &Value, budget: &mut Budget) -> Result<()> {
+    let items = value.as_list().unwrap_or(std::slice::from_ref(value));
+    let entries = value.as_map().into_iter().flat_map(|map| map.values());
+    items.iter().chain(entries).filter_map(Value::as_message).try_for_each(|inner| check_fields(inner, budget))
+}
+
+/// The library decodes the content of an `Any` while it prints it. It is decoded here first, within the budget.
+fn content_of_any(message: &DynamicMessage, budget: &mut Budget) -> Result<Option<DynamicMessage>> {
+    let descriptor = message.descriptor();
+    if descriptor.full_name() != "google.protobuf.Any" {
+        return Ok(None);
+    }
+    let Any { type_url, value } = message.transcode_to().map_err(Error::new)?;
+    let content = type_url.rsplit('/').next().and_then(|name| descriptor.parent_pool().get_message_by_name(name));
+    content.map(|content| cost::decode(content, &value, budget)).transpose()
 }
 
 struct BoundedBytes(Vec<u8>);
@@ -109,7 +133,7 @@ impl io::Write for BoundedBytes {
     }
 }
 
-/// The library decodes the content of an `Any` while it prints it, and begins to count the depth anew each time.
+/// The library begins to count the depth anew in each `Any`.
 struct BoundedDepth(usize);
 
 impl serde_json::ser::Formatter for BoundedDepth {

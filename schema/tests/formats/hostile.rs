@@ -1,12 +1,13 @@
-//! No input may panic, overflow the stack or take unbounded work. Test threads have 2 MiB of stack, as the registry's do.
+//! No input may panic, overflow the stack or take unbounded work. Test threads have 2 MiB of stack, and the registry's have 8.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use corelane_schema::Format::{self, Avro, Json, Protobuf};
 use corelane_schema::Schema;
-use corelane_schema::limits::{DEPTH_MAX, PROTOBUF_DEPTH_MAX};
+use corelane_schema::limits::{DEPTH_MAX, PROTOBUF_DEPTH_MAX, REFERENCES_MAX, SCHEMA_VALUES_MAX};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::RngSeed;
+use prost_reflect::DescriptorPool;
 
 use crate::{assert_refused, backward, parse, quotes, register};
 
@@ -184,4 +185,122 @@ fn shared_definitions_take_no_exponential_time() {
     assert!(backward(&integers, &numbers)[0].starts_with("COMBINED_TYPE_SUBSCHEMAS_CHANGED"));
     assert_refused(integers.encode("1", None), "limit");
     assert!(backward(&doubling(2_000, "null"), &doubling(2_000, "null"))[0].starts_with("NOT_COMPARABLE"));
+}
+
+#[test]
+fn protobuf_that_redefines_options_is_refused() {
+    for body in [
+        "package google.protobuf; message FieldOptions { repeated int32 x = 2 [packed = true]; }",
+        "package google; message protobuf { message FieldOptions { repeated bool packed = 2 [packed = true]; } }",
+        "message google { message protobuf { message FieldOptions { repeated int32 x = 2 [packed = true]; } } }",
+        "package google.protobuf; message MessageOptions { repeated int32 x = 7; map<int32, int32> y = 1; }",
+        "package google.protobuf; message EnumOptions { repeated int32 x = 2; }
+         enum E { option allow_alias = true; A = 0; B = 0; }",
+        "package google.protobuf; message FieldOptions { extensions 2; }
+         extend FieldOptions { repeated int32 x = 2 [packed = true]; }",
+    ] {
+        assert_refused(register(Protobuf, body, &[]), "descriptor.proto");
+        assert_refused(register(Protobuf, "import 'a.proto';", &[("a.proto", body)]), "descriptor.proto");
+    }
+}
+
+#[test]
+fn a_copy_of_descriptor_proto_is_a_schema() {
+    let file = DescriptorPool::global().get_file_by_name("google/protobuf/descriptor.proto").unwrap();
+    let schema = parse(Protobuf, &BASE64_STANDARD.encode(file.encode_to_vec()));
+    assert!(schema.message_names().contains(&"google.protobuf.FieldOptions".to_owned()));
+    schema.formatted("serialized").unwrap();
+}
+
+#[test]
+fn protobuf_records_that_would_take_much_time_or_memory_are_refused() {
+    let wide: String = (10..1_010).map(|number| format!("int32 f{number} = {number};")).collect();
+    let many: String = (2_000..3_000).map(|number| format!("optional int32 e{number} = {number};")).collect();
+    let schema = parse(
+        Protobuf,
+        &format!(
+            "import 'google/protobuf/any.proto'; message M {{ optional W wide = 1; optional google.protobuf.Any any = 2;
+               repeated S small = 3; optional group G = 4 {{ optional W wide = 1; }} extensions 100 to max; }}
+             message W {{ oneof o {{ {wide} }} optional string text = 1; repeated W list = 2; }}
+             message S {{ optional int32 a = 1; }} extend M {{ {many} }}"
+        ),
+    );
+    let decode = |message: Vec<u8>| schema.decode(&[vec![0], message].concat());
+    let any = |inner| field(2, [field(1, b"type.googleapis.com/M".into()), field(2, inner)].concat());
+    let oneofs = |count| field(1, [10 << 3, 1].repeat(count));
+    for record in [
+        oneofs(400_000),
+        any(oneofs(400_000)),
+        [vec![4 << 3 | 3], oneofs(400_000), vec![4 << 3 | 4]].concat(),
+        [0xb8, 0xbb, 0x01, 1].repeat(200_000),
+        field(3, vec![1 << 3, 1]).repeat(250_000),
+        (0..60).fold(field(1, field(1, vec![b'a'; 1_000_000])), |inner, _| any(inner)),
+    ] {
+        assert_refused(decode(record), "steps");
+    }
+    assert!(decode([oneofs(100), field(1, field(1, vec![b'a'; 1_000_000]))].concat()).unwrap().contains("\"f10\":1"));
+    let json = format!("{{'wide':{{'list':[{}{{}}]}}}}", "{'f10':1},".repeat(90_000));
+    assert_refused(schema.encode(&quotes(&json), None), "steps");
+}
+
+/// Each definition is flat and names the one before it, so only the chain is deep.
+#[test]
+fn long_chains_of_names_need_no_stack() {
+    const LINKS: usize = 5_000;
+    let chain = |link: fn(usize, usize) -> String| (1..=LINKS).map(|at| link(at, at - 1)).collect::<String>();
+    let records =
+        chain(|at, next| format!(",{{'type':'record','name':'R{at}','fields':[{{'name':'a','type':'R{next}'}}]}}"));
+    let library = format!("[{{'type':'record','name':'R0','fields':[]}}{records}]");
+    let avro = register(Avro, &format!("'R{LINKS}'"), &[("library", &library)]).unwrap();
+    assert_refused(avro.decode(&[]), "limit");
+    assert_refused(avro.formatted("resolved"), "limit");
+
+    let definitions = chain(|at, next| format!("'{at}':{{'allOf':[{{'$ref':'#/{next}'}}]}},"));
+    let json = parse(Json, &format!("{{{definitions}'0':true,'$ref':'#/{LINKS}'}}"));
+    assert_refused(json.encode("1", None), "limit");
+    for schema in [avro, json] {
+        assert!(backward(&schema, &schema)[0].starts_with("NOT_COMPARABLE"));
+    }
+
+    let messages = chain(|at, next| format!("message M{next} {{ optional M{at} a = 1; }}"));
+    let protobuf = parse(Protobuf, &format!("{messages} message M{LINKS} {{}}"));
+    assert!(backward(&protobuf, &protobuf).is_empty());
+    let record = (0..LINKS).fold(Vec::new(), |inner, _| field(1, inner));
+    assert_refused(protobuf.decode(&[vec![0], record].concat()), "limit");
+}
+
+#[test]
+fn long_chains_of_references_need_no_stack() {
+    let chain = |format, first: &str, link: fn(usize) -> String| {
+        let texts = (0..REFERENCES_MAX).map(|at| (format!("R{at}"), if at == 0 { first.to_owned() } else { link(at) }));
+        let texts: Vec<_> = texts.collect();
+        let references: Vec<_> = texts.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
+        register(format, &link(REFERENCES_MAX), &references)
+    };
+    let record = |at| format!("{{'type':'record','name':'R{at}','fields':[{{'name':'a','type':'R{}'}}]}}", at - 1);
+    assert_refused(chain(Avro, "{'type':'record','name':'R0','fields':[]}", record).unwrap().decode(&[]), "limit");
+    assert_refused(chain(Json, "true", |at| format!("{{'$ref':'R{}'}}", at - 1)).unwrap().encode("1", None), "limit");
+    assert_refused(chain(Protobuf, "message M {}", |at| format!("import 'R{}';", at - 1)), "limit");
+}
+
+#[test]
+fn deep_values_are_refused_in_every_format() {
+    let deep = nested("[", "", "]", 100_000);
+    for (format, text, _) in SAMPLES {
+        assert_refused(parse(format, text).encode(&deep, None), "limit");
+    }
+    assert_refused(parse(Json, "true").decode(deep.as_bytes()), "limit");
+    let list = parse(Avro, "{'type':'record','name':'R','fields':[{'name':'a','type':['null','R']}]}");
+    assert_refused(list.decode(&[2; 100_000]), "limit");
+    let groups = parse(Protobuf, "message M { optional group G = 1 { optional M m = 2; } }");
+    let record = (0..5_000).fold(Vec::new(), |inner, _| [vec![1 << 3 | 3], field(2, inner), vec![1 << 3 | 4]].concat());
+    assert_refused(groups.decode(&[vec![0], record].concat()), "limit");
+}
+
+#[test]
+fn a_schema_and_its_references_share_one_limit_on_values() {
+    let half = format!("{{'type':'string','examples':[{}[]]}}", "[],".repeat(SCHEMA_VALUES_MAX / 2));
+    for format in [Avro, Json] {
+        assert_refused(register(format, &half, &[("half", &half)]), "in the reference 'half'");
+    }
 }
