@@ -9,7 +9,9 @@ from urllib.parse import urlencode
 from console.test_access import routes
 
 MARKUP = "\"'></textarea></title></td><img id=injected src=x onerror=alert(1)><script>alert(1)</script>&amp;"
-FORMULAS = ["=1+1", "+1", "-1", "@SUM(1)", "\t=1", "\r=1"]
+FORMULAS = ["=1+1", "+1", "-1", "@SUM(1)"]
+# Spreadsheets that split at semicolons or tabs begin a cell in the middle of ours.
+SPLIT = {"x;=1+1;": "x;'=1+1;", "\t=1": "'\t'=1", "\r=1": "'\r'=1", 'a",=1\r\n=2': 'a",=1\r\n\'=2'}
 # A value, and what the list shows of it.
 VALUES = {
     MARKUP.encode(): MARKUP,
@@ -60,13 +62,14 @@ def test_hostile_records_stay_text_in_pages(site, tab, topic):
 
 
 def test_exports_are_complete_and_have_no_formulas(site, tab, topic):
-    plain = [MARKUP, 'a",=1\r\n=2', "é" * 40_000]
-    texts = FORMULAS + plain
+    plain = [MARKUP, "é" * 40_000]
+    texts = [*FORMULAS, *SPLIT, *plain]
     site.produce(topic, [{"key": it, "value": it, "headers": {"@h": "1"}, "partition": 0} for it in texts[::-1]])
     tab.open("/messages", topic=topic)
     tab.sees("end reached")
     rows = list(csv.DictReader(io.StringIO(tab.download(tab.button("Export CSV")).decode("utf-8-sig"), newline="")))
-    assert [row["key"] for row in rows] == [row["value"] for row in rows] == [f"'{it}" for it in FORMULAS] + plain
+    guarded = [*(f"'{it}" for it in FORMULAS), *SPLIT.values(), *plain]
+    assert [row["key"] for row in rows] == [row["value"] for row in rows] == guarded
     assert {row["headers"] for row in rows} == {"'@h=1"}
     assert [json.loads(line)["value"] for line in tab.download(tab.button("Export JSON lines")).splitlines()] == texts
 

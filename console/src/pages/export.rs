@@ -1,20 +1,47 @@
 //! Downloads: the listed records as CSV or JSON lines, and the bytes of one key or value.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::io::{self, Write};
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use corelane_core::record::Record;
-use serde_json::Value;
 
 use crate::context::Context;
 use crate::failure::{Failure, Result};
 use crate::format::{self, Size};
 use crate::limits::EXPORT_BYTES_MAX;
-use crate::records::{Decoder, Part, Reader, headers};
-use crate::text::{Text, is_invisible};
+use crate::records::{Content, Decoder, Part, Reader, headers};
+use crate::text::{Text, hex, is_invisible};
 
 const COLUMNS: [&str; 8] = ["partition", "offset", "time", "key", "key_format", "value", "value_format", "headers"];
+
+enum Cell<'a> {
+    Null,
+    Number(i64),
+    Text(Cow<'a, str>),
+    Hex(&'a [u8]),
+}
+
+/// A line of an export. Escapes can make it six times as long as its record, so each write checks the limit.
+struct Line {
+    bytes: Vec<u8>,
+    bytes_max: usize,
+}
+
+impl Write for Line {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.bytes.len() + bytes.len() > self.bytes_max {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
+        self.bytes.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 pub(super) async fn bytes(context: Context) -> Result<Response> {
     let input = &context.input;
@@ -35,23 +62,24 @@ pub(super) async fn records(context: Context) -> Result<Response> {
     match context.input.get("format") {
         "csv" => {
             // Without the byte order mark, Excel does not read the file as UTF-8.
-            let file = format!("\u{feff}{}\r\n{}", COLUMNS.join(","), lines(&context, csv_line).await?);
-            Ok(attachment(&topic, ".csv", "text/csv; charset=utf-8", file.into()))
+            let mut lines = lines(&context, csv_line).await?;
+            lines.insert(0, format!("\u{feff}{}\r\n", COLUMNS.join(",")).into());
+            Ok(attachment(&topic, ".csv", "text/csv; charset=utf-8", lines.concat()))
         }
-        "jsonl" => Ok(attachment(&topic, ".jsonl", "application/jsonl", lines(&context, json_line).await?.into())),
+        "jsonl" => Ok(attachment(&topic, ".jsonl", "application/jsonl", lines(&context, json_line).await?.concat())),
         _ => Err(context.input.unknown("format", "csv, jsonl")),
     }
 }
 
 /// Reads the records in the order of their logs, so that neighbours share a fetch.
-async fn lines(context: &Context, write: fn(&[Value]) -> String) -> Result<String> {
+async fn lines(context: &Context, write: fn(&mut Line, &[Cell<'_>]) -> io::Result<()>) -> Result<Vec<Vec<u8>>> {
     let mut wanted = BTreeMap::<(i32, i64), usize>::new();
     for (index, line) in context.input.lines("records")?.into_iter().enumerate() {
         let position = line.split_once(':').and_then(|(left, right)| left.parse().ok().zip(right.parse().ok()));
         wanted.insert(position.ok_or_else(|| Failure::invalid("Name each record as partition:offset."))?, index);
     }
     let (mut reader, mut decoder) = (Reader::new(context).await?, Decoder::new(context));
-    let (mut lines, mut bytes) = (BTreeMap::new(), 0);
+    let (mut lines, mut room) = (BTreeMap::new(), EXPORT_BYTES_MAX);
     while let Some((&(partition, first), _)) = wanted.first_key_value() {
         for batch in reader.fetch(partition, first).await?.batches {
             let (base, last) = (batch.header().base_offset().0, batch.header().last_offset().0);
@@ -61,14 +89,11 @@ async fn lines(context: &Context, write: fn(&[Value]) -> String) -> Result<Strin
             for (offset, time, record) in reader.open(partition, batch, first)?.records() {
                 let Some(index) = wanted.remove(&(partition, offset.0)) else { continue };
                 reader.share_thread().await;
-                let line = write(&cells(&mut decoder, partition, offset.0, time.0, record).await);
-                bytes += line.len();
-                if bytes > EXPORT_BYTES_MAX {
-                    let size = Size(Some(EXPORT_BYTES_MAX as i64));
-                    let message = format!("An export may have {size}. List fewer records, or use `corelane consume`.");
-                    return Err(Failure::invalid(message));
-                }
-                lines.insert(index, line);
+                let parts = [decoder.decode(Part::Key, record).await, decoder.decode(Part::Value, record).await];
+                let mut line = Line { bytes: Vec::new(), bytes_max: room };
+                write(&mut line, &cells(partition, offset.0, time.0, &parts, record, room)).map_err(|_| too_large())?;
+                room -= line.bytes.len();
+                lines.insert(index, line.bytes);
             }
         }
         if wanted.contains_key(&(partition, first)) {
@@ -78,39 +103,91 @@ async fn lines(context: &Context, write: fn(&[Value]) -> String) -> Result<Strin
     Ok(lines.into_values().collect())
 }
 
-async fn cells(decoder: &mut Decoder<'_>, partition: i32, offset: i64, time: i64, record: Record<'_>) -> Vec<Value> {
-    let mut cells = vec![partition.into(), offset.into(), format::time(time).into()];
-    for part in Part::ALL {
-        let content = decoder.decode(part, record).await;
-        cells.push(content.bytes.map(|_| content.text(EXPORT_BYTES_MAX)).into());
-        cells.push(match content.label() {
+fn too_large() -> Failure {
+    let size = Size(Some(EXPORT_BYTES_MAX as i64));
+    Failure::invalid(format!("An export may have {size}. List fewer records, or use `corelane consume`."))
+}
+
+fn cells<'a>(
+    partition: i32,
+    offset: i64,
+    time: i64,
+    parts: &'a [Content<'_>],
+    record: Record<'_>,
+    room: usize,
+) -> Vec<Cell<'a>> {
+    let mut cells = vec![Cell::Number(partition.into()), Cell::Number(offset), Cell::Text(format::time(time).into())];
+    for content in parts {
+        let text = |bytes| str::from_utf8(bytes).map_or(Cell::Hex(bytes), |text| Cell::Text(text.into()));
+        cells.push(content.readable().map_or(Cell::Null, text));
+        cells.push(Cell::Text(match content.label() {
             "" | "empty" => "text".into(),
             label => label.into(),
-        });
+        }));
     }
-    cells.push(headers::print(record.headers, EXPORT_BYTES_MAX).into());
+    // Headers that are cut here do not fit the line either.
+    cells.push(Cell::Text(headers::print(record.headers, room).into()));
     cells
 }
 
-fn json_line(cells: &[Value]) -> String {
-    let members: Vec<_> = COLUMNS.iter().zip(cells).map(|(name, value)| format!("\"{name}\":{value}")).collect();
-    format!("{{{}}}\n", members.join(","))
+fn json_line(line: &mut Line, cells: &[Cell<'_>]) -> io::Result<()> {
+    for (index, (name, cell)) in COLUMNS.iter().zip(cells).enumerate() {
+        write!(line, "{}\"{name}\":", if index == 0 { '{' } else { ',' })?;
+        match cell {
+            Cell::Null => write!(line, "null")?,
+            Cell::Number(number) => write!(line, "{number}")?,
+            Cell::Text(text) => serde_json::to_writer(&mut *line, text)?,
+            Cell::Hex(bytes) => quoted_hex(line, bytes)?,
+        }
+    }
+    writeln!(line, "}}")
 }
 
-fn csv_line(cells: &[Value]) -> String {
-    let cells = cells.iter().map(|cell| match cell {
-        Value::Null => String::new(),
-        Value::String(text) => csv_text(text),
-        number => number.to_string(),
-    });
-    format!("{}\r\n", cells.collect::<Vec<_>>().join(","))
+fn csv_line(line: &mut Line, cells: &[Cell<'_>]) -> io::Result<()> {
+    for (index, cell) in cells.iter().enumerate() {
+        line.write_all(if index == 0 { b"" } else { b"," })?;
+        match cell {
+            Cell::Null => {}
+            Cell::Number(number) => write!(line, "{number}")?,
+            Cell::Text(text) => csv_text(line, text)?,
+            Cell::Hex(bytes) => quoted_hex(line, bytes)?,
+        }
+    }
+    line.write_all(b"\r\n")
+}
+
+fn quoted_hex(line: &mut Line, bytes: &[u8]) -> io::Result<()> {
+    const PIECE_BYTES: usize = 4096;
+    line.write_all(b"\"")?;
+    bytes.chunks(PIECE_BYTES).try_for_each(|piece| line.write_all(hex(piece).as_bytes()))?;
+    line.write_all(b"\"")
 }
 
 /// Quotes by RFC 4180. Spreadsheets run formulas even in quotes, so an apostrophe marks such a cell as text.
-fn csv_text(text: &str) -> String {
-    let start = text.trim_start_matches(|character: char| character.is_whitespace() && !character.is_control());
-    let is_formula = start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']) || start.starts_with(is_invisible);
-    format!("\"{}{}\"", if is_formula { "'" } else { "" }, text.replace('"', "\"\""))
+///
+/// A spreadsheet that splits at semicolons or tabs does not see our quotes. It begins a cell after each of these and
+/// after each line break, and takes a quote there for the cell's own.
+fn csv_text(line: &mut Line, text: &str) -> io::Result<()> {
+    const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+    let is_blank = |character: char| character.is_whitespace() && !character.is_control();
+    line.write_all(b"\"")?;
+    for (index, piece) in text.split_inclusive([';', '\t', '\r', '\n']).enumerate() {
+        let is_formula = if index == 0 {
+            piece
+                .trim_start_matches(is_blank)
+                .starts_with(|first| FORMULA_STARTS.contains(&first) || is_invisible(first))
+        } else {
+            piece
+                .trim_start_matches(|first| is_blank(first) || is_invisible(first) || first == '"')
+                .starts_with(FORMULA_STARTS)
+        };
+        line.write_all(if is_formula { b"'" } else { b"" })?;
+        for part in piece.split_inclusive('"') {
+            line.write_all(part.as_bytes())?;
+            line.write_all(if part.ends_with('"') { b"\"" } else { b"" })?;
+        }
+    }
+    line.write_all(b"\"")
 }
 
 fn attachment(topic: &Text, suffix: &str, content_type: &str, body: Vec<u8>) -> Response {
@@ -122,11 +199,33 @@ fn attachment(topic: &Text, suffix: &str, content_type: &str, body: Vec<u8>) -> 
 mod tests {
     use super::*;
 
+    fn quoted(text: &str) -> String {
+        let mut line = Line { bytes: Vec::new(), bytes_max: usize::MAX };
+        csv_text(&mut line, text).unwrap();
+        String::from_utf8(line.bytes).unwrap()
+    }
+
     #[test]
     fn no_cell_is_a_formula() {
-        for text in ["=1", "+1", "-1", "@a", "\t=1", "\r=1", "\n=1", "\0=1", "  =1", "\u{feff}=1", "＝1"] {
-            assert_eq!(csv_text(text), format!("\"'{text}\""));
+        for text in ["=1", "+1", "-1", "@a", "\0=1", "  =1", "\u{feff}=1", "＝1"] {
+            assert_eq!(quoted(text), format!("\"'{text}\""));
+            for separator in [';', '\t', '\r', '\n'] {
+                assert_eq!(quoted(&format!("x{separator}{text};")), format!("\"x{separator}'{text};\""));
+            }
         }
-        assert_eq!(csv_text("a\",=1"), "\"a\"\",=1\"");
+        assert_eq!(quoted("\t=1"), "\"'\t'=1\"");
+        assert_eq!(quoted("x;\"=1"), "\"x;'\"\"=1\"");
+        assert_eq!(quoted("a\",=1;b\r\n\tc"), "\"a\"\",=1;b\r\n\tc\"");
+    }
+
+    #[test]
+    fn a_line_never_grows_beyond_its_room() {
+        for write in [csv_line, json_line] {
+            for cell in [Cell::Text("\"\u{1}".repeat(400).into()), Cell::Hex(&[0xff; 800])] {
+                let mut line = Line { bytes: Vec::new(), bytes_max: 1_000 };
+                assert!(write(&mut line, &[cell]).is_err());
+                assert!(line.bytes.len() <= 1_000);
+            }
+        }
     }
 }

@@ -23,10 +23,10 @@ pub(crate) fn print<'a>(headers: impl Iterator<Item = Header<'a>>, bytes_max: us
         if header.key.is_empty() {
             text.push_str(EMPTY_NAME);
         }
-        escape(&mut text, start(header.key), |character| character == '=' || character.is_whitespace());
+        escape(&mut text, start(header.key), bytes_max, |character| character == '=' || character.is_whitespace());
         if let Some(value) = header.value {
             text.push('=');
-            escape(&mut text, start(value), |_| false);
+            escape(&mut text, start(value), bytes_max, |_| false);
         }
     }
     shortened(&text, bytes_max)
@@ -38,10 +38,17 @@ pub(crate) fn parse(line: &str) -> Result<(Vec<u8>, Option<Vec<u8>>)> {
     Ok((if name == EMPTY_NAME { Vec::new() } else { unescape(name)? }, value.map(unescape).transpose()?))
 }
 
-fn escape(text: &mut String, bytes: &[u8], is_special: fn(char) -> bool) {
+/// Stops soon after the text has `bytes_max`.
+fn escape(text: &mut String, bytes: &[u8], bytes_max: usize, is_special: fn(char) -> bool) {
     let escaped = |byte: &u8| format!(r"\x{}", hex(&[*byte]));
     for chunk in bytes.utf8_chunks() {
+        if text.len() > bytes_max {
+            return;
+        }
         for character in chunk.valid().chars() {
+            if text.len() > bytes_max {
+                return;
+            }
             if character == '\\' {
                 text.push_str(r"\\");
             } else if is_invisible(character) || is_special(character) {
