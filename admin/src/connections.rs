@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::middleware::from_fn;
+use axum::middleware::{from_fn, from_fn_with_state};
 use corelane_core::limits::{ADMIN_CONNECTION_MS_MAX, ADMIN_REQUEST_MS_MAX, SCRAPE_MS_MAX};
 use hyper::Request;
 use hyper::body::Incoming;
@@ -21,7 +21,8 @@ use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use crate::host;
+use crate::responses::{ErrorForm, Responses, plain_error, respond};
+use crate::{host, test_panics};
 
 /// Pause after a failed accept: usually there are no descriptors left, and the shards need the next ones.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -34,6 +35,7 @@ pub(crate) struct Endpoint {
     pub(crate) address: SocketAddr,
     pub(crate) tls: Option<TlsAcceptor>,
     pub(crate) has_login: bool,
+    pub(crate) error: ErrorForm,
     /// Time that the last response of a connection may take.
     pub(crate) response_time_max: Duration,
 }
@@ -49,11 +51,12 @@ impl Endpoint {
         })?;
         let (room, response_time_max) =
             (Arc::new(Semaphore::new(connections_max)), Duration::from_millis(SCRAPE_MS_MAX));
-        Ok(Self { listeners, room, address, tls: None, has_login: false, response_time_max })
+        Ok(Self { listeners, room, address, tls: None, has_login: false, error: plain_error, response_time_max })
     }
 
     /// Serves the connections of all its addresses, for ever.
     pub(crate) async fn serve(mut self, router: Router) {
+        let router = test_panics::add_to(router).layer(from_fn_with_state(Responses::new(self.error), respond));
         let listeners = std::mem::take(&mut self.listeners);
         let this = Arc::new(self);
         let accepting = listeners.into_iter().filter_map(|listener| {
@@ -106,6 +109,8 @@ impl Endpoint {
             router.call(request)
         });
         let mut builder = http1::Builder::new();
+        // Otherwise hyper may copy a body into a buffer of its own, where it would not count against the budget.
+        builder.writev(true);
         builder.timer(TokioTimer::new()).header_read_timeout(Duration::from_millis(ADMIN_REQUEST_MS_MAX));
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
         // Errors are the client's: it sent no HTTP, or has gone.

@@ -4,24 +4,29 @@
 //! them slow. It starts before the shards do: a broker that recovers its logs for an hour is alive, and has to say so.
 //!
 //! [`Web`] serves the console and the schema registry, on threads of their own.
+//!
+//! A panic on any of these threads fails one request, and the process goes on.
 
 mod connections;
 mod health;
 mod host;
 mod metrics;
+mod panics;
+mod responses;
 mod telemetry;
+mod test_panics;
 mod web;
 
+use std::io;
 use std::sync::mpsc::Receiver;
-use std::{io, thread};
 
 use axum::Router;
 use corelane_core::limits::ADMIN_CONNECTIONS_MAX;
 use corelane_server::metrics::questions::{Asker, ClientPush};
-use corelane_server::sys::linux::let_shards_go_first;
 
 use self::connections::Endpoint;
 use self::health::Watch;
+pub use self::panics::install_panic_hook;
 pub use self::web::{Web, WebOptions};
 
 /// Serves at `address` what the shards answer, and the metrics that clients push.
@@ -30,14 +35,12 @@ pub use self::web::{Web, WebOptions};
 /// The address cannot be listened on.
 pub fn start(address: &(String, u16), asker: Asker, pushes: Receiver<ClientPush>) -> io::Result<()> {
     let endpoint = Endpoint::bind("corelane.admin.address=", address, ADMIN_CONNECTIONS_MAX)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    thread::Builder::new().name("corelane-admin".to_owned()).spawn(move || {
-        let_shards_go_first();
+    let (runtime, telemetry) = (panics::runtime("admin")?, telemetry::routes(pushes)?);
+    panics::spawn("corelane-admin", move || {
         runtime.block_on(async {
             let watch = Watch::begin(asker.clone());
             let router = Router::new().merge(metrics::routes(asker, watch.clone())).merge(health::routes(watch));
-            endpoint.serve(router.merge(telemetry::routes(pushes))).await;
+            endpoint.serve(router.merge(telemetry)).await;
         });
-    })?;
-    Ok(())
+    })
 }

@@ -6,18 +6,17 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io, thread};
+use std::{fs, io};
 
 use axum::Router;
-use corelane_client::Cluster;
+use corelane_client::{Attempts, Cluster};
 use corelane_console::{Login, Registry, Shards, random_password};
 use corelane_core::config::{ConfigError, ListenerSecurity};
 use corelane_server::metrics::questions::Asker;
-use corelane_server::sys::linux::let_shards_go_first;
 use corelane_tls::Parts;
 use hyper::service::Service;
 use hyper_util::service::TowerToHyperService;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -26,12 +25,12 @@ use tokio_rustls::rustls::sign::SingleCertAndKey;
 
 use crate::connections::Endpoint;
 use crate::metrics::shard_totals;
+use crate::panics;
+use crate::responses::{ErrorForm, PANICKED, plain_error};
 
 /// Connections to the console, and to the registry. One more waits until another has ended.
 const CONSOLE_CONNECTIONS_MAX: usize = 64;
 const REGISTRY_CONNECTIONS_MAX: usize = 256;
-/// Threads that each of them may have for long computations and for resolving names.
-const BLOCKING_THREADS_MAX: usize = 4;
 /// A little more than the time that both allow a request.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(35);
 
@@ -80,15 +79,17 @@ impl Web {
     /// An address cannot be listened on, or the key store cannot be used.
     pub fn listen(options: WebOptions) -> io::Result<Self> {
         let tls = options.https.as_ref().map(acceptor).transpose().map_err(io::Error::other)?;
-        let start = |name, address, connections_max, has_login| {
+        let start = |name, address, connections_max, has_login, error: ErrorForm| {
             let mut endpoint = Endpoint::bind(&format!("the {name}'s address "), address, connections_max)?;
-            (endpoint.tls, endpoint.has_login, endpoint.response_time_max) =
-                (tls.clone(), has_login, RESPONSE_TIME_MAX);
+            (endpoint.tls, endpoint.has_login, endpoint.error, endpoint.response_time_max) =
+                (tls.clone(), has_login, error, RESPONSE_TIME_MAX);
             Server::start(name, endpoint)
         };
         let has_users = !options.mechanisms.is_empty();
-        let console = |address| start("console", address, CONSOLE_CONNECTIONS_MAX, true);
-        let registry = |address| start("registry", address, REGISTRY_CONNECTIONS_MAX, has_users);
+        let console = |address| start("console", address, CONSOLE_CONNECTIONS_MAX, true, plain_error);
+        let registry = |address| {
+            start("registry", address, REGISTRY_CONNECTIONS_MAX, has_users, corelane_registry::error_response)
+        };
         let console = options.console_address.as_ref().map(console).transpose()?;
         let registry = options.registry_address.as_ref().map(registry).transpose()?;
         let console_login = if has_users {
@@ -134,15 +135,17 @@ impl Web {
     /// Begins to serve, as clients of this cluster. It returns at once.
     pub fn serve(self, cluster: Cluster) {
         let WebOptions { registry_topic: topic, mechanisms, search_bytes_per_second, https, shards, .. } = self.options;
+        let attempts = Attempts::default();
         let registry = self.registry.map(|server| {
-            let router =
-                corelane_registry::router(corelane_registry::Options { cluster: cluster.clone(), mechanisms, topic });
+            let (cluster, attempts) = (cluster.clone(), attempts.clone());
+            let router = corelane_registry::router(corelane_registry::Options { cluster, mechanisms, attempts, topic });
             calls_on(server.serve(router.clone()), router)
         });
         if let Some(server) = self.console {
             server.serve(corelane_console::router(corelane_console::Options {
                 connect: cluster,
                 login: self.console_login,
+                attempts,
                 registry,
                 shards: shards.map(|asker| -> Shards { Arc::new(move || Box::pin(shard_totals(asker.clone()))) }),
                 search_bytes_per_second,
@@ -158,12 +161,11 @@ impl Web {
 
 impl Server {
     fn start(name: &'static str, endpoint: Endpoint) -> io::Result<Self> {
-        let runtime = Builder::new_current_thread().enable_all().max_blocking_threads(BLOCKING_THREADS_MAX).build()?;
+        let runtime = panics::runtime(name)?;
         let (routes, router) = oneshot::channel();
         let Endpoint { address, has_login, .. } = endpoint;
         let server = Self { name, address, has_login, runtime: runtime.handle().clone(), routes };
-        thread::Builder::new().name(name.to_owned()).spawn(move || {
-            let_shards_go_first();
+        panics::spawn(name, move || {
             if let Ok(router) = router.blocking_recv() {
                 runtime.block_on(endpoint.serve(router));
             }
@@ -188,6 +190,7 @@ fn calls_on(runtime: Handle, router: Router) -> Registry {
         Box::pin(async move {
             match call.join_next().await {
                 Some(Ok(Ok(response))) => Ok(response),
+                Some(Err(error)) if error.is_panic() => Err(PANICKED.to_owned()),
                 _ => Err("the schema registry has stopped".to_owned()),
             }
         })

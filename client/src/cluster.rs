@@ -25,6 +25,16 @@ pub struct Cluster {
     pub shortcut: Option<(Address, SocketAddr)>,
 }
 
+/// The user of a console session, as an extension of its requests to the registry. No HTTP client can send one. Basic
+/// authentication would not do: it cannot carry a name with a colon.
+#[derive(Clone)]
+pub struct SessionLogin {
+    /// The user's name.
+    pub name: String,
+    /// The password that began the session.
+    pub password: String,
+}
+
 /// Why a user is not logged in.
 #[derive(Clone, Debug)]
 pub enum LoginError {

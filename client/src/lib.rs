@@ -3,6 +3,7 @@
 //! `corelane_core::client` speaks the protocol, and this crate moves its bytes over tokio's sockets. Each call borrows a
 //! set of connections for itself. So a long poll delays no other call, and a cancelled call just closes its connections.
 
+mod attempts;
 mod cluster;
 mod driver;
 mod socket;
@@ -17,7 +18,8 @@ use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::{KafkaString, Request};
 use tokio::sync::Semaphore;
 
-pub use self::cluster::{Cluster, LoginError, is_login_refused};
+pub use self::attempts::{Attempt, Attempts, TooManyAttempts};
+pub use self::cluster::{Cluster, LoginError, SessionLogin, is_login_refused};
 use self::driver::Driver;
 
 /// Calls of one client that run at the same time. Further calls wait.

@@ -7,6 +7,7 @@ use askama::Template;
 use axum::extract::{FromRequest, Request};
 use axum::response::Response;
 use corelane_client::Client;
+use tokio::sync::SemaphorePermit;
 
 use crate::Console;
 use crate::failure::{Failure, Result};
@@ -34,6 +35,11 @@ impl FromRequest<Arc<Console>> for Context {
 }
 
 impl Context {
+    /// Waits for a turn to hold records or schemas in memory. A request must not take two.
+    pub(crate) async fn reader_permit(&self) -> Result<SemaphorePermit<'_>> {
+        self.console.readers.acquire().await.map_err(Failure::unavailable)
+    }
+
     /// Renders a page below one section of the navigation.
     pub(crate) async fn page(&self, section: &str, title: impl ToString, content: impl Template) -> Result<Response> {
         let notice = mem::take(&mut *self.session.notice.lock().await);

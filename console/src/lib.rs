@@ -32,7 +32,7 @@ use axum::extract::Request;
 use axum::middleware::from_fn_with_state;
 use axum::response::Response;
 use axum::routing::{get, post};
-use corelane_client::Cluster;
+use corelane_client::{Attempts, Cluster};
 use hdrhistogram::Histogram;
 use tokio::sync::{Mutex, Semaphore};
 
@@ -44,6 +44,8 @@ pub struct Options {
     pub connect: Cluster,
     /// How users log in.
     pub login: Login,
+    /// The limit on wrong passwords.
+    pub attempts: Attempts,
     /// The schema registry, if there is one.
     pub registry: Option<Registry>,
     /// The shards, if the console runs inside a broker.
@@ -98,7 +100,6 @@ pub struct ShardTotals {
 struct Console {
     options: Options,
     sessions: Mutex<session::Sessions>,
-    attempts: Mutex<login::Attempts>,
     samples: Mutex<pages::load::Samples>,
     pacer: records::Pacer,
     readers: Semaphore,
@@ -108,7 +109,6 @@ struct Console {
 pub fn router(options: Options) -> Router {
     let console = Arc::new(Console {
         sessions: Mutex::default(),
-        attempts: Mutex::default(),
         samples: Mutex::default(),
         pacer: records::Pacer::new(options.search_bytes_per_second),
         readers: Semaphore::new(limits::READERS_MAX),

@@ -19,14 +19,6 @@ pub(crate) const SESSIONS_MAX: usize = 256;
 pub(crate) const SESSION_TIME_MAX: Duration = Duration::from_secs(12 * 3600);
 /// Time for which a session keeps its connections. The brokers then check its password again.
 pub(crate) const CONNECTION_TIME_MAX: Duration = Duration::from_secs(60);
-/// Time for which a failed login counts.
-pub(crate) const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(60);
-/// Failed logins for one name from one address.
-pub(crate) const ATTEMPTS_OF_PAIR_MAX: usize = 5;
-/// Failed logins for one name, and failed logins from one address.
-pub(crate) const ATTEMPTS_OF_EITHER_MAX: usize = 30;
-/// Failed logins in all.
-pub(crate) const ATTEMPTS_MAX: usize = 1_024;
 
 /// Rows of one page of a list.
 pub(crate) const PAGE_ROWS_MAX: usize = 50;
@@ -38,12 +30,14 @@ pub(crate) const ASSIGNMENT_BYTES_MAX: usize = 16 << 20;
 pub(crate) const PREVIEW_BYTES_MAX: usize = 240;
 /// Bytes of a key, of a value, and of all headers on a record's page.
 pub(crate) const SHOWN_BYTES_MAX: usize = 64 << 10;
+/// Bytes of indented JSON. Longer JSON is shown as it is, since indentation can make it a hundred times larger.
+pub(crate) const INDENTED_BYTES_MAX: usize = 1 << 20;
 /// Bytes of a record that the produce form can copy.
 pub(crate) const COPIED_BYTES_MAX: usize = 1 << 20;
 /// Bytes of an exported file.
 pub(crate) const EXPORT_BYTES_MAX: usize = 32 << 20;
 
-/// Requests that read records at the same time. Further ones wait.
+/// Requests that read records or schemas at the same time. Further ones wait.
 pub(crate) const READERS_MAX: usize = 4;
 /// Bytes of one fetch. From 64 KiB on, a shard sends records from their file and does not copy them.
 pub(crate) const FETCH_BYTES_MAX: i32 = 128 << 10;
@@ -66,7 +60,7 @@ pub(crate) const WARNINGS_MAX: usize = 10;
 pub(crate) const REGISTRY_BYTES_MAX: usize = 32 << 20;
 /// Schemas that one request keeps.
 pub(crate) const CACHED_SCHEMAS_MAX: usize = 64;
-/// Bytes of their texts, references included.
-pub(crate) const CACHED_SCHEMA_BYTES_MAX: usize = 8 << 20;
+/// Bytes of their texts, references included. A parsed schema takes many times the memory of its text.
+pub(crate) const CACHED_SCHEMA_BYTES_MAX: usize = 1 << 20;
 /// Lines within which a diff looks for the place where two texts agree again.
 pub(crate) const DIFF_LOOKAHEAD_LINES_MAX: usize = 64;

@@ -1,6 +1,6 @@
 //! Logging in and out.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -14,7 +14,7 @@ use crate::failure::{Failure, Result};
 use crate::guard::header;
 use crate::input::Input;
 use crate::layout::{self, Layout};
-use crate::limits::{ATTEMPT_TIME_MAX, ATTEMPTS_MAX, ATTEMPTS_OF_EITHER_MAX, ATTEMPTS_OF_PAIR_MAX, LOGIN_BYTES_MAX};
+use crate::limits::LOGIN_BYTES_MAX;
 use crate::session::{Session, cookie_name, fingerprint};
 use crate::text::Text;
 use crate::{Console, Login, Options};
@@ -42,16 +42,14 @@ pub(crate) async fn log_in(State(console): State<Arc<Console>>, request: Request
     let input = Input::read(request, LOGIN_BYTES_MAX).await?;
     let session = Session::new(input.required("user")?, input.get("password").to_owned());
 
-    // The attempt counts from its start, so that parallel attempts cannot pass the limit.
-    let attempt = Attempt { at: Instant::now(), address, user: session.user.clone() };
-    console.attempts.lock().await.admit(attempt.clone())?;
-    let verdict = is_accepted(&console.options, &session).await;
-    if matches!(verdict, Ok(false)) {
+    let attempt = console.options.attempts.begin(session.user.raw(), &session.password, address, Instant::now());
+    let attempt = attempt.map_err(|error| Failure::new(StatusCode::TOO_MANY_REQUESTS, error))?;
+    if !is_accepted(&console.options, &session).await? {
+        attempt.refuse();
         tracing::info!(user = %session.user, ?address, "login to the console refused");
         return Err(Failure::new(StatusCode::FORBIDDEN, "The user name or the password is wrong."));
     }
-    console.attempts.lock().await.0.retain(|other| *other != attempt);
-    verdict?;
+    attempt.accept();
 
     let token = console.sessions.lock().await.begin(session)?;
     let cookie = format!("{cookie}={token}; Path=/; HttpOnly; SameSite=Lax{}", if is_https { "; Secure" } else { "" });
@@ -86,33 +84,6 @@ fn local_target(next: &str) -> &str {
     if is_plain && next.starts_with('/') && !next.starts_with("//") { next } else { "/" }
 }
 
-#[derive(Clone, PartialEq)]
-struct Attempt {
-    at: Instant,
-    address: Option<IpAddr>,
-    user: Text,
-}
-
-/// Recent logins that failed or are in progress.
-#[derive(Default)]
-pub(crate) struct Attempts(Vec<Attempt>);
-
-impl Attempts {
-    fn admit(&mut self, new: Attempt) -> Result<()> {
-        self.0.retain(|old| new.at.duration_since(old.at) < ATTEMPT_TIME_MAX);
-        let of_user = || self.0.iter().filter(|old| old.user == new.user);
-        let is_from_address = |old: &&Attempt| old.address == new.address;
-        if of_user().filter(is_from_address).count() >= ATTEMPTS_OF_PAIR_MAX
-            || of_user().count().max(self.0.iter().filter(is_from_address).count()) >= ATTEMPTS_OF_EITHER_MAX
-            || self.0.len() >= ATTEMPTS_MAX
-        {
-            return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, "Too many failed logins. Try again in a minute."));
-        }
-        self.0.push(new);
-        Ok(())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -123,19 +94,5 @@ mod tests {
         for next in ["", "//a.invalid", "/\\a.invalid", "/\t/a.invalid", "javascript:1", "/\r\nx: y"] {
             assert_eq!(local_target(next), "/", "{next}");
         }
-    }
-
-    #[test]
-    fn attempts_are_limited_by_name_and_address_for_a_while() {
-        let (mut attempts, now) = (Attempts::default(), Instant::now());
-        let mut admit = |at, host: u8, user: u8| {
-            let (address, user) = (Some([127, 0, 0, host].into()), Text::new(&user.to_string()));
-            attempts.admit(Attempt { at, address, user }).is_ok()
-        };
-        assert_eq!((0..99).filter(|_| admit(now, 1, 1)).count(), ATTEMPTS_OF_PAIR_MAX);
-        assert_eq!((100..199).filter(|user| admit(now, 2, *user)).count(), ATTEMPTS_OF_EITHER_MAX);
-        assert_eq!((100..199).filter(|host| admit(now, *host, 2)).count(), ATTEMPTS_OF_EITHER_MAX);
-        assert!(admit(now, 3, 1));
-        assert!(admit(now + ATTEMPT_TIME_MAX, 1, 1));
     }
 }

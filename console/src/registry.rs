@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use axum::body::{Body, to_bytes};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, Request};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use corelane_client::SessionLogin;
 use corelane_schema::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX};
 use corelane_schema::{Format, Reference, Schema};
 use serde_json::Value;
@@ -30,8 +29,8 @@ pub(crate) async fn call(context: &Context, method: Method, path: &str, body: Op
     };
     let mut request = Request::builder().method(method).uri(path).header(CONTENT_TYPE, "application/json");
     if matches!(context.console.options.login, Login::Sasl(_)) {
-        let credentials = STANDARD.encode(format!("{}:{}", context.session.user.raw(), context.session.password));
-        request = request.header(AUTHORIZATION, format!("Basic {credentials}"));
+        let (name, password) = (context.session.user.raw().to_owned(), context.session.password.clone());
+        request = request.extension(SessionLogin { name, password });
     }
     let request = request.body(body.map_or_else(Body::empty, |body| body.to_string().into()));
     let (head, body) = registry(request.map_err(Failure::invalid)?).await.map_err(Failure::unavailable)?.into_parts();
@@ -71,6 +70,12 @@ pub(crate) struct Link {
     pub(crate) version: i64,
 }
 
+impl Link {
+    fn size_bytes(&self) -> usize {
+        size_of::<Self>() + self.name.raw().len() + self.subject.raw().len()
+    }
+}
+
 impl Stored {
     /// A version of a subject, or its latest.
     pub(crate) async fn of_subject(context: &Context, subject: &Text, version: Option<i64>) -> Result<Self> {
@@ -102,6 +107,7 @@ impl Stored {
         }
         let mut tasks: Vec<_> = self.references.iter().rev().cloned().map(Task::Fetch).collect();
         let (mut seen, mut references, mut bytes) = (BTreeSet::new(), Vec::new(), self.text.len());
+        let mut link_bytes = 0;
         while let Some(task) = tasks.pop() {
             match task {
                 Task::Add(reference) => references.push(reference),
@@ -110,7 +116,8 @@ impl Stored {
                     let path = format!("/subjects/{}/versions/{}?deleted=true", link.subject.url(), link.version);
                     let stored = Self::at(context, &path).await?;
                     bytes += stored.text.len();
-                    if seen.len() > REFERENCES_MAX || bytes > SCHEMA_BYTES_MAX {
+                    link_bytes += stored.references.iter().map(Link::size_bytes).sum::<usize>();
+                    if seen.len() > REFERENCES_MAX || bytes.max(link_bytes) > SCHEMA_BYTES_MAX {
                         return Err(Failure::invalid("The schema has too many references, or they are too large."));
                     }
                     tasks.push(Task::Add(Reference { name: link.name.raw().to_owned(), text: stored.text }));

@@ -2,9 +2,11 @@
 
 use std::fmt;
 
+use corelane_schema::pretty_json;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::failure::{Failure, Result};
+use crate::limits::INDENTED_BYTES_MAX;
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
@@ -57,6 +59,11 @@ pub(crate) fn visible(text: &str, is_multiline: bool) -> String {
 pub(crate) fn shortened(text: &str, bytes_max: usize) -> String {
     let (start, rest) = text.split_at(text.floor_char_boundary(bytes_max));
     format!("{start}{}", if rest.is_empty() { "" } else { "…" })
+}
+
+/// JSON with indentation, unless that is too long. Other text is left as it is.
+pub(crate) fn indented(text: &str) -> String {
+    pretty_json(text).filter(|json| json.len() <= INDENTED_BYTES_MAX).unwrap_or_else(|| text.to_owned())
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {

@@ -350,10 +350,16 @@ pub const TELEMETRY_MEMORY_MS_MIN: u64 = 60_000;
 /// Pushes of clients that wait for the admin plane. More are refused, and come again.
 pub const TELEMETRY_PUSHES_MAX: usize = 64;
 
-/// Time between two looks of the admin plane for pushes.
-pub const TELEMETRY_LOOK_MS: u64 = 200;
+/// Attributes of a resource, and of a point, in a push. Values with more are left out.
+pub const TELEMETRY_ATTRIBUTES_MAX: usize = 32;
 
-/// Memory that the last values of clients' metrics may take.
+/// Bytes of a name or a label in a push. Values with a longer name are left out, and a longer label is cut.
+pub const TELEMETRY_TEXT_BYTES_MAX: usize = 256;
+
+/// Memory that the values of one client may take. It also bounds the work on one push.
+pub const TELEMETRY_CLIENT_BYTES_MAX: usize = 16 * 1024 * 1024;
+
+/// Memory that the last values of clients' metrics may take. Their page is smaller.
 pub const TELEMETRY_VALUES_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Longest name or version of a client's software that a connection remembers.
@@ -374,6 +380,21 @@ pub const ADMIN_REQUEST_MS_MAX: u64 = 10_000;
 /// and time after which its connection ends with the response that is being sent.
 pub const ADMIN_CONNECTION_MS_MAX: u64 = 60_000;
 
+/// Bytes of large responses that wait to be sent. The admin plane, the console and the registry each have this budget.
+pub const ADMIN_RESPONSES_BYTES_MAX: u32 = 128 * 1024 * 1024;
+
+/// Bytes of a response that needs no room in that budget.
+pub const ADMIN_SMALL_RESPONSE_BYTES_MAX: usize = 128 * 1024;
+
+/// Threads that each of the three may have for long computations and for resolving names.
+pub const ADMIN_BLOCKING_THREADS_MAX: usize = 4;
+
+/// Stack of their threads. An overflow ends the process, so this is four times what the deepest schema is tested with.
+pub const ADMIN_STACK_BYTES: usize = 8 * 1024 * 1024;
+
+/// Characters of a panic's message that these threads log.
+pub const PANIC_MESSAGE_CHARACTERS_MAX: usize = 400;
+
 /// Time that a scrape of metrics waits for the shards.
 pub const SCRAPE_MS_MAX: u64 = 8_000;
 
@@ -385,6 +406,9 @@ pub const METRICS_PARTITIONS_MAX: usize = 1_000;
 
 /// Topics that have series of their own, about ten each.
 pub const METRICS_TOPICS_MAX: usize = 1_000;
+
+/// Bytes of the name of a consumer group that has series of its own. Each series repeats it.
+pub const METRICS_GROUP_NAME_BYTES_MAX: usize = 512;
 
 /// Pairs of a consumer group and a partition that have series of their own, two each.
 pub const METRICS_GROUP_PARTITIONS_MAX: usize = 5_000;

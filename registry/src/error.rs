@@ -12,6 +12,7 @@ pub(crate) enum Code {
     Unauthorized = 401,
     NoSuchPath = 404,
     BodyTooLarge = 413,
+    TooManyLogins = 429,
     Forbidden = 40301,
     SubjectNotFound = 40401,
     VersionNotFound = 40402,

@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::header::{ACCEPT, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
-use corelane_client::Cluster;
+use corelane_client::{Attempts, Cluster};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -29,6 +29,8 @@ pub struct Options {
     pub cluster: Cluster,
     /// The SASL mechanisms by which users log in there. Without any, everybody shares one client.
     pub mechanisms: Vec<String>,
+    /// The limit on wrong passwords.
+    pub attempts: Attempts,
     /// The topic that stores the schemas. The first change creates it.
     pub topic: String,
 }
@@ -39,10 +41,18 @@ struct Registry {
 }
 
 /// The REST API. It connects to the brokers at its first request.
+///
+/// Requests should carry the peer's `SocketAddr` as an extension, to limit login attempts.
 pub fn router(options: Options) -> Router {
-    let registry =
-        Registry { logins: Logins::new(options.cluster, options.mechanisms), store: Store::new(options.topic) };
+    let Options { cluster, mechanisms, attempts, topic } = options;
+    let registry = Registry { logins: Logins::new(cluster, mechanisms, attempts), store: Store::new(topic) };
     Router::new().fallback(respond).with_state(Arc::new(registry))
+}
+
+/// An error of the server around the registry, in the form of the registry's own.
+pub fn error_response(status: StatusCode, message: &str) -> Response {
+    let headers = [(CONTENT_TYPE, MEDIA_TYPES[0]), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
+    (status, headers, json!({"error_code": status.as_u16(), "message": message}).to_string()).into_response()
 }
 
 async fn respond(State(registry): State<Arc<Registry>>, request: Request) -> Response {
@@ -60,12 +70,13 @@ async fn respond(State(registry): State<Arc<Registry>>, request: Request) -> Res
 
 impl Registry {
     async fn serve(&self, request: Request) -> Result<String> {
+        let _reload = self.store.reload_after_panic();
         let (head, body) = request.into_parts();
         // Any web page can make a browser post here, with the password that the browser remembers.
         if !head.method.is_safe() && head.headers.contains_key(ORIGIN) {
             return Err(Code::Forbidden.because("Web pages may not change the registry; send no Origin header."));
         }
-        let client = self.logins.client(&head.headers).await?;
+        let client = self.logins.client(&head).await?;
         if head.method == Method::GET && head.uri.path() == "/v1/metadata/id" {
             let id = client.metadata(Some(&[])).await?.cluster_id;
             let clusters = json!({"kafka-cluster": id.as_deref(), "schema-registry-cluster": "schema-registry"});

@@ -16,4 +16,4 @@ mod state;
 mod store;
 mod topic;
 
-pub use self::http::{Options, router};
+pub use self::http::{Options, error_response, router};

@@ -24,7 +24,7 @@ pub(crate) const WORKERS_MAX: usize = 2;
 pub(crate) const LOGINS_MAX: usize = 64;
 /// Time after which the broker checks a password again.
 pub(crate) const LOGIN_AGE_MAX: Duration = Duration::from_secs(60);
-/// Logins that the broker is asked about at the same time. It delays each refusal, so this also bounds guessing.
+/// Logins that the broker is asked about at the same time.
 pub(crate) const LOGIN_ATTEMPTS_MAX: usize = 4;
 
 /// Bytes that one fetch asks for.

@@ -1,14 +1,16 @@
 //! Turns HTTP Basic credentials into a Kafka client of that user. The broker checks the password.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
+use axum::http::request::Parts;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use corelane_client::{Client, Cluster, LoginError};
+use corelane_client::{Attempts, Client, Cluster, LoginError, SessionLogin};
 use ring::digest::{Digest, SHA256, digest};
 use tokio::sync::Semaphore;
 
@@ -22,7 +24,8 @@ pub(crate) struct Logins {
     shared: Option<Client>,
     /// Oldest first.
     recent: Mutex<VecDeque<Login>>,
-    attempts: Semaphore,
+    attempts: Attempts,
+    turns: Semaphore,
 }
 
 struct Login {
@@ -33,24 +36,47 @@ struct Login {
 }
 
 impl Logins {
-    pub(crate) fn new(cluster: Cluster, mechanisms: Vec<String>) -> Self {
+    pub(crate) fn new(cluster: Cluster, mechanisms: Vec<String>, attempts: Attempts) -> Self {
         let shared = mechanisms.is_empty().then(|| cluster.client());
-        Self { cluster, mechanisms, shared, recent: Mutex::default(), attempts: Semaphore::new(LOGIN_ATTEMPTS_MAX) }
+        Self {
+            cluster,
+            mechanisms,
+            shared,
+            recent: Mutex::default(),
+            attempts,
+            turns: Semaphore::new(LOGIN_ATTEMPTS_MAX),
+        }
     }
 
-    pub(crate) async fn client(&self, headers: &HeaderMap) -> Result<Client> {
+    pub(crate) async fn client(&self, request: &Parts) -> Result<Client> {
         if let Some(client) = &self.shared {
             return Ok(client.clone());
         }
-        let text = basic_credentials(headers).unwrap_or_default();
+        if let Some(SessionLogin { name, password }) = request.extensions.get() {
+            return self.log_in(name, password).await;
+        }
+        let text = basic_credentials(&request.headers).unwrap_or_default();
         let (name, password) = text.split_once(':').ok_or_else(|| {
             Code::Unauthorized.because("Send the name and the password of a Kafka user by HTTP Basic authentication.")
         })?;
-        let credentials = digest(&SHA256, text.as_bytes());
+        let address = request.extensions.get().map(SocketAddr::ip);
+        let attempt = self.attempts.begin(name, password, address, Instant::now());
+        let attempt = attempt.map_err(|error| Code::TooManyLogins.because(error.to_string()))?;
+        let result = self.log_in(name, password).await;
+        match &result {
+            Ok(_) => attempt.accept(),
+            Err(error) if error.code == Code::Unauthorized => attempt.refuse(),
+            Err(_) => {}
+        }
+        result
+    }
+
+    async fn log_in(&self, name: &str, password: &str) -> Result<Client> {
+        let credentials = digest(&SHA256, format!("{}:{name}{password}", name.len()).as_bytes());
         if let Some(client) = self.find(&credentials) {
             return Ok(client);
         }
-        let _attempt = self.attempts.acquire().await;
+        let _turn = self.turns.acquire().await;
         if let Some(client) = self.find(&credentials) {
             return Ok(client);
         }

@@ -3,6 +3,7 @@
 //! No lock is held while a request reads from the brokers, so a throttled user delays no other reader.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::{panic, thread};
 
 use corelane_client::Client;
 use corelane_core::base::Offset;
@@ -34,10 +35,27 @@ struct Snapshot {
     warnings: usize,
 }
 
+/// Discards the snapshot if it is dropped by a panic. The next request then reads the topic from its start.
+pub(crate) struct ReloadAfterPanic<'a>(&'a Store);
+
+impl Drop for ReloadAfterPanic<'_> {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            *self.0.snapshot() = None;
+        }
+    }
+}
+
 impl Store {
     pub(crate) fn new(topic: String) -> Self {
         let workers = Arc::new(Semaphore::new(WORKERS_MAX));
         Self { topic, snapshot: Mutex::default(), writer: tokio::sync::Mutex::default(), workers }
+    }
+
+    /// Every request holds this, since a panic may leave a record half applied. All requests change the snapshot on one
+    /// thread, so none can see it between the panic and the drop.
+    pub(crate) fn reload_after_panic(&self) -> ReloadAfterPanic<'_> {
+        ReloadAfterPanic(self)
     }
 
     /// Runs a request as the client's user, and returns the body of the response once its changes are stored.
@@ -78,7 +96,10 @@ impl Store {
             let _permit = permit;
             api::serve(&state, &request)
         });
-        work.await.map_err(|error| Code::Store.because(error.to_string()))?
+        work.await.unwrap_or_else(|error| match error.try_into_panic() {
+            Ok(payload) => panic::resume_unwind(payload),
+            Err(error) => Err(Code::Store.because(error.to_string())),
+        })
     }
 
     /// A snapshot with every change that was acknowledged before the call; `None` if the topic does not exist. It always

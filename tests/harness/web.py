@@ -1,4 +1,4 @@
-"""`corelane console` and `corelane registry` as processes, and a plain HTTP client for the registry."""
+"""`corelane console` and `corelane registry` as processes or inside a broker, and a plain HTTP client for them."""
 
 import base64
 import http.client
@@ -8,16 +8,17 @@ import re
 import select
 import ssl
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
-from harness.broker import READY_SECONDS_MAX, STOP_SECONDS_MAX, Corelane
+from harness.broker import READY_SECONDS_MAX, STOP_SECONDS_MAX, Broker, Corelane, free_port
 
 RESPONSE_SECONDS_MAX = 60
+CONSOLE_PASSWORD = "secret"
 
 
 @dataclass
@@ -91,6 +92,36 @@ class Registry:
 def registry_for(bootstrap: str, topic: str, *arguments: object) -> Iterator[Registry]:
     with served("registry", "-b", bootstrap, "--topic", topic, "--address", "127.0.0.1:0", *arguments) as server:
         yield Registry(server.urls["registry"])
+
+
+def console_login(console: Registry, user: str, password: str) -> dict[str, str]:
+    """The headers of requests in a new session."""
+    form = urlencode({"user": user, "password": password}).encode()
+    response, text = console.send("POST /login", form, Origin=console.url)
+    assert response.status == 200, text
+    return {"Cookie": response.headers["Set-Cookie"].partition(";")[0], "Origin": console.url}
+
+
+@dataclass
+class WebBroker:
+    """A broker without logins, and a client for each of its HTTP servers."""
+
+    broker: Broker
+    admin: Registry
+    console: Registry
+    registry: Registry
+
+    def log_in(self) -> dict[str, str]:
+        return console_login(self.console, "admin", CONSOLE_PASSWORD)
+
+
+def web_broker(brokers: Any, before: Sequence[str] = (), **settings: object) -> WebBroker:
+    """Starts one with two shards. `before`: what stands before its command."""
+    addresses = {name: f"127.0.0.1:{free_port()}" for name in ("admin", "console", "registry")}
+    settings |= {f"corelane.{name}.address": address for name, address in addresses.items()}
+    broker = brokers.create("corelane-2", **settings, **{"corelane.console.password": CONSOLE_PASSWORD})
+    broker.before = list(before)
+    return WebBroker(broker.start(), **{name: Registry(f"http://{address}") for name, address in addresses.items()})
 
 
 def avro(name: str = "R", **fields: str) -> dict[str, Any]:

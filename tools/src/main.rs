@@ -118,6 +118,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    corelane_admin::install_panic_hook();
     let levels = log::start();
     let line = match ServerStart::of(std::env::args_os().collect()) {
         ServerStart::Background(outcome) => return exit_code(outcome, "kafka-server-start"),
@@ -158,8 +159,7 @@ fn exit_code(outcome: Result<(), Failure>, program: &str) -> ExitCode {
     match outcome {
         Ok(()) | Err(Failure::OutputClosed) => ExitCode::SUCCESS,
         Err(failure) => {
-            // Nobody is left to tell if the standard error is closed too.
-            let _ = writeln!(std::io::stderr().lock(), "{program}: {failure}");
+            output::note(format!("{program}: {failure}"));
             ExitCode::FAILURE
         }
     }

@@ -1,42 +1,51 @@
 //! `/metrics/clients`: the metrics that clients have sent of themselves (KIP-714).
+//!
+//! Pushes are taken apart, and the page is written, on other threads than the one that answers health checks.
 
+mod labels;
 mod otlp;
 mod values;
 
+use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use axum::Router;
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use corelane_core::limits::TELEMETRY_LOOK_MS;
 use corelane_server::metrics::questions::ClientPush;
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
 
 use self::values::Values;
+use crate::panics;
 
 type Shared = Arc<Mutex<Values>>;
 
 /// Takes what the shards hand on from now on.
-pub(crate) fn routes(pushes: Receiver<ClientPush>) -> Router {
+pub(crate) fn routes(pushes: Receiver<ClientPush>) -> io::Result<Router> {
     let values = Shared::default();
     let taken = Arc::clone(&values);
-    tokio::spawn(async move {
-        loop {
-            while let Ok(push) = pushes.try_recv() {
-                taken.lock().unwrap_or_else(PoisonError::into_inner).take(push, Instant::now());
-                // A scrape or a health check may wait.
-                tokio::task::yield_now().await;
+    panics::spawn("corelane-pushes", move || {
+        for push in pushes {
+            let mut values = taken.blocking_lock();
+            if catch_unwind(AssertUnwindSafe(|| values.take(push, Instant::now()))).is_err() {
+                // They may be changed half-way. The clients send them again.
+                *values = Values::default();
             }
-            tokio::time::sleep(Duration::from_millis(TELEMETRY_LOOK_MS)).await;
         }
-    });
-    Router::new().route("/metrics/clients", get(page)).with_state(values)
+    })?;
+    Ok(Router::new().route("/metrics/clients", get(page)).with_state(values))
 }
 
 async fn page(State(values): State<Shared>) -> impl IntoResponse {
-    let text = values.lock().unwrap_or_else(PoisonError::into_inner).page(Instant::now());
+    let mut values = values.lock_owned().await;
+    // The lock comes back with the page, so the next page is begun only when this one counts against the budget.
+    let written = spawn_blocking(move || (values.page(Instant::now()), values)).await;
+    let (text, _values) = written.unwrap_or_else(|error| resume_unwind(error.into_panic()));
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }

@@ -1,37 +1,39 @@
 //! The last value of each metric that clients have sent.
 
 use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
+use std::fmt::Write;
 use std::time::{Duration, Instant};
 
 use corelane_core::base::Uuid;
-use corelane_core::limits::{TELEMETRY_MEMORY_MS_MIN, TELEMETRY_VALUES_BYTES_MAX};
+use corelane_core::limits::{TELEMETRY_CLIENT_BYTES_MAX, TELEMETRY_MEMORY_MS_MIN, TELEMETRY_VALUES_BYTES_MAX};
 use corelane_core::record::codec::decompress;
-use corelane_core::telemetry::TelemetryClient;
 use corelane_server::metrics::questions::ClientPush;
 use prost::Message;
 
-use super::otlp::{DELTA, KeyValue, Metric, MetricsData, NumberDataPoint};
-use crate::metrics::escape;
+use super::labels::{self, Attributes, name_of};
+use super::otlp::{DELTA, Metric, MetricsData, NumberDataPoint};
 
 /// What names of the broker's own metrics begin with.
 const OWN_PREFIX: &str = "corelane_";
 
-/// Labels of a value, by name.
-type Labels = BTreeMap<String, String>;
+/// Memory of a value besides its texts. It is more than the rest of the value's line on the page.
+const VALUE_BYTES: usize = 100;
+/// Memory of a client, or of one of its metrics, besides its texts and values.
+const MAP_BYTES: usize = 1_000;
 
 /// A metric of one client.
 #[derive(Debug)]
 struct Series {
     is_counter: bool,
-    values: BTreeMap<Labels, f64>,
+    /// By the text of their labels.
+    values: BTreeMap<String, f64>,
 }
 
 #[derive(Debug)]
 struct Pushed {
-    labels: Labels,
+    labels: String,
     metrics: BTreeMap<String, Series>,
-    /// Memory that it takes.
+    /// At least the memory that it takes, and at least the length of its lines on the page.
     bytes: usize,
     /// It is gone if it has not sent anything until then.
     expires_at: Instant,
@@ -59,18 +61,19 @@ impl Values {
         let memory_ms = u64::try_from(push.interval_ms).unwrap_or(0).saturating_mul(3).max(TELEMETRY_MEMORY_MS_MIN);
         let expires_at = now + Duration::from_millis(memory_ms);
         let mut client = self.clients.remove(&push.client.instance).unwrap_or_else(|| {
-            let labels = labels_of(&push.client);
-            let bytes = size_of_labels(&labels);
+            let labels = labels::of_client(&push.client);
+            let bytes = MAP_BYTES + labels.len();
             Pushed { labels, metrics: BTreeMap::new(), bytes, expires_at }
         });
         client.expires_at = expires_at;
         // Without what this client had, which is a part of `client.bytes`.
         let others_bytes = self.clients.values().map(|client| client.bytes).sum::<usize>();
-        let room = TELEMETRY_VALUES_BYTES_MAX.saturating_sub(others_bytes);
+        let room = TELEMETRY_VALUES_BYTES_MAX.saturating_sub(others_bytes).min(TELEMETRY_CLIENT_BYTES_MAX);
+        let mut work_bytes = 0;
         for resource in data.resource_metrics {
-            let about = resource.resource.map(|resource| resource.attributes).unwrap_or_default();
+            let about = Attributes::new(&resource.resource.unwrap_or_default().attributes);
             for metric in resource.scope_metrics.into_iter().flat_map(|scope| scope.metrics) {
-                self.left_out += client.add(metric, &about, room);
+                self.left_out += client.add(metric, about.as_ref(), room, &mut work_bytes);
             }
         }
         if client.bytes <= room {
@@ -98,7 +101,7 @@ impl Values {
             begin(&mut text, name, kind);
             for (client, series) in all {
                 for (labels, value) in &series.values {
-                    sample(&mut text, name, client.labels.iter().chain(labels), value);
+                    sample(&mut text, name, [&client.labels, labels], *value);
                 }
             }
         }
@@ -108,7 +111,7 @@ impl Values {
             ("corelane_client_telemetry_unreadable_pushes", "counter", self.unreadable),
         ] {
             begin(&mut text, name, kind);
-            sample(&mut text, name, [], &value);
+            let _ = writeln!(text, "{name} {value}");
         }
         text
     }
@@ -116,8 +119,9 @@ impl Values {
 
 impl Pushed {
     /// Takes over the values of a metric, as long as the client has no more than `bytes_max`. Gives how many are left out.
-    fn add(&mut self, metric: Metric, about: &[KeyValue], bytes_max: usize) -> u64 {
-        let name = name_of(&metric.name);
+    /// `work_bytes` counts the lines of the whole push, those of known values too.
+    fn add(&mut self, metric: Metric, about: Option<&Attributes>, bytes_max: usize, work_bytes: &mut usize) -> u64 {
+        let Some(name) = name_of(&metric.name) else { return 1 };
         let (points, is_counter, is_delta) = match (metric.sum, metric.gauge) {
             // A client must not add to what the broker says of itself.
             _ if name.starts_with(OWN_PREFIX) => return 1,
@@ -128,15 +132,19 @@ impl Pushed {
         let mut left_out = 0;
         for NumberDataPoint { value, attributes } in points {
             let Some(value) = value else { continue };
-            // What the broker knows of the client counts more than what it says of itself.
-            let labels = about.iter().chain(&attributes).filter_map(label);
-            let labels: Labels = labels.filter(|(name, _)| !self.labels.contains_key(name)).collect();
+            let about = about.filter(|_| *work_bytes < TELEMETRY_CLIENT_BYTES_MAX);
+            let Some(labels) = about.and_then(|about| Some(about.with(&Attributes::new(&attributes)?))) else {
+                left_out += 1;
+                continue;
+            };
+            let line_bytes = name.len() + self.labels.len() + labels.len() + VALUE_BYTES;
+            *work_bytes += line_bytes;
             let known = self.metrics.get_mut(&name).and_then(|series| series.values.get_mut(&labels));
             if let Some(known) = known {
                 *known = if is_delta { *known + value.as_f64() } else { value.as_f64() };
                 continue;
             }
-            let bytes = name.len() + size_of_labels(&labels);
+            let bytes = line_bytes + if self.metrics.contains_key(&name) { 0 } else { MAP_BYTES + name.len() };
             if self.bytes + bytes > bytes_max {
                 left_out += 1;
                 continue;
@@ -150,65 +158,28 @@ impl Pushed {
     }
 }
 
-/// About what labels take in memory, with the value that they belong to.
-fn size_of_labels(labels: &Labels) -> usize {
-    const ENTRY_BYTES: usize = 100;
-    labels.iter().map(|(name, value)| name.len() + value.len() + ENTRY_BYTES).sum::<usize>() + ENTRY_BYTES
-}
-
 fn begin(text: &mut String, name: &str, kind: &str) {
     // Nothing here can fail: it writes to memory.
     let _ = writeln!(text, "# TYPE {name} {kind}");
 }
 
-fn sample<'a>(
-    text: &mut String,
-    name: &str,
-    labels: impl IntoIterator<Item = (&'a String, &'a String)>,
-    value: &dyn Display,
-) {
-    text.push_str(name);
-    let mut separator = '{';
-    for (name, value) in labels {
-        let _ = write!(text, "{separator}{name}=\"");
-        escape(text, value);
-        text.push('"');
-        separator = ',';
-    }
-    let _ = writeln!(text, "{} {value}", if separator == ',' { "}" } else { "" });
-}
-
-fn labels_of(client: &TelemetryClient) -> Labels {
-    let software = &client.software;
-    let labels = [
-        ("client_id", client.client_id.to_string()),
-        ("client_instance_id", client.instance.to_string()),
-        ("client_software_name", software.name.to_string()),
-        ("client_software_version", software.version.to_string()),
-        ("client_source_address", client.address.to_string()),
-    ];
-    labels.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
-}
-
-fn label(attribute: &KeyValue) -> Option<(String, String)> {
-    // Prometheus keeps names with two underscores in front for itself.
-    Some((name_of(attribute.key.trim_start_matches('_')), attribute.text()?))
-}
-
-/// A name that Prometheus takes, as OpenTelemetry's exporter makes them.
-fn name_of(name: &str) -> String {
-    let fits = |character: char| if character.is_ascii_alphanumeric() { character } else { '_' };
-    let name: String = name.chars().map(fits).collect();
-    if name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_') { name } else { format!("_{name}") }
+fn sample(text: &mut String, name: &str, [of_client, own]: [&str; 2], value: f64) {
+    // Without an exponent, a number can have over 300 digits.
+    let _ = if value == 0.0 || (1e-6..1e20).contains(&value.abs()) {
+        writeln!(text, "{name}{{{of_client}{own}}} {value}")
+    } else {
+        writeln!(text, "{name}{{{of_client}{own}}} {value:e}")
+    };
 }
 
 #[cfg(test)]
 mod tests {
+    use corelane_core::limits::{TELEMETRY_ATTRIBUTES_MAX, TELEMETRY_TEXT_BYTES_MAX};
     use corelane_core::record::Codec;
     use corelane_core::record::codec::{Compression, compress};
-    use corelane_core::telemetry::ClientSoftware;
+    use corelane_core::telemetry::{ClientSoftware, TelemetryClient};
 
-    use super::super::otlp::{AnyValue, Number, Plain, ResourceMetrics, ScopeMetrics, Sum};
+    use super::super::otlp::{AnyValue, Gauge, KeyValue, Number, Plain, Resource, ResourceMetrics, ScopeMetrics, Sum};
     use super::*;
 
     fn push(number: u8, value: i64, temporality: i32) -> ClientPush {
@@ -251,7 +222,7 @@ mod tests {
 
     /// Prometheus refuses a page on which a series comes twice, or a metric has two types.
     #[test]
-    fn no_client_can_spoil_the_page_or_fill_the_memory() {
+    fn no_client_can_spoil_the_page() {
         let (mut values, now) = (Values::default(), Instant::now());
         let sum = |name: &str, attributes: Vec<KeyValue>| {
             let point = NumberDataPoint { value: Some(Number::Int(1)), attributes };
@@ -266,6 +237,7 @@ mod tests {
             sum("a.b", vec![text("client_id", "x".to_owned())]),
             sum("a.b", vec![text("client_id", "y".to_owned())]),
             sum("a.b", vec![text("__name__", "z".to_owned())]),
+            sum("a.b", vec![text("..name__", "z".to_owned())]),
             sum("corelane_client_telemetry_clients", vec![]),
         ];
         let data = |metrics| {
@@ -286,11 +258,62 @@ mod tests {
         series.dedup();
         assert_eq!((series.len(), page.matches("\na_b{").count()), (count, 2), "{page}");
         assert!(page.contains("name__=\"z\"") && !page.contains("__name__"), "{page}");
-        let large = || vec![sum("large", vec![text("key", "x".repeat(TELEMETRY_VALUES_BYTES_MAX * 2 / 3))])];
-        values.take(push_of(2, large()), now);
-        values.take(push_of(3, large()), now);
-        assert!(values.clients.values().map(|client| client.bytes).sum::<usize>() <= TELEMETRY_VALUES_BYTES_MAX);
-        assert!(values.page(now).contains("corelane_client_telemetry_values_left_out 2\n"));
+    }
+
+    fn attribute(key: &str, value: &str) -> KeyValue {
+        KeyValue { key: key.to_owned(), value: Some(AnyValue { value: Some(Plain::Text(value.to_owned())) }) }
+    }
+
+    /// A push of one gauge, by a client with a long id.
+    fn gauge(number: u8, name: &str, about: Vec<KeyValue>, points: impl Iterator<Item = Vec<KeyValue>>) -> ClientPush {
+        let points = points.map(|attributes| NumberDataPoint { value: Some(Number::Double(f64::MIN)), attributes });
+        let metric = Metric { name: name.to_owned(), gauge: Some(Gauge { data_points: points.collect() }), sum: None };
+        let scope_metrics = vec![ScopeMetrics { metrics: vec![metric] }];
+        let resource = ResourceMetrics { resource: Some(Resource { attributes: about }), scope_metrics };
+        let metrics = MetricsData { resource_metrics: vec![resource] }.encode_to_vec().into();
+        let mut push = ClientPush { metrics, bytes_max: usize::MAX, ..push(number, 1, 2) };
+        push.client.client_id = "\"".repeat(32_000).into();
+        push
+    }
+
+    fn long_attributes(count: usize) -> Vec<KeyValue> {
+        (0..count).map(|index| attribute(&format!("a{index}"), &"é".repeat(1_000))).collect()
+    }
+
+    #[test]
+    fn values_and_their_page_stay_within_the_limit_whatever_labels_they_repeat() {
+        let (mut values, now) = (Values::default(), Instant::now());
+        for number in 1..=5 {
+            let points = (0..2_000).map(|index| vec![attribute("n", &index.to_string())]);
+            values.take(gauge(number, "m", long_attributes(TELEMETRY_ATTRIBUTES_MAX), points), now);
+        }
+        assert!(values.clients.values().all(|client| client.bytes <= TELEMETRY_CLIENT_BYTES_MAX));
+        let page = values.page(now);
+        assert!((TELEMETRY_VALUES_BYTES_MAX / 2..TELEMETRY_VALUES_BYTES_MAX).contains(&page.len()), "{}", page.len());
+        assert_eq!(page.lines().filter(|line| line.starts_with("m{")).count() as u64 + values.left_out, 10_000);
+    }
+
+    #[test]
+    fn values_with_too_many_labels_or_too_long_names_are_left_out() {
+        let (long, too_many) = ("n".repeat(TELEMETRY_TEXT_BYTES_MAX + 1), TELEMETRY_ATTRIBUTES_MAX + 1);
+        for (name, about, own) in [
+            ("m", long_attributes(too_many), vec![]),
+            ("m", vec![], long_attributes(too_many)),
+            ("m", vec![], vec![attribute(&long, "v")]),
+            (&long, vec![], vec![]),
+        ] {
+            let mut values = Values::default();
+            values.take(gauge(1, name, about, [own].into_iter()), Instant::now());
+            assert_eq!(values.left_out, 1);
+        }
+    }
+
+    #[test]
+    fn the_work_on_a_push_is_bounded_although_its_points_take_no_memory() {
+        let mut values = Values::default();
+        let same_points = std::iter::repeat_n(Vec::new(), 45_000);
+        values.take(gauge(1, "m", long_attributes(TELEMETRY_ATTRIBUTES_MAX), same_points), Instant::now());
+        assert!(values.left_out > 40_000, "{}", values.left_out);
     }
 
     /// CVE-2026-111073.

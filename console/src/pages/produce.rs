@@ -7,7 +7,6 @@ use corelane_core::client::partition_of_key;
 use corelane_core::protocol::messages::ProduceRequest;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use corelane_core::record::{BatchBuilder, BatchOptions, Header};
-use corelane_schema::pretty_json;
 use corelane_schema::wire::{SchemaId, frame};
 
 use crate::context::Context;
@@ -17,7 +16,7 @@ use crate::limits::{CHANGE_MS_MAX, COPIED_BYTES_MAX};
 use crate::records::{Content, Decoder, Part, Reader, headers};
 use crate::registry::Stored;
 use crate::session::random;
-use crate::text::{Text, from_hex, hex, visible};
+use crate::text::{Text, from_hex, hex, indented, visible};
 
 /// The last version of Produce that names topics.
 const PRODUCE_VERSION_MAX: i16 = 12;
@@ -55,7 +54,7 @@ impl Field {
             && let SchemaId::Id(id) = decoded.id
             && bytes.starts_with(&frame(id, &[]))
         {
-            let field = Self::new(part, "id", pretty_json(&decoded.json).unwrap_or(decoded.json));
+            let field = Self::new(part, "id", indented(&decoded.json));
             return Self { id: id.to_string(), message: decoded.message.unwrap_or_default(), ..field };
         }
         match str::from_utf8(bytes) {
@@ -133,6 +132,7 @@ async fn encode(context: &Context, part: Part) -> Result<Option<Vec<u8>>> {
         }
         _ => return Err(input.unknown(&field("format"), "text, hex, null, subject, id")),
     };
+    let _permit = context.reader_permit().await?;
     let schema = Decoder::new(context).schema(SchemaId::Id(id)).await?;
     let message = Some(input.trimmed(&field("message"))).filter(|name| !name.is_empty());
     Ok(Some(frame(id, &schema.encode(input.trimmed(part.name()), message).map_err(Failure::invalid)?)))

@@ -3,7 +3,6 @@
 use askama::Template;
 use axum::http::Method;
 use axum::response::{IntoResponse, Response};
-use corelane_schema::pretty_json;
 use serde_json::{Value, json};
 
 use super::diff::{Change, diff};
@@ -12,7 +11,7 @@ use crate::failure::{Failure, Result};
 use crate::input::Input;
 use crate::layout::Pager;
 use crate::registry::{Stored, call, elements, get, string};
-use crate::text::{Text, visible};
+use crate::text::{Text, indented, visible};
 
 #[derive(Template)]
 #[template(path = "schemas.html")]
@@ -31,7 +30,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     if context.console.options.registry.is_none() {
         return context.page("Schemas", "Schemas", NoRegistry).await;
     }
-    let input = &context.input;
+    let (input, _permit) = (&context.input, context.reader_permit().await?);
     let subjects = get(&context, "/subjects").await?;
     let mut subjects: Vec<_> = elements(&subjects).iter().filter_map(Value::as_str).map(Text::new).collect();
     subjects.retain(|subject| input.admits(subject.raw()));
@@ -39,7 +38,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     let mut rows = Vec::new();
     for subject in subjects {
         let latest = Stored::of_subject(&context, &subject, None).await;
-        rows.push((subject, latest.map(|latest| Stored { text: String::new(), ..latest })));
+        rows.push((subject, latest.map(|latest| Stored { text: String::new(), references: Vec::new(), ..latest })));
     }
     let config = get(&context, "/config").await?;
     context.page("Schemas", "Schemas", List { input, rows, pager, level: string(&config, "compatibilityLevel") }).await
@@ -59,24 +58,21 @@ struct Subject<'a> {
 
 pub(super) async fn show(context: Context) -> Result<Response> {
     let subject = context.input.name("subject")?;
+    let _permit = context.reader_permit().await?;
     let stored = Stored::of_subject(&context, &subject, context.input.optional_number("version")?).await?;
     let versions = get(&context, &format!("/subjects/{}/versions", subject.url())).await?;
     let versions: Vec<_> = elements(&versions).iter().filter_map(Value::as_i64).collect();
     let previous = versions.iter().copied().filter(|version| *version < stored.version).max();
-    let text = indented(&stored);
+    let text = indented(&stored.text);
     let new = visible(&text, true);
     let old = match previous {
-        Some(_) => visible(&indented(&Stored::of_subject(&context, &subject, previous).await?), true),
+        Some(_) => visible(&indented(&Stored::of_subject(&context, &subject, previous).await?.text), true),
         None => new.clone(),
     };
     let config = get(&context, &format!("/config/{}?defaultToGlobal=true", subject.url())).await?;
     let (lines, level) = (diff(&old, &new), string(&config, "compatibilityLevel"));
     let page = Subject { subject: &subject, stored: &stored, versions, previous, lines, text: &text, level };
     context.page("Schemas", &subject, page).await
-}
-
-fn indented(stored: &Stored) -> String {
-    pretty_json(&stored.text).unwrap_or_else(|| stored.text.clone())
 }
 
 pub(super) async fn create(context: Context) -> Result<Response> {

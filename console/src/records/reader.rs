@@ -77,7 +77,7 @@ impl<'a> Reader<'a> {
             warnings: BTreeSet::new(),
             pacer: &context.console.pacer,
             turn_start: Instant::now(),
-            _permit: context.console.readers.acquire().await.map_err(Failure::unavailable)?,
+            _permit: context.reader_permit().await?,
         })
     }
 
