@@ -3,17 +3,18 @@
 //! A group is told by its coordinator alone: if each broker told it, sums over the brokers would multiply its lag. The end of
 //! a partition is known where a replica is, so a partition that is on other brokers only has no lag here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_core::base::{Offset, PartitionIndex};
 use corelane_core::group::GroupProgress;
-use corelane_core::limits::METRICS_GROUP_PARTITIONS_MAX;
+use corelane_core::limits::{METRICS_GROUP_NAME_BYTES_MAX, METRICS_GROUP_PARTITIONS_MAX};
 
 use super::names::{self as n, Metric};
 use super::page::Page;
 use super::scrape::{Reports, place_of, places};
 
 /// How far a group is in a partition.
+#[derive(Clone, Copy)]
 struct Position<'a> {
     group: &'a str,
     topic: &'a str,
@@ -41,33 +42,35 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
         page.single(metric, groups.iter().filter(|group| states.contains(&group.state)).count());
     }
 
-    let positions: Vec<Vec<Position<'_>>> = positions(reports, &groups);
-    let mut room = METRICS_GROUP_PARTITIONS_MAX;
-    let shown = positions.iter().take_while(|positions| {
-        let has_room = positions.len() <= room;
-        room = room.saturating_sub(positions.len());
-        has_room
-    });
-    let shown = shown.count();
-    let each = || positions.iter().take(shown).flatten();
+    let named: Vec<&GroupProgress> = groups.iter().copied().filter(|group| has_short_name(&group.group)).collect();
+    let committed = committed_positions(reports, &named);
+    let (mut shown, mut left_out) = (Vec::new(), groups.len() - named.len());
+    for positions in &committed {
+        // A group that does not fit must not hide the smaller ones behind it.
+        let room = METRICS_GROUP_PARTITIONS_MAX - shown.len();
+        match with_uncommitted(reports, positions, room) {
+            Some(positions) => shown.extend(positions),
+            None => left_out += 1,
+        }
+    }
     let mut samples = page.metric(&n::GROUP_LAG);
-    for it in each().filter(|it| it.lag.is_some() || it.committed.is_none()) {
+    for it in shown.iter().filter(|it| it.lag.is_some() || it.committed.is_none()) {
         let labels: [(&str, &dyn std::fmt::Display); 3] =
             [("consumergroup", &it.group), ("topic", &it.topic), ("partition", &it.index)];
         samples.add(&labels, it.lag.unwrap_or(-1));
     }
     let mut samples = page.metric(&n::GROUP_OFFSET);
-    for it in each() {
+    for it in &shown {
         let labels: [(&str, &dyn std::fmt::Display); 3] =
             [("consumergroup", &it.group), ("topic", &it.topic), ("partition", &it.index)];
         samples.add(&labels, it.committed.map_or(-1, |offset| offset.0));
     }
 
     let mut sums: BTreeMap<(&str, &str), (Option<i64>, i64)> = BTreeMap::new();
-    for it in positions.iter().flatten() {
+    for it in committed.iter().flatten() {
         let (lag, offset) = sums.entry((it.group, it.topic)).or_default();
-        *lag = it.lag.map(|more| lag.unwrap_or(0) + more).or(*lag);
-        *offset += it.committed.map_or(0, |offset| offset.0);
+        *lag = it.lag.map(|more| more.saturating_add(lag.unwrap_or(0))).or(*lag);
+        *offset = offset.saturating_add(it.committed.map_or(0, |offset| offset.0));
     }
     let sums = || sums.iter().take(METRICS_GROUP_PARTITIONS_MAX);
     let mut samples = page.metric(&n::GROUP_LAG_SUM);
@@ -80,38 +83,52 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
     for ((group, topic), (_, offset)) in sums() {
         samples.add(&[("consumergroup", group), ("topic", topic)], offset);
     }
+    let lag_seconds = reports.lag_seconds.iter().filter(|((group, _), _)| has_short_name(group));
     let mut samples = page.metric(&n::GROUP_LAG_SECONDS);
-    for ((group, topic), seconds) in reports.lag_seconds.iter().take(METRICS_GROUP_PARTITIONS_MAX) {
+    for ((group, topic), seconds) in lag_seconds.take(METRICS_GROUP_PARTITIONS_MAX) {
         samples.add(&[("consumergroup", group), ("topic", topic)], seconds);
     }
     let mut samples = page.metric(&n::GROUP_MEMBERS);
-    for group in groups.iter().take(METRICS_GROUP_PARTITIONS_MAX) {
+    for group in named.iter().take(METRICS_GROUP_PARTITIONS_MAX) {
         samples.add(&[("consumergroup", &group.group)], group.members);
     }
-    positions.len() - shown
+    left_out
 }
 
-/// How far each group is in every partition of the topics for which it has committed anything.
-fn positions<'a>(reports: &'a Reports, groups: &[&'a GroupProgress]) -> Vec<Vec<Position<'a>>> {
+fn has_short_name(group: &str) -> bool {
+    group.len() <= METRICS_GROUP_NAME_BYTES_MAX
+}
+
+/// How far each group is in the existing partitions for which it has committed an offset.
+fn committed_positions<'a>(reports: &Reports, groups: &[&'a GroupProgress]) -> Vec<Vec<Position<'a>>> {
     let Some(first) = reports.shards.first() else { return Vec::new() };
     let places = places(&reports.shards);
     let of_group = |group: &&'a GroupProgress| {
-        let mut topics: BTreeMap<&str, BTreeMap<PartitionIndex, Offset>> = BTreeMap::new();
-        for (topic, index, offset) in &group.committed {
-            topics.entry(topic).or_default().insert(*index, *offset);
-        }
-        let mut positions = Vec::new();
-        for (topic, committed) in topics {
-            let Some(known) = first.catalog.image.topic(topic) else { continue };
-            for (index, _) in known.partitions() {
-                let committed = committed.get(&index).copied();
-                let end = place_of(&places, &reports.shards, topic, index).map(|(_, log)| log.high_watermark);
-                // The commit may be newer than what the partition's shard told.
-                let lag = committed.zip(end).map(|(committed, end)| (end.0 - committed.0).max(0));
-                positions.push(Position { group: &group.group, topic, index, committed, lag });
-            }
-        }
-        positions
+        let positions = group.committed.iter().filter_map(|(topic, index, offset)| {
+            first.catalog.image.topic(topic)?.partition(*index)?;
+            let end = place_of(&places, &reports.shards, topic, *index).map(|(_, log)| log.high_watermark);
+            // The commit may be newer than what the partition's shard told.
+            let lag = end.map(|end| end.0.saturating_sub(offset.0).max(0));
+            Some(Position { group: &group.group, topic, index: *index, committed: Some(*offset), lag })
+        });
+        positions.collect()
     };
     groups.iter().map(of_group).collect()
+}
+
+/// The positions of one group in all partitions of its topics. `None` if these are more than `room`.
+fn with_uncommitted<'a>(reports: &Reports, committed: &[Position<'a>], room: usize) -> Option<Vec<Position<'a>>> {
+    let image = &reports.shards.first()?.catalog.image;
+    let names: BTreeSet<(&str, &str)> = committed.iter().map(|it| (it.group, it.topic)).collect();
+    let topics = || names.iter().filter_map(|&(group, topic)| Some((group, topic, image.topic(topic)?)));
+    if topics().map(|(.., known)| known.partition_count()).sum::<usize>() > room {
+        return None;
+    }
+    let mut all: BTreeMap<_, _> = committed.iter().map(|it| ((it.topic, it.index), *it)).collect();
+    for (group, topic, known) in topics() {
+        for (index, _) in known.partitions() {
+            all.entry((topic, index)).or_insert(Position { group, topic, index, committed: None, lag: None });
+        }
+    }
+    Some(all.into_values().collect())
 }

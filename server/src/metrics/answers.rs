@@ -70,7 +70,9 @@ impl<S: ShardSys> Shard<S> {
         }
         let mut groups = Vec::new();
         for coordinator in self.groups.all() {
-            while let Some(group) = coordinator.progress_after(groups.last()) {
+            // Each coordinator sorts its own groups, so the cursor must not be a group of the previous one.
+            let first = groups.len();
+            while let Some(group) = coordinator.progress_after(groups[first..].last()) {
                 groups.push(group);
                 pauses.pause_if_due().await;
             }
