@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::{Admin, TopicPartition, committed, failure_of_group};
 use crate::admin::LATEST;
 use crate::failure::{Failure, first_of};
-use crate::output::{line, note, print_json, table};
+use crate::output::{escaped, line, note, print_json, table};
 
 /// Member types of ConsumerGroupDescribe, from version 1 on (KIP-1099).
 const CLASSIC_MEMBER: i8 = 0;
@@ -164,9 +164,9 @@ pub(crate) fn describe(
 /// Says on the standard error what an empty table would leave open.
 fn note_state(name: &str, group: &Group) {
     match group.state.as_str() {
-        "Empty" => note(format!("\nConsumer group '{name}' has no active members.")),
+        "Empty" => note(format!("\nConsumer group '{}' has no active members.", escaped(name))),
         "PreparingRebalance" | "CompletingRebalance" | "Assigning" | "Reconciling" => {
-            note(format!("\nWarning: Consumer group '{name}' is rebalancing."));
+            note(format!("\nWarning: Consumer group '{}' is rebalancing.", escaped(name)));
         }
         _ => {}
     }

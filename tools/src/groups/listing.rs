@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::Admin;
 use crate::failure::Failure;
-use crate::output::{line, print_json, table};
+use crate::output::{escaped, line, print_json, table};
 
 const STATES: &[&str] =
     &["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
@@ -105,7 +105,7 @@ pub(crate) fn list(admin: &mut Admin, listing: &Listing, json: bool) -> Result<(
     header.extend(has_protocols.then_some("PROTOCOL"));
     header.extend(listing.states.is_some().then_some("STATE"));
     if header.len() == 1 {
-        return found.iter().try_for_each(|each| line(&each.group));
+        return found.iter().try_for_each(|each| line(escaped(&each.group)));
     }
     let rows: Vec<Vec<String>> = found
         .into_iter()

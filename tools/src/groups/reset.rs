@@ -15,7 +15,7 @@ use super::describe::ask;
 use super::{Admin, TopicPartition, by_topic, committed, failure_of_group, parse_topics};
 use crate::admin::{EARLIEST, LATEST};
 use crate::failure::{Failure, first_of};
-use crate::output::{line, note, print_json, table};
+use crate::output::{data_line, line, note, print_json, table};
 
 /// Last version of OffsetCommit that names topics.
 const COMMIT_BY_NAME_VERSION_MAX: i16 = 9;
@@ -127,7 +127,7 @@ pub(crate) fn reset(admin: &mut Admin, reset: &Reset, json: bool) -> Result<(), 
         for Row { group, topic, partition, new_offset, .. } in rows {
             match reset.groups.len() {
                 1 => line(format!("{topic},{partition},{new_offset}"))?,
-                _ => line(format!("{group},{topic},{partition},{new_offset}"))?,
+                _ => data_line(format!("{group},{topic},{partition},{new_offset}"))?,
             }
         }
     } else if !rows.is_empty() {

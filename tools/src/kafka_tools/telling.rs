@@ -1,12 +1,11 @@
 //! How Kafka's tools tell a failure. Scripts look at the status, and for words where these have always stood.
 
-use std::io::Write;
 use std::process::ExitCode;
 
 use corelane_core::client::ErrorCode;
 
 use crate::failure::Failure;
-use crate::output::note;
+use crate::output::{self, note};
 
 /// How one tool tells a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +43,7 @@ impl Telling {
             _ => (format!("Error while executing topic command : {words}"), ExitCode::FAILURE),
         };
         // Nobody is left to tell if the output is closed.
-        let _ = writeln!(std::io::stdout().lock(), "{line}");
+        let _ = output::line(line);
         note(format!("ERROR {class}: {words}"));
         if let Some(remedy) = remedy {
             note(remedy);

@@ -1,7 +1,7 @@
 //! Batches of a segment or of a snapshot of the metadata log, in the lines of kafka-dump-log.sh.
 
 use std::fs::File;
-use std::io::{BufWriter, Write};
+use std::io::{BufWriter, IsTerminal, Write};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -15,6 +15,7 @@ use serde::Serialize;
 use super::DumpOptions;
 use super::decoder::{Decoder, explain_control};
 use crate::failure::Failure;
+use crate::output::{self, escaped, escaped_text};
 
 /// The batches of a file, read one at a time.
 pub(super) struct BatchFile {
@@ -145,6 +146,7 @@ pub(super) fn dump(path: &Path, base: Option<Offset>, options: &DumpOptions, jso
     let file_name = path.display().to_string();
     let decoder = options.decoder(path);
     let mut out = BufWriter::new(std::io::stdout().lock());
+    let is_terminal = out.get_ref().is_terminal();
     let mut batches = BatchFile::open(path)?;
     if let Some(base) = base.filter(|_| !json) {
         writeln!(out, "Log starting offset: {base}")?;
@@ -181,9 +183,12 @@ pub(super) fn dump(path: &Path, base: Option<Offset>, options: &DumpOptions, jso
         }
         if json {
             batch_row.records = options.opens_batches().then_some(records);
-            serde_json::to_writer(&mut out, &batch_row).map_err(std::io::Error::from)?;
-            writeln!(out)?;
+            writeln!(out, "{}", output::json(&batch_row)?)?;
         } else {
+            // A program that reads the dump gets the keys and values of users' records as they are.
+            if is_terminal || decoder != Decoder::Text {
+                records.iter_mut().for_each(|record| record.content = escaped_text(&record.content));
+            }
             print_batch(&mut out, &batch_row)?;
             for record in records.iter().filter(|_| options.opens_batches()) {
                 print_record(
@@ -280,7 +285,7 @@ fn print_record(
             record.key_size,
             record.value_size,
             record.sequence,
-            record.header_keys.join(",")
+            escaped(&record.header_keys.join(","))
         )?;
     }
     if with_content || batch.is_control {
