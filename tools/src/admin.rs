@@ -79,6 +79,15 @@ impl Admin {
         self.driver.now().plus_ms(self.timeout_ms)
     }
 
+    /// Asks with another time limit than that of the settings, if it is shorter.
+    pub(crate) fn within<T>(&mut self, timeout_ms: u64, ask: impl FnOnce(&mut Self) -> T) -> T {
+        let usual_ms = self.timeout_ms;
+        self.timeout_ms = timeout_ms.min(usual_ms);
+        let answer = ask(self);
+        self.timeout_ms = usual_ms;
+        answer
+    }
+
     /// Asks once, but looks for a coordinator until there is one.
     pub(crate) fn call<R: Request + Send + 'static>(
         &mut self,
@@ -97,7 +106,7 @@ impl Admin {
         verdict: fn(&R::Response) -> ErrorCode,
     ) -> Result<R::Response, RequestError> {
         let call = AdminCall::new(destination, request, self.deadline(), verdict).version_max(version_max);
-        self.driver.settle(call)
+        self.driver.settle(call.timeout_ms(self.timeout_ms))
     }
 
     /// Topics by name, or all of them, sorted; also makes the addresses of all brokers known.

@@ -14,7 +14,7 @@ use corelane_core::protocol::messages::describe_quorum_response::{
 };
 use corelane_core::protocol::messages::{
     ApiVersionsRequest, ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
-    DescribeQuorumRequest, DescribeQuorumResponse,
+    DescribeQuorumRequest, DescribeQuorumResponse, UnregisterBrokerRequest,
 };
 use corelane_core::protocol::{ApiKey, KafkaString};
 use serde::Serialize;
@@ -70,6 +70,14 @@ enum Action {
         #[command(flatten)]
         arguments: MovesArguments,
     },
+    /// Have the cluster forget a broker that has stopped for good. Move its replicas off it first.
+    Unregister {
+        #[command(flatten)]
+        common: Common,
+        /// The broker.
+        #[arg(long, short)]
+        id: i32,
+    },
     /// Print which versions of each API every broker serves.
     ApiVersions(Common),
     /// Print the features of the cluster and their levels.
@@ -102,6 +110,7 @@ impl Cluster {
         | Action::Status(common)
         | Action::Move { common, .. }
         | Action::Moves { common, .. }
+        | Action::Unregister { common, .. }
         | Action::ApiVersions(common)
         | Action::Features(common)
         | Action::Quorum { common, .. }
@@ -112,6 +121,7 @@ impl Cluster {
             Action::Status(_) => status(admin, json),
             Action::Move { arguments, .. } => move_replicas(admin, arguments, json),
             Action::Moves { arguments, .. } => moves(admin, arguments, json),
+            Action::Unregister { id, .. } => check_drained(admin, *id).and_then(|()| unregister(admin, *id, json)),
             Action::ApiVersions(_) => api_versions(admin, json),
             Action::Features(_) => features(admin, json),
             Action::Quorum { replication: false, .. } => quorum_status(admin, json),
@@ -124,7 +134,10 @@ impl Cluster {
 fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Result<(), Failure> {
     match code {
         ErrorCode::NONE => Ok(()),
-        code => Err(Failure::new(format!("{code}: {}", message.map_or(code.message(), |text| text.as_str())))),
+        code => {
+            let message = message.map_or(code.message(), |text| text.as_str());
+            Err(Failure::new(format!("{code}: {message}")).refused(code, message))
+        }
     }
 }
 
@@ -133,6 +146,38 @@ fn ask_cluster(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
     refused(response.error_code, response.error_message.as_ref())?;
     response.brokers.sort_by_key(|broker| broker.broker_id);
     Ok(response)
+}
+
+/// The cluster with its fenced brokers too. Brokers before Kafka 4.0 list no fenced ones.
+pub(crate) fn ask_registered(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
+    let request = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
+    admin.call(Destination::Any, request).or_else(|_| ask_cluster(admin))
+}
+
+/// Removes the registration of a broker, as `kafka-cluster.sh unregister` does.
+pub(crate) fn unregister(admin: &mut Admin, id: i32, json: bool) -> Result<(), Failure> {
+    let response = admin.call(Destination::Controller, UnregisterBrokerRequest { broker_id: id })?;
+    refused(response.error_code, response.error_message.as_ref())?;
+    if json {
+        return print_json([serde_json::json!({ "unregistered": id })]);
+    }
+    line(format!("Broker {id} is no longer registered."))
+}
+
+/// The controllers also unregister a broker that runs or has replicas, so a mistyped id would take partitions offline.
+fn check_drained(admin: &mut Admin, id: i32) -> Result<(), Failure> {
+    let topics = admin.topics(None)?;
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let replicas = partitions.filter(|partition| partition.replica_nodes.contains(&NodeId(id))).count();
+    let (state, step) = if replicas > 0 {
+        ("still has replicas", format!("Move them with `corelane cluster move --from {id}`"))
+    } else if admin.brokers()?.contains(&NodeId(id)) {
+        ("is up", "Stop it".to_owned())
+    } else {
+        return Ok(());
+    };
+    let remedy = format!("{step} first. `kafka-cluster unregister` does not check this.");
+    Err(Failure::new(format!("broker {id} {state}")).remedy(remedy))
 }
 
 fn describe(admin: &mut Admin, json: bool) -> Result<(), Failure> {

@@ -7,6 +7,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::admin::{Admin, TopicPartition, numbers};
+use crate::cluster::ask_registered;
 use crate::failure::Failure;
 use crate::output::{line, note, print_json, table};
 use crate::reassignment::plan::{Layout, NoPlace, Step};
@@ -189,6 +190,13 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout,
         before.replicas.extend(
             partitions.map(|each| (TopicPartition::new(name, each.partition_index.0), numbers(&each.replica_nodes))),
         );
+    }
+    // A broker that is down, or no longer registered, may still have replicas to take off it.
+    let mut known: BTreeSet<i32> = ask_registered(admin)?.brokers.iter().map(|broker| broker.broker_id.0).collect();
+    known.extend(before.replicas.values().flatten());
+    if let Some(id) = arguments.from.iter().find(|id| !known.contains(id)) {
+        let known = ids(&Vec::from_iter(known));
+        return Err(Failure::new(format!("--from {id}: there is no such broker; there are {known}")));
     }
     let to: BTreeSet<i32> = if arguments.to.is_empty() { &there } else { &arguments.to }.iter().copied().collect();
     let from: BTreeSet<i32> = arguments.from.iter().copied().collect();

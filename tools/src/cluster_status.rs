@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use corelane_core::base::NodeId;
-use corelane_core::client::Destination;
-use corelane_core::protocol::messages::DescribeClusterRequest;
+use corelane_core::client::ErrorCode;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use serde::Serialize;
 
 use crate::admin::{Admin, numbers};
-use crate::cluster::ask_quorum;
+use crate::cluster::{ask_quorum, ask_registered};
 use crate::failure::Failure;
 use crate::output::{line, print_json, table};
+
+/// Time that the controllers have for their answer. A broker would look for one for longer.
+const QUORUM_TIMEOUT_MS: u64 = 10_000;
 
 #[derive(Serialize)]
 struct Status {
@@ -51,17 +53,24 @@ struct Lacking {
     in_sync: Vec<i32>,
 }
 
-/// Prints how the cluster is.
+/// Prints how the cluster is. If no controller answers, it prints what the brokers know and then fails.
 pub(crate) fn status(admin: &mut Admin, json: bool) -> Result<(), Failure> {
-    let status = ask(admin)?;
-    if json {
-        return print_json([status]);
-    }
+    let mut status = ask_brokers(admin)?;
+    // Last, since a question without an answer holds up its connection.
+    let asked = ask_controllers(admin).map(|controllers| status.controllers = controllers);
+    if json { print_json([status]) } else { print(&status) }?;
+    asked
+}
+
+fn print(status: &Status) -> Result<(), Failure> {
     line(format!("Cluster {}\n", status.cluster_id))?;
     let controllers = status.controllers.iter().map(|each| {
         vec![each.id.to_string(), if each.leads { "leads" } else { "follows" }.to_owned(), each.lag.to_string()]
     });
-    print_table(&["CONTROLLER", "STATE", "LAG"], controllers)?;
+    if !status.controllers.is_empty() {
+        print_table(&["CONTROLLER", "STATE", "LAG"], controllers)?;
+        line("")?;
+    }
     let brokers = status.brokers.iter().map(|each| {
         vec![
             each.id.to_string(),
@@ -72,7 +81,6 @@ pub(crate) fn status(admin: &mut Admin, json: bool) -> Result<(), Failure> {
             each.replicas.to_string(),
         ]
     });
-    line("")?;
     print_table(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "REPLICAS"], brokers)?;
     line("")?;
     if status.lacking.is_empty() {
@@ -95,20 +103,27 @@ fn print_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resu
     table(header, &[], &rows.collect::<Vec<_>>()).iter().try_for_each(line)
 }
 
-fn ask(admin: &mut Admin) -> Result<Status, Failure> {
-    let request = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
-    // Brokers before Kafka 4.0 list no fenced ones.
-    let cluster = match admin.call(Destination::Any, request) {
-        Ok(cluster) => cluster,
-        Err(_) => admin.call(Destination::Any, DescribeClusterRequest::default())?,
-    };
-    let (quorum, _) = ask_quorum(admin)?;
+fn ask_controllers(admin: &mut Admin) -> Result<Vec<Controller>, Failure> {
+    let (quorum, _) = admin.within(QUORUM_TIMEOUT_MS, ask_quorum).map_err(|failure| match failure.code() {
+        // A broker has just answered, so the silence is not its own.
+        None | Some(ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_CONTROLLER) => Failure::new("no controller answers")
+            .remedy(
+                "Check that most of the controllers run, and that the brokers reach them. \
+                 Until then, leaders and in-sync replicas are what the brokers heard last.",
+            ),
+        Some(_) => failure.during("the controllers cannot be listed"),
+    })?;
     let end = quorum.current_voters.iter().map(|voter| voter.log_end_offset).max().unwrap_or_default();
     let controllers = quorum.current_voters.iter().map(|voter| Controller {
         id: voter.replica_id.0,
         leads: voter.replica_id == quorum.leader_id,
         lag: end - voter.log_end_offset,
     });
+    Ok(controllers.collect())
+}
+
+fn ask_brokers(admin: &mut Admin) -> Result<Status, Failure> {
+    let cluster = ask_registered(admin)?;
     let (mut leads, mut replicas) = (BTreeMap::new(), BTreeMap::new());
     let mut lacking = Vec::new();
     for topic in admin.topics(None)? {
@@ -141,5 +156,5 @@ fn ask(admin: &mut Admin) -> Result<Status, Failure> {
     };
     let mut brokers: Vec<Broker> = cluster.brokers.iter().map(broker).collect();
     brokers.sort_by_key(|broker| broker.id);
-    Ok(Status { cluster_id: cluster.cluster_id.to_string(), controllers: controllers.collect(), brokers, lacking })
+    Ok(Status { cluster_id: cluster.cluster_id.to_string(), controllers: Vec::new(), brokers, lacking })
 }

@@ -48,6 +48,8 @@ pub struct AdminCall<R: Request> {
     /// The error that the whole answer is about, if it has one.
     verdict: fn(&R::Response) -> ErrorCode,
     version_max: i16,
+    /// Time for each answer, if it is not that of the client's settings.
+    timeout_ms: Option<u64>,
     /// No new attempt begins after this.
     deadline: Monotonic,
     coordinator: Option<NodeId>,
@@ -67,13 +69,28 @@ impl<R: Request + Send + 'static> AdminCall<R> {
         verdict: fn(&R::Response) -> ErrorCode,
     ) -> Self {
         let state = State::Due(Monotonic::default());
-        Self { request, destination, verdict, version_max: i16::MAX, deadline, coordinator: None, state }
+        Self {
+            request,
+            destination,
+            verdict,
+            version_max: i16::MAX,
+            timeout_ms: None,
+            deadline,
+            coordinator: None,
+            state,
+        }
     }
 
     /// The same with no version above this, for an API whose older versions say the same more simply.
     #[must_use]
     pub fn version_max(self, version_max: i16) -> Self {
         Self { version_max, ..self }
+    }
+
+    /// The same with this time for each answer.
+    #[must_use]
+    pub fn timeout_ms(self, timeout_ms: u64) -> Self {
+        Self { timeout_ms: Some(timeout_ms), ..self }
     }
 
     /// Sends what is due by `now`.
@@ -96,7 +113,8 @@ impl<R: Request + Send + 'static> AdminCall<R> {
                 return;
             }
         };
-        let options = SendOptions { version_max: self.version_max, ..SendOptions::default() };
+        let options =
+            SendOptions { version_max: self.version_max, timeout_ms: self.timeout_ms, ..SendOptions::default() };
         self.state = State::Asked(client.send_with(now, target, self.request.clone(), options));
     }
 

@@ -6,7 +6,7 @@ use super::Bootstrap;
 use crate::cluster;
 use crate::failure::Failure;
 
-/// Print what a cluster is.
+/// Print what a cluster is, or unregister a broker.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct ClusterTool {
@@ -20,12 +20,21 @@ enum ClusterAction {
     ClusterId(Bootstrap),
     /// Print the brokers.
     ListEndpoints(Bootstrap),
+    /// Have the cluster forget a broker.
+    Unregister {
+        #[command(flatten)]
+        bootstrap: Bootstrap,
+        /// The broker.
+        #[arg(long, short)]
+        id: i32,
+    },
 }
 
 impl ClusterTool {
-    /// Prints it.
+    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         match &self.action {
+            ClusterAction::Unregister { bootstrap, id } => cluster::unregister(&mut bootstrap.admin()?, *id, false),
             ClusterAction::ClusterId(bootstrap) => cluster::cluster_id(&mut bootstrap.admin()?),
             ClusterAction::ListEndpoints(bootstrap) => cluster::list_endpoints(&mut bootstrap.admin()?),
         }

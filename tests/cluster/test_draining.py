@@ -1,0 +1,77 @@
+"""Do `corelane cluster status`, `move` and `unregister` tell the truth when brokers and controllers go?"""
+
+import json
+import re
+import signal
+import subprocess
+
+import pytest
+
+from harness.broker import Corelane
+from harness.cluster import Cluster
+from harness.connection import Connection
+from harness.waiting import until
+
+
+@pytest.fixture(scope="module")
+def own(tmp_path_factory, cluster_toolbox):
+    """These tests take brokers and the controller away, so they do not share a cluster."""
+    cluster = Cluster(tmp_path_factory.mktemp("draining"), ["corelane"] * 3, cluster_toolbox)
+    try:
+        cluster.start().repair()
+        cluster.create_topic("t", [3])
+        yield cluster
+    finally:
+        cluster.end()
+
+
+def start(cluster, *arguments, program=(Corelane.binary, "cluster")):
+    line = [*program, *arguments, "--bootstrap-server", cluster.brokers[1].address]
+    return subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+
+
+def finish(process):
+    output, errors = process.communicate()
+    return process.returncode, output, errors
+
+
+def refusal(cluster, *arguments):
+    status, _, errors = finish(start(cluster, *arguments))
+    assert status == 1, errors
+    return errors
+
+
+def registered(broker):
+    with Connection(broker.address) as connection:
+        return {it.node_id for it in connection.call("DescribeCluster", 2, include_fenced_brokers=True).brokers}
+
+
+def test_a_broker_is_drained_and_unregistered(own, tmp_path):
+    assert "--from 9: there is no such broker; there are 1, 2, 3" in refusal(own, "move", "--from", "9")
+    assert "broker 3 still has replicas" in refusal(own, "unregister", "--id", "3")
+    own.corelane("move", "--from", "3", "--to", "1")
+    own.settle()
+    assert "broker 3 is up" in refusal(own, "unregister", "--id", "3")
+    own.brokers.pop(3).stop()
+    own.settle()
+    assert finish(start(own, "move", "--from", "3")) == (0, "", "Nothing has to move.\n")
+    assert own.corelane("unregister", "--id", "3") == "Broker 3 is no longer registered.\n"
+    assert "BROKER_ID_NOT_REGISTERED" in refusal(own, "unregister", "--id", "3")
+
+    own.brokers.pop(2).stop()
+    tool = tmp_path / "kafka-cluster.sh"
+    tool.symlink_to(Corelane.binary.resolve())
+    assert finish(start(own, "unregister", "-i", "2", program=[tool])) == (0, "Broker 2 is no longer registered.\n", "")
+    until("both are forgotten", lambda: registered(own.brokers[1]) == {1})
+
+
+def test_the_status_shows_the_brokers_while_the_controller_is_silent(own):
+    assert "CONTROLLER" in own.corelane("status")
+    own.controller.process.send_signal(signal.SIGSTOP)
+    as_text, as_json = map(finish, [start(own, "status"), start(own, "status", "--json")])
+    own.controller.process.send_signal(signal.SIGCONT)
+    for status, _, errors in (as_text, as_json):
+        assert status == 1 and "no controller answers" in errors and "127.0.0.1" not in errors, errors
+    assert re.search(rf"^1 +{own.brokers[1].address} +rack-1 +up ", as_text[1], re.MULTILINE), as_text
+    assert "All replicas are in sync" in as_text[1]
+    assert json.loads(as_json[1])["controllers"] == []
