@@ -112,7 +112,7 @@ impl<'a> Reader<'a> {
                 fetched.next = if self.is_committed { data.last_stable_offset.0 } else { data.high_watermark.0 };
             }
             let mut aborted = Aborted::new(&data);
-            for batch in Batches::new(records) {
+            for batch in Batches::readable(records) {
                 let batch = match batch {
                     Ok(batch) => batch,
                     Err(BatchError::Incomplete { .. }) => break,

@@ -407,7 +407,7 @@ impl Consumer {
         });
         let mut aborted = Aborted::new(&part);
         let mut next = position;
-        let mut batches = Batches::new(part.records.unwrap_or_default());
+        let mut batches = Batches::readable(part.records.unwrap_or_default());
         let mut failure = None;
         for batch in &mut batches {
             let batch = match batch {

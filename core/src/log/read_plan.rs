@@ -6,7 +6,6 @@
 use crate::base::{FilePosition, Offset, Timestamp};
 use crate::log::index::OffsetIndex;
 use crate::record::BatchHeader;
-use crate::record::header::{HEADER_BYTES, MAGIC};
 
 /// A batch in a segment, by its header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +14,7 @@ pub struct BatchAt {
     pub position: FilePosition,
     /// Where it ends.
     pub end: FilePosition,
-    /// Its first offset.
+    /// Its first offset; of a wrapper of format 0 or 1, the last.
     pub base_offset: Offset,
     /// Its last offset.
     pub last_offset: Offset,
@@ -57,9 +56,8 @@ impl HeaderWalk<'_> {
     /// The next batch with its header, unchecked but for its length.
     pub fn next_header(&mut self) -> Option<Result<(BatchAt, BatchHeader), DamagedBatch>> {
         let at = usize::try_from(self.position.0.checked_sub(self.chunk_start.0)?).ok()?;
-        let header = BatchHeader::parse(self.chunk.get(at..at.checked_add(HEADER_BYTES)?)?)?;
-        let size = header.batch_bytes().filter(|_| header.magic() == MAGIC);
-        let Some(size) = size.and_then(|size| u64::try_from(size).ok()) else {
+        let header = BatchHeader::parse_stored(self.chunk.get(at..)?)?;
+        let Some(size) = header.stored_bytes().and_then(|size| u64::try_from(size).ok()) else {
             return Some(Err(DamagedBatch { position: self.position }));
         };
         let batch = BatchAt {
@@ -172,6 +170,7 @@ mod tests {
     use super::*;
     use crate::base::LeaderEpoch;
     use crate::log::index::{IndexBuilder, IndexOptions};
+    use crate::record::header::HEADER_BYTES;
     use crate::test_support::{Random, random_batch, random_options};
 
     struct Segment {

@@ -2,6 +2,9 @@
 //!
 //! The run is the records field of a Produce request or a chunk of a segment file. Only the structure is checked
 //! here: that a header is there, that its magic is 2 and that the whole batch fits what is left.
+//!
+//! A log may also hold messages of formats 0 and 1. [`Batch::split_stored`] takes them as they are, for copying.
+//! [`Batch::split_readable`] converts them, for reading their records.
 
 use std::fmt;
 
@@ -12,6 +15,7 @@ use crate::record::codec::{self, Codec, CodecError};
 use crate::record::header::{
     BatchHeader, CHECKSUM_START, HEADER_BYTES, LENGTH_MIN, LENGTH_PREFIX_BYTES, MAGIC, STAMP_BYTES,
 };
+use crate::record::legacy::stored;
 use crate::record::records::Records;
 
 /// Bytes up to and including the magic, at the same place in every message format.
@@ -19,7 +23,8 @@ const MAGIC_END: usize = 17;
 /// Least length field of a message of format 0, the smallest there is.
 const LEGACY_LENGTH_MIN: i32 = 14;
 
-/// A batch whose magic is 2 and whose length field is the number of bytes that are there.
+/// A batch whose length field is the number of bytes that are there. Its magic is 2, unless it comes from
+/// [`split_stored`](Self::split_stored).
 #[derive(Clone)]
 pub struct Batch {
     header: BatchHeader,
@@ -42,6 +47,8 @@ pub enum BatchError {
     LegacyMagic(i8),
     /// No format has this magic.
     UnknownMagic(i8),
+    /// The message of format 0 or 1 at this offset cannot be converted.
+    DamagedMessage(Offset),
 }
 
 impl fmt::Display for BatchError {
@@ -53,6 +60,7 @@ impl fmt::Display for BatchError {
             Self::LengthTooSmall(length) => write!(f, "length field {length} is less than a batch has"),
             Self::LegacyMagic(magic) => write!(f, "message format {magic}"),
             Self::UnknownMagic(magic) => write!(f, "unknown message format {magic}"),
+            Self::DamagedMessage(offset) => write!(f, "the message of format 0 or 1 at offset {offset} is damaged"),
         }
     }
 }
@@ -66,6 +74,45 @@ impl Batch {
     /// What is wrong with the bytes at its start.
     pub fn split_from(run: &mut Bytes) -> Result<Self, BatchError> {
         Self::split_with(BatchHeader::parse(run), run)
+    }
+
+    /// As [`split_from`](Self::split_from), but also takes a message of format 0 or 1, with the header that
+    /// [stands for it](BatchHeader::parse_stored). Only [`upgraded`](Self::upgraded) reaches the records of such a message.
+    ///
+    /// # Errors
+    /// What is wrong with the bytes at its start.
+    pub fn split_stored(run: &mut Bytes) -> Result<Self, BatchError> {
+        match Self::split_from(run) {
+            Err(BatchError::LegacyMagic(_)) => {}
+            other => return other,
+        }
+        let available = run.len();
+        let header = BatchHeader::parse_stored(run);
+        let header = header.ok_or(BatchError::Incomplete { needed: stored::MESSAGE_BYTES_MIN, available })?;
+        let needed = header.stored_bytes().ok_or(BatchError::LengthTooSmall(header.length()))?;
+        if needed > available {
+            return Err(BatchError::Incomplete { needed, available });
+        }
+        Ok(Self { header, bytes: run.split_to(needed) })
+    }
+
+    /// As [`split_from`](Self::split_from), but converts a message of format 0 or 1 to a batch.
+    ///
+    /// # Errors
+    /// What is wrong with the bytes at its start. The run is moved past a message that cannot be converted.
+    pub fn split_readable(run: &mut Bytes) -> Result<Self, BatchError> {
+        Self::split_stored(run)?.upgraded()
+    }
+
+    /// The same records in format 2. A wrapper is opened and compressed again.
+    ///
+    /// # Errors
+    /// This is a message of format 0 or 1, and it is damaged.
+    pub fn upgraded(self) -> Result<Self, BatchError> {
+        if !self.header.is_legacy() {
+            return Ok(self);
+        }
+        stored::upgrade(&self.bytes).ok_or(BatchError::DamagedMessage(self.header.last_offset()))
     }
 
     /// As [`split_from`](Self::split_from), for a caller that has parsed the header at the start of `run`.
@@ -126,6 +173,9 @@ impl Batch {
     /// Whether the checksum in the header is that of the bytes.
     #[must_use]
     pub fn is_crc_valid(&self) -> bool {
+        if self.header.is_legacy() {
+            return stored::is_crc_valid(&self.bytes);
+        }
         self.bytes.get(CHECKSUM_START..).is_some_and(|covered| crc32c::crc32c(covered) == self.header.crc())
     }
 
@@ -204,6 +254,7 @@ fn batch_bytes(run: &[u8]) -> Result<usize, BatchError> {
 #[derive(Clone, Debug)]
 pub struct Batches {
     rest: Bytes,
+    split: fn(&mut Bytes) -> Result<Batch, BatchError>,
     failed: bool,
 }
 
@@ -211,7 +262,19 @@ impl Batches {
     /// Begins at the start of `run`.
     #[must_use]
     pub fn new(run: Bytes) -> Self {
-        Self { rest: run, failed: false }
+        Self { rest: run, split: Batch::split_from, failed: false }
+    }
+
+    /// Also takes messages of formats 0 and 1, [as they are](Batch::split_stored).
+    #[must_use]
+    pub fn stored(run: Bytes) -> Self {
+        Self { split: Batch::split_stored, ..Self::new(run) }
+    }
+
+    /// Also takes messages of formats 0 and 1, [converted](Batch::split_readable).
+    #[must_use]
+    pub fn readable(run: Bytes) -> Self {
+        Self { split: Batch::split_readable, ..Self::new(run) }
     }
 
     /// Bytes from the first batch not returned on.
@@ -228,7 +291,7 @@ impl Iterator for Batches {
         if self.failed || self.rest.is_empty() {
             return None;
         }
-        let batch = Batch::split_from(&mut self.rest);
+        let batch = (self.split)(&mut self.rest);
         self.failed = batch.is_err();
         Some(batch)
     }

@@ -8,6 +8,7 @@ use zerocopy::{FromBytes, Immutable, IntoBytes, KnownLayout, Unaligned};
 
 use crate::base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use crate::record::codec::Codec;
+use crate::record::legacy::stored::{self, MESSAGE_BYTES_MIN};
 
 /// Bytes of the header, records following.
 pub const HEADER_BYTES: usize = 61;
@@ -19,8 +20,10 @@ pub const STAMP_BYTES: usize = 16;
 pub const CHECKSUM_START: usize = 21;
 /// Least value of the length field of a whole batch.
 pub const LENGTH_MIN: i32 = 49;
-/// The only message format that is stored.
+/// The only message format that is written.
 pub const MAGIC: i8 = 2;
+/// Where the magic is, in every message format.
+pub const MAGIC_AT: usize = 16;
 
 const _: () = assert!(size_of::<BatchHeader>() == HEADER_BYTES);
 const _: () = assert!(LENGTH_MIN as usize + LENGTH_PREFIX_BYTES == HEADER_BYTES);
@@ -49,6 +52,37 @@ impl BatchHeader {
     #[must_use]
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         Self::read_from_prefix(bytes).ok().map(|(header, _)| header)
+    }
+
+    /// The header of what a log has at the start of `bytes`; `None` if they are too few. A message of format 0 or 1 gets the
+    /// header of a batch with one record at its offset, without a producer or a leader epoch. It keeps its length and its magic.
+    #[must_use]
+    pub fn parse_stored(bytes: &[u8]) -> Option<Self> {
+        match bytes.get(MAGIC_AT)? {
+            0 | 1 => stored::header_of(bytes),
+            _ => Self::parse(bytes),
+        }
+    }
+
+    /// An empty header that stands for a message of format 0 or 1.
+    pub(super) fn of_message(magic: i8, length: i32) -> Self {
+        Self { magic, length: I32::new(length), ..Self::empty() }
+    }
+
+    /// Whether this stands for a message of format 0 or 1.
+    #[must_use]
+    pub fn is_legacy(&self) -> bool {
+        matches!(self.magic, 0 | 1)
+    }
+
+    /// Bytes of the whole batch or message in a log, as the header claims; `None` if no format has this magic and length.
+    #[must_use]
+    pub fn stored_bytes(&self) -> Option<usize> {
+        if !self.is_legacy() {
+            return self.batch_bytes().filter(|_| self.magic == MAGIC);
+        }
+        let bytes = usize::try_from(self.length()).ok()?.checked_add(LENGTH_PREFIX_BYTES)?;
+        (bytes >= MESSAGE_BYTES_MIN).then_some(bytes)
     }
 
     /// A header of magic 2 with no producer, no records and everything else zero.

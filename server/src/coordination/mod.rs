@@ -235,7 +235,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             let mut bytes = self.sys.read_at(&range.file, range.position, len).await?;
             let before = offset;
             while !bytes.is_empty() {
-                let batch = Batch::split_from(&mut bytes).map_err(io::Error::other)?;
+                let batch = Batch::split_readable(&mut bytes).map_err(io::Error::other)?;
                 if batch.header().last_offset() >= offset {
                     M::load(&mut loader, &batch)?;
                     offset = batch.header().last_offset().plus(1);

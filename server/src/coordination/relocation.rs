@@ -242,7 +242,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
             let mut bytes = sys.read_at(&range.file, range.position, len).await?;
             let before = offset;
             while !bytes.is_empty() {
-                let batch = Batch::split_from(&mut bytes).map_err(|error| self.failed(index, &error))?;
+                let batch = Batch::split_readable(&mut bytes).map_err(|error| self.failed(index, &error))?;
                 if batch.header().last_offset() >= offset {
                     survey.batch(&batch).map_err(|error| self.failed(index, &error))?;
                     offset = batch.header().last_offset().plus(1);

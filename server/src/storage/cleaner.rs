@@ -220,7 +220,7 @@ impl<S: Sys> PartitionLog<S> {
         let Some(base) = base else { return Ok(Timestamp::NONE) };
         let file = self.segment_file(base, SegmentFileKind::Log).await?;
         let header = self.sys.read_at(&file, FilePosition(0), HEADER_BYTES).await?;
-        Ok(BatchHeader::parse(&header).map_or(Timestamp::NONE, |header| header.max_timestamp()))
+        Ok(BatchHeader::parse_stored(&header).map_or(Timestamp::NONE, |header| header.max_timestamp()))
     }
 
     /// Cleans the log below `end`. The caller has written a recovery point of at least that to the checkpoint. False if there

@@ -3,7 +3,8 @@
 //! A pass reads the part of the log that was not cleaned yet and notes where each key was last written
 //! ([`KeyMap`]), then copies everything from the log's start up to there without what is superseded, group of segments by
 //! group of segments. Offsets stay: a batch that loses records keeps its first and last offset, and gaps are left where
-//! whole batches go.
+//! whole batches go. A message of format 0 or 1 stays as it is unless a record of it goes or is a tombstone; then the rest
+//! becomes a batch of format 2.
 //!
 //! | record | is kept |
 //! | --- | --- |

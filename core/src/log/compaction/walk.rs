@@ -18,15 +18,19 @@ pub struct Step {
     pub needed_bytes: usize,
 }
 
-/// Calls `with` for each whole batch of a piece until it says that it has had enough.
-fn walk(piece: &Bytes, mut with: impl FnMut(&Batch) -> Result<bool, CleaningError>) -> Result<Step, CleaningError> {
+/// Calls `with` for each whole batch of a piece until it says that it has had enough. It gets the batch as it is stored, and in
+/// format 2.
+fn walk(
+    piece: &Bytes,
+    mut with: impl FnMut(&Batch, &Batch) -> Result<bool, CleaningError>,
+) -> Result<Step, CleaningError> {
     let mut rest = piece.clone();
     let mut needed_bytes = 0;
     while !rest.is_empty() {
         let before = rest.clone();
-        match Batch::split_from(&mut rest) {
-            Ok(batch) => {
-                if !with(&batch)? {
+        match Batch::split_stored(&mut rest) {
+            Ok(stored) => {
+                if !with(&stored, &stored.clone().upgraded().map_err(CleaningError::Batch)?)? {
                     rest = before;
                     break;
                 }
@@ -86,7 +90,7 @@ impl KeyWalk {
     /// # Errors
     /// The log is damaged.
     pub fn feed(&mut self, piece: &Bytes) -> Result<Step, CleaningError> {
-        walk(piece, |batch| self.note(batch))
+        walk(piece, |_, batch| self.note(batch))
     }
 
     fn note(&mut self, batch: &Batch) -> Result<bool, CleaningError> {
@@ -168,7 +172,7 @@ impl Copying {
     /// The log is damaged.
     pub fn feed(&mut self, piece: &Bytes) -> Result<(Step, Vec<CopiedBatch>), CleaningError> {
         let mut copied = Vec::new();
-        let step = walk(piece, |batch| {
+        let step = walk(piece, |stored, batch| {
             let copy = |batch: &Batch| CopiedBatch {
                 bytes: batch.bytes().clone(),
                 last_offset: batch.header().last_offset(),
@@ -177,7 +181,7 @@ impl Copying {
             let kept = self.filter.keep(batch)?;
             self.has_changed |= !matches!(kept, Kept::Whole);
             match kept {
-                Kept::Whole => copied.push(copy(batch)),
+                Kept::Whole => copied.push(copy(stored)),
                 Kept::Less(less) => copied.push(copy(&less)),
                 Kept::Nothing => {}
             }

@@ -99,7 +99,7 @@ pub struct Converted {
 /// Whether batches are converted faster than they are given to another thread: few, and none to be opened.
 #[must_use]
 pub fn is_quick(run: &Bytes) -> bool {
-    let mut batches = Batches::new(run.clone()).map_while(Result::ok);
+    let mut batches = Batches::stored(run.clone()).map_while(Result::ok);
     run.len() <= LEGACY_INLINE_BYTES_MAX
         && batches.all(|batch| batch.header().attributes().codec() == Some(Codec::None))
 }
@@ -119,7 +119,7 @@ pub fn down_convert(
 ) -> Result<Converted, ConversionError> {
     let mut converted = Converted::default();
     // What is no whole batch is the end of what was read.
-    for batch in Batches::new(run.clone()).map_while(Result::ok) {
+    for batch in Batches::stored(run.clone()).map_while(Result::ok) {
         let whole = converted.messages.len();
         let is_first = whole == 0;
         let put = put_batch(&mut converted.messages, &batch, format, first_offset);
@@ -138,6 +138,8 @@ pub fn down_convert(
 
 /// Appends what one batch becomes, which may be nothing. After an error any part of it is appended.
 fn put_batch(into: &mut Vec<u8>, batch: &Batch, format: Format, first_offset: Offset) -> Result<(), ConversionError> {
+    // A stored message may have another format than the client reads, so it goes through format 2 as well.
+    let batch = &batch.clone().upgraded().map_err(|_| CodecError::Corrupt)?;
     let header = batch.header();
     if header.attributes().is_control() {
         return Ok(());

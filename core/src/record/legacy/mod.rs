@@ -1,4 +1,5 @@
-//! Message formats 0 and 1, which clients from before Kafka 0.11 send and expect; what is stored is always format 2.
+//! Message formats 0 and 1, which clients from before Kafka 0.11 send and expect. Produced messages are stored in format 2, but
+//! a log that comes from Kafka may still hold the old formats (`stored`).
 //!
 //! A set of messages has no header of its own. A message is an offset, a size and a body; the body begins with a
 //! CRC-32 of the rest. Compression is nesting: the value of one *wrapper* message is a set of messages.
@@ -21,6 +22,7 @@
 pub mod down;
 mod lz4;
 mod message;
+pub(crate) mod stored;
 #[cfg(test)]
 mod tests;
 pub mod up;

@@ -8,7 +8,8 @@ use crate::limits::{LEGACY_INLINE_BYTES_MAX, OPENED_KEY_BYTES_MAX};
 use crate::protocol::ErrorCode;
 use crate::record::codec::{compress, decompress};
 use crate::record::{
-    AppendRules, Batch, BatchBuilder, BatchOptions, Codec, Compression, CompressionRule, Header, TimestampType,
+    AppendRules, Batch, BatchBuilder, BatchError, BatchOptions, Codec, Compression, CompressionRule, Header,
+    TimestampType,
 };
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
@@ -396,5 +397,56 @@ fn what_was_converted_down_can_be_converted_up() {
             let values = |batch: &Batch| flat(batch).into_iter().map(|(_, _, k, v)| (k, v)).collect::<Vec<_>>();
             assert_eq!(values(&again), values(&batch));
         }
+    }
+}
+
+/// A wrapper as a log has it, with messages at offsets 40, 41 and 45. Compaction has left the gap.
+fn stored_wrapper(magic: u8, codec: Codec) -> Vec<u8> {
+    let first = if magic == 0 { 40 } else { 0 };
+    let inner = [(0, Some(&b"one"[..])), (1, None), (5, Some(b"three"))];
+    let inner = inner.map(|(delta, value)| plain(magic, first + delta, Some(b"key"), value));
+    wrapper(magic, codec, 45, Some(&packed(codec, &set_of(&inner))))
+}
+
+#[test]
+fn a_stored_wrapper_is_copied_as_it_is_and_read_at_its_offsets() {
+    for (magic, codec) in [0, 1].into_iter().flat_map(|magic| OLD_CODECS.map(|codec| (magic, codec))) {
+        let bytes = Bytes::from(stored_wrapper(magic, codec));
+        let stored = Batch::split_stored(&mut bytes.clone()).unwrap();
+        assert!(stored.is_crc_valid() && !stored.header().has_producer());
+        assert_eq!((stored.bytes(), stored.header().last_offset()), (&bytes, Offset(45)));
+
+        let batch = stored.upgraded().unwrap();
+        let header = batch.header();
+        assert!(batch.is_crc_valid() && !header.is_legacy());
+        assert_eq!((header.base_offset(), header.last_offset()), (Offset(40), Offset(45)));
+        assert_eq!(header.attributes().codec(), Some(codec));
+        assert_eq!(header.max_timestamp(), if magic == 0 { Timestamp::NONE } else { NOW + 5 });
+        let opened = batch.open(1 << 20).unwrap();
+        let records: Vec<_> =
+            batch.records(&opened).map(Result::unwrap).map(|it| (it.offset_delta, it.value)).collect();
+        assert_eq!(records, [(0, Some(&b"one"[..])), (1, None), (5, Some(b"three"))]);
+    }
+}
+
+#[test]
+fn a_damaged_stored_message_is_an_error() {
+    let whole = stored_wrapper(1, Codec::Gzip);
+    for end in 1..whole.len() {
+        let split = Batch::split_stored(&mut Bytes::copy_from_slice(&whole[..end]));
+        assert!(matches!(split, Err(BatchError::Incomplete { needed, .. }) if needed > end), "{end} bytes");
+    }
+    let mut changed = whole;
+    changed[40] ^= 1;
+    let descending = set_of(&[plain(0, 45, None, None), plain(0, 44, None, None)]);
+    let beyond_its_wrapper = set_of(&[plain(0, 46, None, None)]);
+    for damaged in [
+        changed,
+        wrapper(1, Codec::Gzip, 45, None),
+        wrapper(1, Codec::Gzip, 45, Some(b"no gzip")),
+        wrapper(0, Codec::Gzip, 45, Some(&packed(Codec::Gzip, &descending))),
+        wrapper(0, Codec::Gzip, 45, Some(&packed(Codec::Gzip, &beyond_its_wrapper))),
+    ] {
+        assert_eq!(Batch::split_readable(&mut damaged.into()).unwrap_err(), BatchError::DamagedMessage(Offset(45)));
     }
 }

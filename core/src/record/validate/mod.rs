@@ -207,7 +207,7 @@ fn single_batch(records: &ProducedRecords) -> Result<Batch, AppendError> {
                 format!("only message format 2 is accepted: {error}"),
             ));
         }
-        Err(error @ (BatchError::LengthTooSmall(_) | BatchError::UnknownMagic(_))) => {
+        Err(error @ (BatchError::LengthTooSmall(_) | BatchError::UnknownMagic(_) | BatchError::DamagedMessage(_))) => {
             return Err(AppendError::new(ErrorCode::CORRUPT_MESSAGE, error.to_string()));
         }
     };

@@ -56,7 +56,7 @@ impl<S: Sys> PartitionLog<S> {
 
     async fn first_header(&self, segment: Offset) -> io::Result<Option<BatchHeader>> {
         let file = self.segment_file(segment, SegmentFileKind::Log).await?;
-        Ok(BatchHeader::parse(&self.sys.read_at(&file, FilePosition(0), HEADER_BYTES).await?))
+        Ok(BatchHeader::parse_stored(&self.sys.read_at(&file, FilePosition(0), HEADER_BYTES).await?))
     }
 
     async fn find_time_in(&self, segment: Offset, time: Timestamp) -> io::Result<Option<FoundRecord>> {
@@ -145,7 +145,7 @@ impl<S: Sys> PartitionLog<S> {
     async fn read_batch(&self, file: &S::File, at: BatchAt) -> io::Result<Batch> {
         let bytes = usize::try_from(at.end.0 - at.position.0).map_err(io::Error::other)?;
         let mut run = self.sys.read_at(file, at.position, bytes).await?;
-        Batch::split_from(&mut run).map_err(|_| self.damaged(at.position))
+        Batch::split_stored(&mut run).map_err(|_| self.damaged(at.position))
     }
 
     /// Searches a batch. A compressed one is opened on a helper thread, because it may grow to a thousand times its size.
@@ -154,11 +154,8 @@ impl<S: Sys> PartitionLog<S> {
         batch: Batch,
         search: impl FnOnce(&Batch) -> Result<Option<FoundRecord>, PayloadError> + Send + 'static,
     ) -> io::Result<Option<FoundRecord>> {
-        let found = if batch.header().attributes().codec() == Some(Codec::None) {
-            search(&batch)
-        } else {
-            self.sys.work(move || search(&batch)).await
-        };
-        found.map_err(io::Error::other)
+        let is_plain = batch.header().attributes().codec() == Some(Codec::None);
+        let search = move || search(&batch.upgraded().map_err(io::Error::other)?).map_err(io::Error::other);
+        if is_plain { search() } else { self.sys.work(search).await }
     }
 }
