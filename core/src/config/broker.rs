@@ -24,6 +24,10 @@ use std::fmt;
 /// Largest `node.id` of a node with core-direct listeners: there the ids of brokers are made of it and of a shard's number.
 pub const CORE_DIRECT_NODE_ID_MAX: NodeId = NodeId(90_000);
 
+/// The advice for a node with tiered storage. Removing the setting alone would leave its tiered topics offline.
+const TIERED_REMEDY: &str = "partitions of topics with remote.storage.enable=true would stay offline here, so run Apache Kafka \
+                             on this node, or turn tiered storage off for every topic with Kafka before you remove the line";
+
 /// A setting that cannot be accepted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
@@ -353,6 +357,9 @@ impl Reader {
                     Effect::Idle(reason) => Some(reason.to_owned()),
                     Effect::DefaultOnly if default.as_deref().unwrap_or_default() == value => {
                         Some("this version does not implement it; the value is Kafka's default".to_owned())
+                    }
+                    Effect::DefaultOnly if name == "remote.log.storage.system.enable" => {
+                        return fail(format!("{name}: this version does not implement it; {TIERED_REMEDY}"));
                     }
                     Effect::DefaultOnly if self.in_cluster => {
                         return fail(format!("{name}: this version does not implement it; {}", cluster::REMEDY));

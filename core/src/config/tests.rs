@@ -156,7 +156,11 @@ fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
         ("num.partitions=0", "server.properties:1: num.partitions=0: must be a whole number of at least 1"),
         (
             "remote.log.storage.system.enable=true",
-            "server.properties:1: remote.log.storage.system.enable: this version does not implement it; remove the line, or set it to its default false",
+            "server.properties:1: remote.log.storage.system.enable: this version does not implement it; partitions of topics with remote.storage.enable=true would stay offline here, so run Apache Kafka on this node, or turn tiered storage off for every topic with Kafka before you remove the line",
+        ),
+        (
+            "alter.config.policy.class.name=a.Policy",
+            "server.properties:1: alter.config.policy.class.name: this version does not implement it; remove the line",
         ),
         (
             "authorizer.class.name=kafka.security.authorizer.AclAuthorizer",

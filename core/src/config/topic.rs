@@ -118,6 +118,8 @@ pub struct TopicConfig {
     pub compaction_lag_max_ms: i64,
     /// Milliseconds that compaction keeps tombstones (`delete.retention.ms`).
     pub delete_retention_ms: i64,
+    /// Older records are in tiered storage (`remote.storage.enable`). Only Apache Kafka can have set this.
+    pub is_tiered: bool,
 }
 
 impl TopicConfig {
@@ -160,6 +162,7 @@ impl TopicConfig {
             compaction_lag_min_ms: long("min.compaction.lag.ms"),
             compaction_lag_max_ms: long("max.compaction.lag.ms"),
             delete_retention_ms: long("delete.retention.ms"),
+            is_tiered: text("remote.storage.enable").eq_ignore_ascii_case("true"),
         }
     }
 
