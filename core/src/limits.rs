@@ -314,6 +314,10 @@ pub const COORDINATOR_LOAD_BYTES: usize = 256 * 1024;
 
 /// Bytes of a segment that a recovery reads at a time.
 pub const RECOVERY_CHUNK_BYTES: usize = 1024 * 1024;
+/// Bytes at a damaged batch that a recovery reads, to tell an unfinished write from other damage.
+pub const DAMAGE_EXAMINED_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// The smallest unit that a device writes whole or not at all.
+pub const SECTOR_BYTES: usize = 512;
 /// Bytes of a log that a cleaner looks at at once, if its batches are not larger.
 pub const CLEANER_PIECE_BYTES: usize = 1024 * 1024;
 

@@ -1,6 +1,17 @@
 //! When a segment ends and the next begins.
 
 use crate::base::{Offset, Timestamp};
+use crate::record::{BatchHeader, Codec};
+
+/// The most offsets that a wrapper of format 0 or 1 is taken to span. Its header has only the last one.
+pub const WRAPPER_OFFSETS_MAX: i64 = 1 << 30;
+
+/// Where a segment begins whose first batch is this one, if it cannot begin at the end of the log.
+#[must_use]
+pub fn segment_base_for(header: &BatchHeader) -> Offset {
+    let is_wrapper = header.is_legacy() && header.attributes().codec() != Some(Codec::None);
+    if is_wrapper { header.last_offset().plus(-WRAPPER_OFFSETS_MAX) } else { header.base_offset() }
+}
 
 /// What of a topic's configuration decides about rolling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,12 +72,13 @@ pub enum RollReason {
 }
 
 impl RollRules {
-    /// Whether the segment ends before `incoming`; the next one begins at the end of the log. An empty segment never
-    /// does: the next would have its name.
+    /// Whether the segment ends before `incoming`; the next one begins at the end of the log. An empty segment ends
+    /// only if a replicated batch lies too far ahead for its indexes; the next one then [begins at the batch](segment_base_for).
     #[must_use]
     pub fn decide(&self, segment: &ActiveSegment, incoming: &IncomingBatch, now: Timestamp) -> Option<RollReason> {
+        let is_far = i32::try_from(incoming.last_offset - segment.base_offset).is_err();
         if segment.bytes == 0 {
-            return None;
+            return is_far.then_some(RollReason::OffsetRange);
         }
         // The time of the records counts, so that a replayed topic rolls as the original did; the clock only where
         // records carry no time.
@@ -75,14 +87,13 @@ impl RollRules {
         } else {
             now.0.saturating_sub(segment.created_at.0)
         };
-        let distance = incoming.last_offset - segment.base_offset;
         if segment.bytes.saturating_add(incoming.bytes) > self.segment_bytes {
             Some(RollReason::Size)
         } else if spanned_ms > self.segment_ms.saturating_sub(self.jitter_ms) {
             Some(RollReason::Time)
         } else if segment.is_index_full {
             Some(RollReason::IndexFull)
-        } else if i32::try_from(distance).is_err() {
+        } else if is_far {
             Some(RollReason::OffsetRange)
         } else {
             None
@@ -119,6 +130,8 @@ mod tests {
         assert_eq!(rules.decide(&full, &incoming, now), Some(RollReason::IndexFull));
         let empty = ActiveSegment { bytes: 0, is_index_full: true, ..segment };
         assert_eq!(rules.decide(&empty, &larger, now), None);
+        assert_eq!(rules.decide(&empty, &far, now), None);
+        assert_eq!(rules.decide(&empty, &farther, now), Some(RollReason::OffsetRange));
     }
 
     #[test]

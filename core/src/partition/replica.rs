@@ -93,7 +93,7 @@ impl Partition {
         let (base_offset, last_offset, max_timestamp) =
             (header.base_offset(), header.last_offset(), header.max_timestamp());
         // Compaction may have left a gap before it.
-        if after != self.log_end || base_offset < self.log_end || last_offset < base_offset {
+        if !self.ends_at(after) || base_offset < self.log_end || last_offset < base_offset {
             let message = format!(
                 "the leader's batch at offset {base_offset} comes after {after}, and the log ends at {}",
                 self.log_end
@@ -111,6 +111,19 @@ impl Partition {
         let slices = [batch.bytes().clone(), Bytes::new()];
         let log_append_time = Timestamp::NONE;
         Admission::Admitted(Admitted { base_offset, end: last_offset.plus(1), log_append_time, position, slices })
+    }
+
+    /// Moves the end of the log over a gap in the leader's offsets. The active segment is empty, and is [rolled](Self::roll) next.
+    pub fn skip_to(&mut self, offset: Offset) {
+        assert!(self.active().bytes == 0 && offset > self.log_end, "only an empty segment ends in a gap");
+        self.log_end = offset;
+        self.written.offset = offset;
+    }
+
+    /// Whether the log ends at `offset`, or did before it [skipped](Self::skip_to) a gap.
+    fn ends_at(&self, offset: Offset) -> bool {
+        offset == self.log_end
+            || matches!(self.segments.as_slice(), [.., gap, active] if gap.base == offset && gap.bytes + active.bytes == 0)
     }
 
     /// Where another replica finds the records from `offset` on: it reads above the high watermark, which rises by that.

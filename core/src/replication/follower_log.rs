@@ -49,7 +49,7 @@ impl LeaderOffsets {
 pub struct ReplicatedRecords {
     /// The log is dropped first, and begins at this offset.
     pub begin_anew: Option<Offset>,
-    /// The batches, to be stored as they are.
+    /// The batches, to be stored as they are. Messages of formats 0 and 1 are among them.
     pub batches: Vec<Batch>,
 }
 
@@ -96,7 +96,7 @@ pub fn split_records(
 ) -> Result<ReplicatedRecords, RecordsFault> {
     let mut replicated = ReplicatedRecords { begin_anew: None, batches: Vec::new() };
     let mut next = log.end;
-    for batch in Batches::new(records) {
+    for batch in Batches::stored(records) {
         let batch = match batch {
             Ok(batch) => batch,
             // The leader cuts the last batch where the response is full.

@@ -2,41 +2,48 @@
 //!
 //! They elect no replica whose directory, as far as they know, is not online. They know it by themselves only if the broker has a
 //! single directory, and had the same one when the partition was made: not after a disk was replaced.
+//!
+//! A log that is [refused](crate::storage::refusal) is assigned to the directory that stands for lost ones (KIP-858). The
+//! controllers then take this one replica out of the in-sync replicas, and elect another.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use corelane_core::base::{PartitionIndex, TopicId, Uuid};
 use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_ANSWER_MS_MAX};
-use corelane_core::metadata::MetadataImage;
+use corelane_core::metadata::{MetadataImage, directory};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::AssignReplicasToDirsRequest;
 use corelane_core::protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 
 use super::membership::Cluster;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::checkpoints::Availability;
 use crate::task_sync::first_of;
 
 /// Logs of which the metadata name no directory or another one: by directory, then by topic.
 type Misplaced = BTreeMap<Uuid, BTreeMap<TopicId, Vec<PartitionIndex>>>;
 
-/// Reports assignments until the node stops, or until there can be no more of them.
+/// Reports assignments until the node stops.
 pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster<S>>) {
-    let mut looked_at: Option<Arc<MetadataImage>> = None;
+    let mut looked_at: Option<(Arc<MetadataImage>, usize)> = None;
+    let start = Arc::clone(&shard.catalog().start);
     while !shard.stopping.get() {
         let published = cluster.published.next();
         let image = Arc::clone(&shard.catalog().image);
-        if looked_at.as_ref().is_some_and(|looked_at| Arc::ptr_eq(looked_at, &image)) {
-            published.await;
+        let refusals = start.refusal_changes.load(Ordering::Relaxed);
+        // New partitions of a broker with one directory are assigned by the controllers themselves.
+        let ignores_image = refusals == 0 && start.directories.of_partitions().count() == 1;
+        if looked_at.as_ref().is_some_and(|(seen, at)| *at == refusals && (ignores_image || Arc::ptr_eq(seen, &image)))
+        {
+            first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
             continue;
         }
         let misplaced = misplaced(&shard).await;
         if misplaced.is_empty() {
-            if shard.catalog().start.directories.of_partitions().count() == 1 {
-                return;
-            }
-            looked_at = Some(image);
+            looked_at = Some((image, refusals));
             continue;
         }
         let request = request(&shard, &cluster, misplaced);
@@ -60,7 +67,12 @@ async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
         let topic = &catalog.topic_by_name(&marks.topic)?.image;
         let partition = topic.partition(marks.index)?;
         let replica = partition.replicas.iter().position(|replica| *replica == node)?;
-        let directory = catalog.start.directories.0.get(marks.directory)?.id;
+        let directory = match marks.availability {
+            Availability::Refused if partition.isr.len() > 1 && partition.isr.contains(&node) => directory::LOST,
+            // The last replica in sync must stay electable: its repaired log is the only one that has all records.
+            Availability::Refused => return None,
+            Availability::Open | Availability::Failed => catalog.start.directories.0.get(marks.directory)?.id,
+        };
         (partition.directories.get(replica) != Some(&directory)).then_some((directory, topic.id, marks.index))
     });
     for (directory, topic, index) in found.take(ASSIGNMENTS_AT_ONCE_MAX) {

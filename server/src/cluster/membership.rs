@@ -96,7 +96,7 @@ impl<S: Sys> Cluster<S> {
     }
 
     /// Ends the membership: nothing can go on before a person has acted.
-    pub(super) fn fail(&self, why: String) {
+    pub(crate) fn fail(&self, why: String) {
         tracing::error!(%why, "this broker leaves the cluster");
         *self.fault.borrow_mut() = Some(why);
         self.failed.raise();

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, Uuid};
@@ -49,6 +49,8 @@ pub(crate) struct TopicSettings {
     pub(crate) throttled: ThrottledReplicas,
     /// Old records may go (`cleanup.policy`).
     pub(crate) deletes: bool,
+    /// Apache Kafka keeps its older records in tiered storage (`remote.storage.enable`).
+    pub(crate) is_tiered: bool,
 }
 
 /// Versions by API key.
@@ -71,6 +73,8 @@ pub(crate) struct StartFacts {
     pub(crate) ports: Vec<Vec<u16>>,
     /// The records of coordinators are in the partitions that their ids map to. Raised once, by shard 0.
     pub(crate) in_place: Arc<AtomicBool>,
+    /// Raised whenever a shard has more or fewer logs that are refused for their content.
+    pub(crate) refusal_changes: Arc<AtomicUsize>,
     /// What all shards together have copied of throttled replicas.
     pub(crate) throttles: Arc<Throttles>,
 }
@@ -260,6 +264,7 @@ impl TopicSettings {
             append: Arc::new(config.append_rules()),
             log: log_settings(&config, broker),
             deletes: config.cleanup_delete,
+            is_tiered: config.is_tiered,
         }
     }
 }

@@ -32,6 +32,8 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         leadership,
         node: settings.config.node_id,
         checkpoints: &start.directories.metadata().checkpoints,
+        // A broker of a cluster fetches from the controllers what its copy lacks.
+        is_cache: shard.is_in_cluster(),
         // A start reads and checks every batch of this log, wherever its recovery point is.
         lower_entries: Rc::new(|_, _| Box::pin(std::future::ready(Ok(())))),
         // Its records are nobody's traffic.

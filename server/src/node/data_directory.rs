@@ -16,8 +16,7 @@ use crate::node::run_file::RunFile;
 use crate::node::settings::Settings;
 use crate::shard::Shard;
 use crate::shard::ShardSys;
-use crate::storage::PartitionKey;
-use crate::storage::checkpoints::Checkpoints;
+use crate::storage::checkpoints::{Availability, Checkpoints};
 use crate::storage::directory::remove_tree;
 use crate::storage::log_directories::LogDirectory;
 
@@ -143,13 +142,22 @@ pub(super) async fn claim<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Res
         run.boot_id.clone_from(&shard.settings.boot_id);
         run.write(sys, root).await.map_err(|error| broken(&error))?;
     }
-    if clean.is_some() {
-        sys.remove_file(root.join(CLEAN_SHUTDOWN)).await.map_err(|error| broken(&error))?;
-        sys.sync_directory(root.to_owned()).await.map_err(|error| broken(&error))?;
-    }
     let cleanly_stopped = clean.map(|clean| BrokerEpoch(clean.broker_epoch));
     let path = root.to_owned();
     Ok(Claimed { path, meta, checkpoints, cleanly_stopped, run, recovers_from_power_loss, lock })
+}
+
+/// Removes the record of a clean stop from all data directories, before anything is written to their logs.
+pub(super) async fn forget_clean_stop<S: ShardSys>(shard: &Shard<S>) -> Result<(), StartError> {
+    for root in shard.settings.directories() {
+        let removed = match shard.sys.remove_file(root.join(CLEAN_SHUTDOWN)).await {
+            Ok(()) => shard.sys.sync_directory(root.to_owned()).await,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
+        };
+        removed.map_err(|error| failed(root, "cannot be written", &error))?;
+    }
+    Ok(())
 }
 
 /// Has the next start believe what is written from now on. Not before every log has been checked: one that was killed, or
@@ -159,7 +167,8 @@ pub(super) async fn note_recovered<S: ShardSys>(
     root: &Path,
     run: &mut RunFile,
 ) -> io::Result<()> {
-    let recovered = shard.marks(shard.everybody()).await.len();
+    let marks = shard.marks(shard.everybody()).await;
+    let recovered = marks.iter().filter(|marks| marks.availability == Availability::Open).count();
     if recovered < shard.catalog().held_partitions() {
         tracing::warn!("not every log could be recovered; the next start will check all of them again");
         return Ok(());
@@ -306,29 +315,4 @@ pub(super) async fn remove_deleted<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Pat
         }
     }
     Ok(())
-}
-
-/// Renames directories of partitions that the metadata does not know, as Kafka does: a topic whose deletion was recorded
-/// and not finished before a crash, or something that was copied here. They are kept for a person to look at.
-pub(super) async fn put_strays_aside<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> io::Result<()> {
-    let catalog = shard.catalog();
-    for entry in shard.sys.list(root.to_owned()).await? {
-        let Some(directory) = PartitionDirectory::parse(&entry.name).filter(|_| entry.is_directory) else { continue };
-        let known = directory.topic == METADATA_TOPIC_NAME
-            || catalog
-                .topic_by_name(&directory.topic)
-                .is_some_and(|t| catalog.holds(PartitionKey { topic: t.image.id, index: directory.partition }));
-        if known || directory.stage != DirectoryStage::Live {
-            continue;
-        }
-        let unique = format!("{:016x}{:016x}", shard.sys.random(), shard.sys.random());
-        let aside = PartitionDirectory { stage: DirectoryStage::Stray(unique), ..directory }.name();
-        tracing::warn!(
-            directory = entry.name,
-            aside,
-            "the metadata does not know this partition; its directory is put aside"
-        );
-        shard.sys.rename(root.join(&entry.name), root.join(aside)).await?;
-    }
-    shard.sys.sync_directory(root.to_owned()).await
 }

@@ -8,13 +8,15 @@
 //! | --- | --- | --- |
 //! | start, before anything is written | `.kafka_cleanshutdown` still there | a clean stop: nothing has changed since |
 //! | after a clean stop: run file replaced | names this boot; the clean file still there | a clean stop |
-//! | clean file removed, directory synced | | an unclean stop on this boot: everything written is there |
+//! | a broker of a cluster waits for the controllers | only its copy of the metadata log changes, which every start checks | a clean stop |
+//! | before the first log is opened: clean file removed, directory synced | | an unclean stop on this boot: everything written is there |
 //! | after a loss of power: logs are recovered | the run file still names the older boot | a loss of power once more: what is not recovered yet may be anything |
 //! | every log recovered, run file replaced | names this boot | an unclean stop on this boot |
 //! | stop, logs and indexes synced, checkpoints replaced | | an unclean stop; recovery finds everything in order |
 //! | clean file written, directory synced | | a clean stop |
 
 mod data_directory;
+pub(crate) mod first_publication;
 mod listeners;
 pub mod process;
 pub(crate) mod run_file;
@@ -45,7 +47,7 @@ use crate::metadata::controller::Controller;
 use crate::metrics::answers::answer_questions;
 use crate::metrics::questions::Phase;
 use crate::node::data_directory::{
-    CLEAN_SHUTDOWN, claim, claim_further, failed, note_recovered, put_strays_aside, remove_deleted,
+    CLEAN_SHUTDOWN, claim, claim_further, failed, forget_clean_stop, note_recovered, remove_deleted,
 };
 use crate::node::listeners::{Door, OpenListener, accept, listen};
 use crate::node::settings::Settings;
@@ -56,6 +58,7 @@ use crate::shard::ShardSys;
 use crate::shard::calls::{ChangeToken, CloseLogs, LogStats, Mail, StopServing};
 use crate::shard::housekeeping;
 use crate::shard::mail;
+use crate::shard::partitions::OpenFailure;
 use crate::storage::PartitionLog;
 use crate::storage::checkpoints::PartitionMarks;
 use crate::storage::log_directories::LogDirectories;
@@ -142,6 +145,7 @@ async fn lead<S: ShardSys>(
         incarnation_id: shard.is_in_cluster().then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.ports(shard)).collect(),
         throttles: Arc::default(),
+        refusal_changes: Arc::default(),
         // A directory of a cluster has never been in another form.
         in_place: Arc::new(AtomicBool::new(claimed.run.is_in_place || shard.is_in_cluster())),
     };
@@ -161,17 +165,13 @@ async fn lead<S: ShardSys>(
             }
         }
         None => {
+            forget_clean_stop(shard).await?;
             let controller = Controller::open(shard, &claimed.meta, claimed.cleanly_stopped).await?;
             *shard.controller.borrow_mut() = Some(Rc::clone(&controller));
             Membership::Alone(controller)
         }
     };
 
-    for directory in shard.settings.directories() {
-        put_strays_aside(shard, directory)
-            .await
-            .map_err(|error| failed(directory, "could not be tidied up", &error))?;
-    }
     for one in once(&mut claimed).chain(&mut further).filter(|one| one.recovers_from_power_loss) {
         let noted = note_recovered(shard, &one.path, &mut one.run).await;
         noted.map_err(|error| failed(&one.path, "cannot be written", &error))?;
@@ -287,8 +287,24 @@ fn look_at_directories<S: ShardSys>(shard: &Shard<S>, logs: &[Rc<PartitionLog<S>
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
     let mut failing = vec![0; directories.0.len()];
-    for log in logs.iter().filter(|log| log.is_failing() || shard.leading.delayed.borrow().contains(&log.key)) {
-        failing[directories.place_of(log)] += 1;
+    // A log that is refused for its content says nothing about the device. Only its own partition is handed over.
+    let mut refused = 0;
+    for log in logs {
+        if log.is_refused() {
+            refused += 1;
+        } else if log.is_failing() || shard.leading.delayed.borrow().contains(&log.key) {
+            failing[directories.place_of(log)] += 1;
+        }
+    }
+    for log in shard.partitions.open_failures() {
+        match log.cause {
+            OpenFailure::Device => failing[log.place] += 1,
+            OpenFailure::Content => refused += 1,
+            OpenFailure::Descriptors => {}
+        }
+    }
+    if shard.partitions.refusals_seen.replace(refused) != refused {
+        catalog.start.refusal_changes.fetch_add(1, Ordering::Relaxed);
     }
     directories.note_failing(&shard.directories, &failing);
     if let Some(cluster) = &*shard.cluster.borrow() {

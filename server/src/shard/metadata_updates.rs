@@ -7,22 +7,26 @@ use std::sync::Arc;
 use corelane_core::base::Offset;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::limits::{COORDINATOR_LOOK_MS, LOGS_AT_ONCE_MAX};
+use corelane_core::log::PreviousRun;
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::Shard;
-use super::partitions::marks_of;
-use crate::error_hints::WithRemedy;
+use super::partitions::{OpenFailure, UnopenedLog};
+use crate::error_hints::{WithRemedy, lacks_descriptors};
 use crate::metadata::catalog::{Catalog, Topic, broker_resource};
+use crate::node::first_publication;
 use crate::shard::ShardSys;
 use crate::shard::calls::{LowerCheckpoints, Publish};
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::storage::checkpoints::{Availability, PartitionMarks};
 use crate::storage::directory::remove_tree;
 use crate::storage::open::{self, OpenOptions};
+use crate::storage::refusal::{self, is_refusal, log_refusal};
 use crate::storage::transaction_verification::AskCoordinator;
-use crate::storage::{OnProgress, PartitionKey, PartitionLog, checkpoints};
+use crate::storage::{OnProgress, PartitionKey, PartitionLog};
 use crate::task_sync::all_of;
 
 impl<S: ShardSys> Shard<S> {
@@ -31,9 +35,12 @@ impl<S: ShardSys> Shard<S> {
         let before = self.catalog();
         crate::metadata::warn_of_ignored_settings(&before.image, &image, &delta);
         let mut catalog = Catalog::next(&before, image, &delta, &self.settings.config);
+        let is_start = before.image.position.end_offset == Offset(0);
+        if is_start {
+            first_publication::prepare_directories(self, &catalog).await;
+        }
         if delta.configs.contains(&broker_resource(self.settings.config.node_id.to_string())) {
             // As in Kafka, each change of this broker's settings has it look whether its certificates are renewed.
-            let is_start = before.image.position.end_offset == Offset(0);
             let (listeners, is_accepted) = before.tls.renewed(&self.sys, &catalog.broker, is_start).await;
             catalog.tls = listeners;
             // A certificate that a listener refuses, for example for its subject, must not be shown to other nodes.
@@ -61,10 +68,7 @@ impl<S: ShardSys> Shard<S> {
         // Order: all leave before anything waits, so that none gets into the checkpoints after its successor was opened.
         let gone: Vec<_> = gone.into_iter().filter_map(|key| self.partitions.remove(key)).collect();
         for log in gone {
-            self.stop_coordinating(&log);
-            self.following.unfollow(log.key);
-            self.leading.resign(log.key);
-            self.leading.delayed.borrow_mut().remove(&log.key);
+            self.give_up_roles(&log);
             self.delete_log(&log).await;
         }
         self.take_over_settings(&before, &catalog, delta);
@@ -119,6 +123,7 @@ impl<S: ShardSys> Shard<S> {
             for key in keys.filter(|key| self.owner_of(*key) == self.sys.shard()) {
                 match topic.filter(|_| catalog.holds(key)) {
                     None => gone.push(key),
+                    Some(_) if self.partitions.open_failure(key) == Some(OpenFailure::Content) => {}
                     Some(topic) if self.partitions.get(key).is_none() => new.push((key, Arc::clone(topic))),
                     Some(_) => {}
                 }
@@ -159,6 +164,9 @@ impl<S: ShardSys> Shard<S> {
     /// Has the log of a partition take over its place in the cluster: led here, or fetched from its leader.
     async fn take_role(self: &Rc<Self>, catalog: &Catalog, key: PartitionKey, topic: &Arc<Topic>) {
         let (Some(log), Some(partition)) = (self.partitions.get(key), topic.image.partition(key.index)) else { return };
+        if log.is_refused() {
+            return self.give_up_roles(&log);
+        }
         let leadership = catalog.leadership(key);
         let has_changed = log.machine.borrow().leadership() != leadership;
         if has_changed {
@@ -236,6 +244,14 @@ impl<S: ShardSys> Shard<S> {
         });
     }
 
+    /// Stops to lead, follow and coordinate a partition.
+    fn give_up_roles(&self, log: &PartitionLog<S>) {
+        self.stop_coordinating(log);
+        self.following.unfollow(log.key);
+        self.leading.resign(log.key);
+        self.leading.delayed.borrow_mut().remove(&log.key);
+    }
+
     fn stop_coordinating(&self, log: &PartitionLog<S>) {
         match log.topic.as_str() {
             OFFSETS_TOPIC_NAME => self.groups.remove(log.key.index),
@@ -248,12 +264,19 @@ impl<S: ShardSys> Shard<S> {
     fn take_over_settings(&self, before: &Catalog, catalog: &Catalog, delta: &MetadataDelta) {
         let take_over = |topic: &Arc<Topic>| {
             let Some(known) = before.topic_by_id(topic.image.id) else { return };
-            if Arc::ptr_eq(&known.settings, &topic.settings) || known.settings.log == topic.settings.log {
+            let is_tiered = topic.settings.is_tiered;
+            if Arc::ptr_eq(&known.settings, &topic.settings) || (known.settings.log == topic.settings.log && !is_tiered)
+            {
                 return;
             }
             for (index, _) in topic.image.partitions() {
                 if let Some(log) = self.partitions.get(PartitionKey { topic: topic.image.id, index }) {
-                    log.set_settings(topic.settings.log.clone());
+                    if is_tiered {
+                        log.refuse(&refusal::tiered_storage());
+                        self.give_up_roles(&log);
+                    } else {
+                        log.set_settings(topic.settings.log.clone());
+                    }
                 }
             }
         };
@@ -285,7 +308,7 @@ impl<S: ShardSys> Shard<S> {
         for ((key, topic), log) in partitions.iter().zip(opened) {
             match log {
                 Ok(log) => logs.push(log),
-                Err(error) => self.log_not_opened(*key, &topic.partition_name(key.index), &error),
+                Err((place, error)) => self.log_not_opened(*key, &topic.partition_name(key.index), place, &error),
             }
         }
         let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
@@ -302,12 +325,13 @@ impl<S: ShardSys> Shard<S> {
         }
     }
 
+    /// An error comes with the place of the data directory.
     async fn open_log(
         self: &Rc<Self>,
         catalog: &Catalog,
         key: PartitionKey,
         topic: &Topic,
-    ) -> io::Result<Rc<PartitionLog<S>>> {
+    ) -> Result<Rc<PartitionLog<S>>, (usize, io::Error)> {
         let node = self.settings.config.node_id;
         let wanted = topic.image.partition(key.index).and_then(|partition| {
             let replica = partition.replicas.iter().position(|id| *id == node)?;
@@ -315,12 +339,15 @@ impl<S: ShardSys> Shard<S> {
         });
         let (directories, name) = (&catalog.start.directories, topic.partition_name(key.index));
         let place = directories.choose(&self.sys, &self.directories, &name, wanted).await?;
+        if topic.settings.is_tiered {
+            return Err((place, refusal::tiered_storage()));
+        }
         let (directory, of_shard) = (&directories.0[place], &self.directories[place]);
         let (root, root_syncs) = (&directory.path, &of_shard.syncs);
-        let was_tried = self.partitions.unopened().contains(&key);
+        let was_tried = self.partitions.open_failure(key).is_some();
         // It may have been the sync of the new folder's name that failed, and a folder that is found is taken for certain.
         if was_tried {
-            root_syncs.share(|| self.sys.sync_directory(root.clone())).await?;
+            root_syncs.share(|| self.sys.sync_directory(root.clone())).await.map_err(|error| (place, error))?;
         }
         of_shard.add_log();
         let weak: Weak<Self> = Rc::downgrade(self);
@@ -348,6 +375,7 @@ impl<S: ShardSys> Shard<S> {
             leadership: catalog.leadership(key),
             node: self.settings.config.node_id,
             checkpoints: &directory.checkpoints,
+            is_cache: false,
             lower_entries: self.lower_entries(),
             stages: Rc::clone(&self.stages),
             traffic: self.traffic.of(key.topic),
@@ -358,13 +386,21 @@ impl<S: ShardSys> Shard<S> {
             ask_coordinator,
             on_progress: self.is_in_cluster().then(|| self.on_progress()),
         };
-        open::open(&self.sys, options).await.inspect_err(|_| of_shard.remove_log())
+        open::open(&self.sys, options).await.inspect_err(|_| of_shard.remove_log()).map_err(|error| (place, error))
     }
 
-    /// Says it once: it is tried again every second.
-    fn log_not_opened(&self, key: PartitionKey, name: &str, error: &io::Error) {
+    /// Says it once. Unless the log is refused, it is tried again every second.
+    fn log_not_opened(&self, key: PartitionKey, name: &str, place: usize, error: &io::Error) {
         self.open_files.make_room_after(error);
-        if self.partitions.not_opened(key) {
+        let cause = match error {
+            error if is_refusal(error) => OpenFailure::Content,
+            error if lacks_descriptors(error) => OpenFailure::Descriptors,
+            _ => OpenFailure::Device,
+        };
+        let is_first = self.partitions.not_opened(key, UnopenedLog { place, cause });
+        if cause == OpenFailure::Content {
+            log_refusal(name, error);
+        } else if is_first {
             let error = WithRemedy(error);
             tracing::error!(partition = %name, %error, "log could not be opened");
         }
@@ -384,7 +420,7 @@ impl<S: ShardSys> Shard<S> {
 
     /// Tries again to open what could not be opened.
     pub(crate) async fn open_unopened(self: &Rc<Self>) {
-        if self.partitions.unopened().is_empty() {
+        if self.partitions.open_failures().iter().all(|log| log.cause == OpenFailure::Content) {
             return;
         }
         let _guard = self.publishing.lock().await;
@@ -393,6 +429,7 @@ impl<S: ShardSys> Shard<S> {
         }
         let catalog = self.catalog();
         let unopened = self.partitions.unopened().into_iter();
+        let unopened = unopened.filter(|key| self.partitions.open_failure(*key) != Some(OpenFailure::Content));
         let unopened = unopened.filter_map(|key| Some((key, Arc::clone(catalog.topic_by_id(key.topic)?))));
         let unopened: Vec<_> = unopened.collect();
         for one in unopened.chunks(1) {
@@ -442,7 +479,7 @@ impl<S: ShardSys> Shard<S> {
         }
     }
 
-    pub(super) async fn close_logs(&self) -> Result<Vec<checkpoints::PartitionMarks>, String> {
+    pub(super) async fn close_logs(&self) -> Result<Vec<PartitionMarks>, String> {
         // Behind a log that is just being opened.
         let _guard = self.publishing.lock().await;
         let logs = self.partitions.all();
@@ -453,7 +490,15 @@ impl<S: ShardSys> Shard<S> {
                 result.map_err(|error| format!("{}: {error}", log.name))?;
             }
         }
-        let start = Arc::clone(&self.catalog().start);
-        Ok(logs.iter().map(|log| marks_of(&start, log)).collect())
+        // A refused log is as the last run left it. If that was a clean stop, the next start has nothing to recover there.
+        let catalog = self.catalog();
+        let is_clean = |marks: &PartitionMarks| match marks.availability {
+            Availability::Open => true,
+            Availability::Failed => false,
+            Availability::Refused => {
+                catalog.start.directories.0[marks.directory].checkpoints.previous == PreviousRun::Stopped
+            }
+        };
+        Ok(self.partitions.marks(&catalog).into_iter().filter(is_clean).collect())
     }
 }

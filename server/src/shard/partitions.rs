@@ -12,21 +12,42 @@ use super::calls::LongPoll;
 use crate::coordination::relocation;
 use crate::metadata::catalog::{Catalog, StartFacts};
 use crate::storage::append::{AppendError, AppendItem, AppendResult};
-use crate::storage::checkpoints::PartitionMarks;
+use crate::storage::checkpoints::{Availability, PartitionMarks};
 use crate::storage::read::{self, ReadItem, ReadResult};
 use crate::storage::{PartitionKey, PartitionLog, WatchId};
 use crate::task_sync::all_until;
 
 /// Where a log stands, and in which data directory.
-pub(super) fn marks_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> PartitionMarks {
+fn marks_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> PartitionMarks {
     PartitionMarks { directory: start.directories.place_of(log), ..log.marks() }
+}
+
+/// A log that could not be opened.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UnopenedLog {
+    /// Place of its data directory.
+    pub(crate) place: usize,
+    pub(crate) cause: OpenFailure,
+}
+
+/// Why a log could not be opened.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OpenFailure {
+    /// An error of the device, which fails the data directory.
+    Device,
+    /// The process has too many open files.
+    Descriptors,
+    /// The log is [refused](crate::storage::refusal). It is not tried again.
+    Content,
 }
 
 /// The partitions of one shard.
 pub(crate) struct Partitions<S: ShardSys> {
     logs: RefCell<BTreeMap<PartitionKey, Rc<PartitionLog<S>>>>,
     /// Partitions whose logs could not be opened.
-    unopened: RefCell<BTreeSet<PartitionKey>>,
+    unopened: RefCell<BTreeMap<PartitionKey, UnopenedLog>>,
+    /// How many logs were refused when that was last looked at.
+    pub(crate) refusals_seen: Cell<usize>,
     /// Logs that are still to be opened for the state of the metadata that is being taken over.
     pub(crate) unopened_logs: Cell<usize>,
     /// The watches that waiting fetches have left here, and on which partitions.
@@ -40,6 +61,7 @@ impl<S: ShardSys> Default for Partitions<S> {
         Self {
             logs: RefCell::default(),
             unopened: RefCell::default(),
+            refusals_seen: Cell::new(0),
             unopened_logs: Cell::new(0),
             watches: RefCell::default(),
             has_woken_readers: Cell::new(false),
@@ -55,7 +77,7 @@ impl<S: ShardSys> Partitions<S> {
 
     /// The log of a partition, or the error that requests for it are answered with.
     pub(crate) fn served(&self, key: PartitionKey) -> Result<Rc<PartitionLog<S>>, ErrorCode> {
-        self.get(key).ok_or_else(|| match self.unopened.borrow().contains(&key) {
+        self.get(key).ok_or_else(|| match self.unopened.borrow().contains_key(&key) {
             true => ErrorCode::KAFKA_STORAGE_ERROR,
             false => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         })
@@ -70,17 +92,27 @@ impl<S: ShardSys> Partitions<S> {
     pub(super) fn opened(&self, log: Rc<PartitionLog<S>>) -> bool {
         let key = log.key;
         self.logs.borrow_mut().insert(key, log);
-        self.unopened.borrow_mut().remove(&key)
+        self.unopened.borrow_mut().remove(&key).is_some()
     }
 
     /// Notes that a log could not be opened; whether this is the first failure.
-    pub(super) fn not_opened(&self, key: PartitionKey) -> bool {
-        self.unopened.borrow_mut().insert(key)
+    pub(super) fn not_opened(&self, key: PartitionKey, log: UnopenedLog) -> bool {
+        self.unopened.borrow_mut().insert(key, log).is_none()
     }
 
     /// Partitions whose logs could not be opened.
     pub(crate) fn unopened(&self) -> BTreeSet<PartitionKey> {
-        self.unopened.borrow().clone()
+        self.unopened.borrow().keys().copied().collect()
+    }
+
+    /// Why the log of a partition could not be opened, if that was tried.
+    pub(super) fn open_failure(&self, key: PartitionKey) -> Option<OpenFailure> {
+        self.unopened.borrow().get(&key).map(|log| log.cause)
+    }
+
+    /// All logs that could not be opened.
+    pub(crate) fn open_failures(&self) -> Vec<UnopenedLog> {
+        self.unopened.borrow().values().copied().collect()
     }
 
     /// Forgets a partition, and returns its log if it is open.
@@ -94,12 +126,15 @@ impl<S: ShardSys> Partitions<S> {
     pub(super) fn marks(&self, catalog: &Catalog) -> Vec<PartitionMarks> {
         let start = &catalog.start;
         let unopened = self.unopened.borrow();
-        let unopened = unopened.iter().filter_map(|key| {
-            let topic = catalog.topic_by_id(key.topic)?;
-            start.directories.of_partitions().find_map(|(place, directory)| {
-                let marks = directory.checkpoints.marks(&topic.image.name, key.index)?;
-                Some(PartitionMarks { directory: place, ..marks })
-            })
+        let unopened = unopened.iter().filter_map(|(key, log)| {
+            let name = &catalog.topic_by_id(key.topic)?.image.name;
+            let mut known = start.directories.of_partitions().filter(|(_, it)| it.checkpoints.has(name, key.index));
+            let (place, availability) = match log.cause {
+                OpenFailure::Content => (log.place, Availability::Refused),
+                OpenFailure::Device | OpenFailure::Descriptors => (known.next()?.0, Availability::Failed),
+            };
+            let marks = start.directories.0.get(place)?.checkpoints.marks(name, key.index, availability);
+            Some(PartitionMarks { directory: place, ..marks })
         });
         self.logs.borrow().values().map(|log| marks_of(start, log)).chain(unopened).collect()
     }

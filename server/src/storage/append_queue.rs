@@ -71,6 +71,11 @@ impl AppendQueue {
         self.batches.borrow_mut().pop_front()
     }
 
+    /// Header of the batch that is popped next, if that comes from a leader.
+    pub(super) fn next_replicated(&self) -> Option<BatchHeader> {
+        self.batches.borrow().front().filter(|queued| matches!(queued.batch, Incoming::Replicated(..)))?.header()
+    }
+
     /// Returns the batch that was popped last to its place.
     pub(super) fn put_back(&self, queued: QueuedBatch) {
         self.batches.borrow_mut().push_front(queued);

@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::{Offset, PartitionIndex};
+use corelane_core::log::recovery::CrashScope;
 use corelane_core::log::{OffsetCheckpoint, PreviousRun};
 
 use crate::sys::Sys;
@@ -25,6 +26,17 @@ pub(crate) type LogName = (String, PartitionIndex);
 
 /// Lowers the entries of a log that lie beyond its end, on the shard that writes the files.
 pub(crate) type LowerEntries = Rc<dyn Fn(LogName, Offset) -> Pin<Box<dyn Future<Output = io::Result<()>>>>>;
+
+/// Whether a log is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Availability {
+    /// It was recovered and opened.
+    Open,
+    /// It could not be opened, which is tried again.
+    Failed,
+    /// It was refused for its content, and stays offline until the next start.
+    Refused,
+}
 
 /// The offsets of one partition that the checkpoint files have.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +57,8 @@ pub struct PartitionMarks {
     pub cleaned_to: Option<Offset>,
     /// Bytes of its segments.
     pub bytes: u64,
+    /// A log that was never opened has the offsets that the start found.
+    pub availability: Availability,
 }
 
 impl PartitionMarks {
@@ -104,23 +118,34 @@ impl Checkpoints {
     }
 
     /// The recovery point of a partition; 0 if it has none.
-    pub(crate) fn recovery_point(&self, topic: &str, index: PartitionIndex) -> Offset {
+    fn recovery_point(&self, topic: &str, index: PartitionIndex) -> Offset {
         self.recovery_points.offsets.get(&(topic.to_owned(), index)).copied().unwrap_or(Offset(0))
     }
 
-    /// The offsets of a partition, if the files have it.
-    pub(crate) fn marks(&self, topic: &str, index: PartitionIndex) -> Option<PartitionMarks> {
-        let recovery_point = self.recovery_points.offsets.get(&(topic.to_owned(), index)).copied()?;
-        Some(PartitionMarks {
+    /// The part of a partition's log that the end of the last run can have damaged.
+    pub(crate) fn scope(&self, topic: &str, index: PartitionIndex, is_replica: bool) -> CrashScope {
+        let high_watermark = is_replica.then(|| self.high_watermark(topic, index));
+        CrashScope::new(self.previous, self.recovery_point(topic, index), self.log_start(topic, index), high_watermark)
+    }
+
+    /// Whether the files have a partition.
+    pub(crate) fn has(&self, topic: &str, index: PartitionIndex) -> bool {
+        self.recovery_points.offsets.contains_key(&(topic.to_owned(), index))
+    }
+
+    /// The offsets of a partition whose log is not open.
+    pub(crate) fn marks(&self, topic: &str, index: PartitionIndex, availability: Availability) -> PartitionMarks {
+        PartitionMarks {
             topic: topic.to_owned(),
             index,
             directory: 0,
-            recovery_point,
+            recovery_point: self.recovery_point(topic, index),
             log_start: self.log_start(topic, index),
-            high_watermark: recovery_point,
+            high_watermark: self.high_watermark(topic, index),
             cleaned_to: self.cleaned_to(topic, index),
             bytes: 0,
-        })
+            availability,
+        }
     }
 
     /// Everything below this offset was compacted, if the partition ever was.

@@ -9,6 +9,7 @@ use corelane_core::log::partition_metadata::PartitionMetadata;
 use corelane_core::protocol::ErrorCode;
 
 use super::append::AppendError;
+use super::refusal::refusal;
 use super::segments::remove_all;
 use super::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
@@ -45,7 +46,7 @@ pub(super) async fn claim<S: Sys>(
             Err(error) => {
                 let message =
                     format!("{}: {error}; remove the file if the directory belongs to {topic}", metadata.display());
-                return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+                return Err(refusal(message));
             }
         }
     }

@@ -114,14 +114,14 @@ impl LogDirectories {
     /// the one in which this shard has the fewest.
     ///
     /// # Errors
-    /// A directory cannot be read. The log may be there, and an empty one elsewhere would take its place.
+    /// The directory at the returned place cannot be read. The log may be there, and an empty one elsewhere would take its place.
     pub(crate) async fn choose<S: Sys>(
         &self,
         sys: &S,
         uses: &[DirectoryUse],
         name: &str,
         wanted: Option<Uuid>,
-    ) -> io::Result<usize> {
+    ) -> Result<usize, (usize, io::Error)> {
         if self.0.len() == 1 {
             return Ok(0);
         }
@@ -129,7 +129,7 @@ impl LogDirectories {
             match sys.list(directory.path.join(name)).await {
                 Ok(_) => return Ok(place),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
+                Err(error) => return Err((place, error)),
             }
         }
         if let Some((place, _)) = self.of_partitions().find(|(_, directory)| Some(directory.id) == wanted) {

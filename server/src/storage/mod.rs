@@ -30,6 +30,7 @@
 //! | **Opening** | |
 //! | [`open`] | opens a log |
 //! | `recovery`, `segment_scan`, `producer_recovery` | recover a log, one segment of it, its idempotent producers |
+//! | [`refusal`] | takes a log offline whose content cannot be used |
 //! | **Maintenance** | |
 //! | [`retention`] | deletes old segments |
 //! | [`cleaner`] | compacts |
@@ -63,6 +64,7 @@ mod producer_recovery;
 pub(crate) mod producers;
 pub(crate) mod read;
 mod recovery;
+pub(crate) mod refusal;
 mod replica;
 mod report;
 mod reserved_space;
@@ -93,7 +95,7 @@ use corelane_core::partition::{LogSettings, Partition};
 pub(crate) use corelane_core::replication::PartitionKey;
 
 use self::append_queue::AppendQueue;
-use self::checkpoints::{LowerEntries, PartitionMarks};
+use self::checkpoints::{Availability, LowerEntries, PartitionMarks};
 use self::cleaner::CleaningState;
 use self::direct_io::DirectIo;
 use self::leader_epoch_file::LeaderEpochFile;
@@ -128,7 +130,7 @@ pub(crate) enum State {
     Serving,
     /// Reads only: a write failed, and the log was not opened again since.
     Paused,
-    /// Nothing until the broker is started again: a sync failed.
+    /// Nothing until the broker is started again: a sync failed, or the log was refused.
     Fenced,
     /// Nothing: the broker stops, or the topic was deleted.
     Closed,
@@ -152,6 +154,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     /// Decides on appends, and knows the segments and how far the log got.
     pub(crate) machine: RefCell<Partition>,
     state: Cell<State>,
+    /// The log is fenced for its content, not for its device.
+    is_refused: Cell<bool>,
 
     queue: AppendQueue,
     write_batcher: Rc<WriteBatcher<S>>,
@@ -273,6 +277,7 @@ impl<S: Sys> PartitionLog<S> {
             high_watermark: machine.high_watermark(),
             cleaned_to: self.cleaning.cleaned_to(),
             bytes: machine.segments().iter().map(|segment| segment.bytes).sum(),
+            availability: if self.is_refused() { Availability::Refused } else { Availability::Open },
         }
     }
 

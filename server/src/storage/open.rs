@@ -8,6 +8,7 @@ use std::rc::Rc;
 use corelane_core::base::{FilePosition, NodeId, ShardId};
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
+use corelane_core::log::recovery::CrashScope;
 use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
 
 use super::append_queue::AppendQueue;
@@ -21,6 +22,7 @@ use super::pending_appends::PendingAppends;
 use super::producer_recovery::restore_batches;
 use super::producers::ProducerSnapshots;
 use super::recovery::{RecoveredLog, recover, rewrite_unsynced, unsynced_files};
+use super::refusal::is_refusal;
 use super::reserved_space::ReservedSpace;
 use super::segment_lock::SegmentLock;
 use super::segments::{path_of, sync_file};
@@ -53,6 +55,8 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     /// This broker.
     pub(crate) node: NodeId,
     pub(crate) checkpoints: &'a Checkpoints,
+    /// The log is only a cache of one that other nodes have, so any damage in it is cut off.
+    pub(crate) is_cache: bool,
     pub(crate) lower_entries: LowerEntries,
     /// Latency histograms of the shard.
     pub(crate) stages: Rc<Stages>,
@@ -72,16 +76,20 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
 /// Opens a partition's log.
 ///
 /// # Errors
-/// The disk fails, or the directory has something that is not this partition and cannot be renamed.
+/// The disk fails, or the log is [refused](super::refusal) for its content.
 pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Result<Rc<PartitionLog<S>>> {
     let OpenOptions { root, root_syncs, topic, key, settings, checkpoints, .. } = options;
     let directory = root.join(PartitionDirectory::live(topic, key.index).name());
     directory::claim(sys, root, root_syncs, topic, key, &directory).await?;
-    let recovery_point = checkpoints.recovery_point(topic, key.index);
-    let log = recover(sys, &directory, &settings, checkpoints.previous, recovery_point).await?;
+    let is_replica = options.on_progress.is_some();
+    let scope =
+        if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
+    let log = recover(sys, &directory, &settings, scope).await?;
     let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file } = log;
     recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
-    if options.on_progress.is_some() && checkpoints.previous == PreviousRun::Stopped {
+    // Retention writes the epochs last. A follower that is told of an epoch below the log's start cannot cut its log there.
+    recovered.epochs.advance_to(recovered.log_start);
+    if is_replica && checkpoints.previous == PreviousRun::Stopped {
         // Replicas had not acknowledged everything when this broker stopped. The producers repeat that, perhaps to this broker.
         restore_batches(sys, &directory, &recovered.segments, &mut recovered.producers).await?;
     }
@@ -92,7 +100,7 @@ pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Re
     }
     let leader_epoch_file = LeaderEpochFile::new(epochs_in_file);
     let mut machine = Partition::new(settings, options.leadership, recovered, sys.random());
-    if options.on_progress.is_some() {
+    if is_replica {
         // Until the leader or the followers say more, only this much is known to be on other replicas.
         let known = checkpoints.high_watermark(topic, key.index);
         machine.set_replicated(known.min(machine.log_end()).max(machine.log_start()));
@@ -111,6 +119,7 @@ pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Re
         name: format!("{topic}-{}", key.index),
         directory,
         state: Cell::new(State::Serving),
+        is_refused: Cell::new(false),
         queue: AppendQueue::default(),
         write_batcher: options.write_batcher,
         verification: TransactionVerification::new(options.ask_coordinator),
@@ -181,14 +190,19 @@ impl<S: Sys> PartitionLog<S> {
     /// Makes the partition's state anew from the files, in which nothing was changed above the log's end. The caller holds the
     /// maintenance mutex and the append queue.
     pub(super) async fn reload(&self) -> io::Result<()> {
-        let (settings, durable) = {
+        let (settings, durable, log_start) = {
             let machine = self.machine.borrow();
-            (machine.settings().clone(), machine.durable())
+            (machine.settings().clone(), machine.durable(), machine.log_start())
         };
         // Everything written is in the page cache or on the device, as after a kill on the same boot.
-        let log = self
-            .retry_opening(|| recover(&self.sys, &self.directory, &settings, PreviousRun::SameBoot, durable))
-            .await?;
+        let scope = CrashScope::new(PreviousRun::SameBoot, durable, log_start, None);
+        let log = match self.retry_opening(|| recover(&self.sys, &self.directory, &settings, scope)).await {
+            Err(error) if is_refusal(&error) => {
+                self.refuse(&error);
+                return Err(error);
+            }
+            log => log?,
+        };
         let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, .. } = log;
         recovered.durable = durable.min(recovered.log_end);
         self.unsynced.add_files(unsynced_files(&recovered));

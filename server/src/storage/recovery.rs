@@ -9,7 +9,7 @@ use corelane_core::limits::RECOVERY_CHUNK_BYTES;
 use corelane_core::log::epochs::LeaderEpochs;
 use corelane_core::log::index::IndexBuilder;
 use corelane_core::log::names::{SegmentFile, SegmentFileKind};
-use corelane_core::log::recovery::{LogPlan, SegmentFacts, SegmentPlan};
+use corelane_core::log::recovery::{CrashScope, LogPlan, SegmentFacts, SegmentPlan};
 use corelane_core::log::{PreviousRun, ProducerStates};
 use corelane_core::partition::{LogSettings, Recovered, Segment};
 use corelane_core::record::{BatchHeader, EndMarker};
@@ -17,7 +17,7 @@ use corelane_core::record::{BatchHeader, EndMarker};
 use super::leader_epoch_file::LeaderEpochFile;
 use super::producer_recovery::restore_batches;
 use super::segment_scan::{SegmentToScan, trusted_segment};
-use super::segments::{open_active, path_of, remove_segment, sync_file};
+use super::segments::{open_active, path_of, remove_segments_durably, sync_file};
 use super::transaction_index::{self, IndexLengths};
 use super::{segment_swap, unsynced};
 use crate::sys::{OpenMode, Sys};
@@ -83,22 +83,24 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
     Ok(Listing { segments: facts.collect(), with_transaction_index, snapshots })
 }
 
-/// Recovers a log. `previous` says how the last run ended; everything below `recovery_point` was synced.
+/// Recovers a log.
+///
+/// # Errors
+/// The disk fails, or the log is [refused](super::refusal) for damage outside `scope`.
 pub(super) async fn recover<S: Sys>(
     sys: &S,
     directory: &Path,
     settings: &LogSettings,
-    previous: PreviousRun,
-    recovery_point: Offset,
+    scope: CrashScope,
 ) -> io::Result<RecoveredLog<S>> {
     let mut listing = list(sys, directory).await?;
     let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
-    let (plan, producers) = plan(sys, directory, previous, recovery_point, &mut listing).await?;
+    let (plan, producers) = plan(sys, directory, scope.previous, scope.recovery_point, &mut listing).await?;
     let mut recovery = Recovery {
         sys,
         directory,
         settings,
-        recovery_point,
+        scope,
         replay_from: plan.producer_snapshot.unwrap_or(Offset(0)),
         listing,
         epochs: epochs_in_file.clone(),
@@ -111,8 +113,11 @@ pub(super) async fn recover<S: Sys>(
     };
     for (place, plan) in plan.segments.iter().enumerate() {
         recovery.segment(place, plan).await?;
+        if recovery.is_cut {
+            break;
+        }
     }
-    recovery.finish(previous).await
+    recovery.finish().await
 }
 
 /// Plans the recovery from the newest producer snapshot that can be read. Removes those that are damaged.
@@ -152,7 +157,7 @@ struct Recovery<'a, S: Sys> {
     sys: &'a S,
     directory: &'a Path,
     settings: &'a LogSettings,
-    recovery_point: Offset,
+    scope: CrashScope,
     /// Batches from here on are not in the producer snapshot.
     replay_from: Offset,
     listing: Listing,
@@ -164,7 +169,7 @@ struct Recovery<'a, S: Sys> {
     transaction_indexes: IndexLengths,
     /// Set if the last segment that is kept was scanned.
     last: Option<ScannedEnd<S>>,
-    /// Batches were lost, so no later segment is kept: offsets would have a gap that was never acknowledged.
+    /// Batches were lost, so the later segments were removed: offsets would have a gap that was never acknowledged.
     is_cut: bool,
 }
 
@@ -172,9 +177,6 @@ impl<S: Sys> Recovery<'_, S> {
     /// Handles the segment at `place` in the listing.
     async fn segment(&mut self, place: usize, plan: &SegmentPlan) -> io::Result<()> {
         let base = self.listing.segments[place].base_offset;
-        if self.is_cut {
-            return remove_segment(self.sys, self.directory, base).await;
-        }
         match *plan {
             SegmentPlan::Trust => self.trust(base).await,
             SegmentPlan::Replay { from } => self.scan(place, base, from, None).await,
@@ -199,7 +201,7 @@ impl<S: Sys> Recovery<'_, S> {
         from: Offset,
         checksums_from: Option<Offset>,
     ) -> io::Result<()> {
-        let Self { sys, directory, settings, replay_from, .. } = *self;
+        let Self { sys, directory, settings, scope, replay_from, .. } = *self;
         let mut aborted = Vec::new();
         let mut on_batch = |header: &BatchHeader, marker: Option<EndMarker>| {
             self.epochs.replay(header.leader_epoch(), header.base_offset());
@@ -207,15 +209,21 @@ impl<S: Sys> Recovery<'_, S> {
                 aborted.extend(self.producers.replay(header, marker).and_then(|ended| ended.aborted()));
             }
         };
-        let is_active = place + 1 == self.listing.segments.len();
-        if is_active && !self.listing.segments[place].has_indexes {
+        let (has_indexes, later) = (self.listing.segments[place].has_indexes, &self.listing.segments[place + 1..]);
+        if later.is_empty() && !has_indexes {
             // A kill may have interrupted a truncation. Order: the scan makes the indexes again, and so hides that.
             sync_file(sys, sys.open(path_of(directory, base, SegmentFileKind::Log), OpenMode::Write)).await?;
             sys.sync_directory(directory.to_owned()).await?;
         }
-        let segment = SegmentToScan { directory, base, settings, from, checksums_from, is_active };
+        let segment = SegmentToScan { directory, base, settings, from, checksums_from, has_indexes, later, scope };
         let scanned = segment.run(sys, &mut on_batch).await?;
-        self.is_cut = scanned.is_cut || self.has_gap_behind(place, scanned.next_offset);
+        self.is_cut = scanned.is_cut;
+        if !self.is_cut && self.has_gap_behind(place, scanned.next_offset) {
+            let (next_offset, segments) = (scanned.next_offset.0, later.len());
+            tracing::warn!(directory = %directory.display(), next_offset, segments, "log cut where batches are missing");
+            remove_segments_durably(sys, directory, later).await?;
+            self.is_cut = true;
+        }
         if self.listing.with_transaction_index.contains(&base) || !aborted.is_empty() {
             let trusted_to = replay_from.min(scanned.next_offset);
             let bytes = transaction_index::repair(sys, directory, base, trusted_to, &aborted).await?;
@@ -227,16 +235,14 @@ impl<S: Sys> Recovery<'_, S> {
     }
 
     /// Whether the segment at `place` has lost whole batches at its end. Only the base offset of the next segment shows that.
-    ///
-    /// Nothing was lost below the recovery point. A gap there, or in a compacted topic, is left by compaction.
     fn has_gap_behind(&self, place: usize, next_offset: Offset) -> bool {
-        let next = self.listing.segments.get(place + 1).map(|next| next.base_offset);
-        next.filter(|base| *base > self.recovery_point && self.settings.compaction.is_none())
-            .is_some_and(|base| base != next_offset)
+        let [segment, next, ..] = &self.listing.segments[place..] else { return false };
+        self.settings.compaction.is_none()
+            && self.scope.has_lost_batches(segment.base_offset, next_offset, next.base_offset)
     }
 
-    async fn finish(mut self, previous: PreviousRun) -> io::Result<RecoveredLog<S>> {
-        let Self { sys, directory, .. } = self;
+    async fn finish(mut self) -> io::Result<RecoveredLog<S>> {
+        let Self { sys, directory, scope: CrashScope { previous, recovery_point, .. }, .. } = self;
         let (index, log_end, last_log) = match self.last {
             Some(ScannedEnd { log, index, next_offset }) => (index, next_offset, Some(log)),
             None if self.segments.is_empty() => {
@@ -256,7 +262,7 @@ impl<S: Sys> Recovery<'_, S> {
         }
         let durable = match previous {
             PreviousRun::Stopped => log_end,
-            PreviousRun::SameBoot | PreviousRun::OtherBoot => self.recovery_point.min(log_end),
+            PreviousRun::SameBoot | PreviousRun::OtherBoot => recovery_point.min(log_end),
         };
         let log_start = self.segments.first().map_or(Offset(0), |segment| segment.base);
         let Self { segments, producers, epochs, epochs_in_file, transaction_indexes, .. } = self;

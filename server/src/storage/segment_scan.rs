@@ -1,4 +1,4 @@
-//! Scans one segment in a recovery: truncates it at its last good batch and repairs its indexes.
+//! Scans one segment in a recovery: cuts off what a crash has torn, refuses other damage, and repairs its indexes.
 
 use std::io;
 use std::path::Path;
@@ -8,12 +8,15 @@ use corelane_core::base::{FilePosition, Offset, Timestamp};
 use corelane_core::limits::RECOVERY_CHUNK_BYTES;
 use corelane_core::log::index::{IndexBuilder, TIME_ENTRY_BYTES, TimeIndex, UnwrittenEntries};
 use corelane_core::log::names::SegmentFileKind;
-use corelane_core::log::recovery::{IndexFiles, ScanDepth, ScanEnd, ScanStep, SegmentScan};
+use corelane_core::log::recovery::{
+    CrashScope, Damage, IndexFiles, ScanDepth, ScanEnd, ScanStep, SegmentFacts, SegmentScan,
+};
 use corelane_core::partition::{LogSettings, Segment};
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::{BatchHeader, EndMarker};
 
-use super::segments::path_of;
+use super::refusal::refusal;
+use super::segments::{path_of, remove_segments_durably};
 use crate::sys::{OpenMode, Sys};
 
 /// A segment to scan.
@@ -25,8 +28,11 @@ pub(super) struct SegmentToScan<'a> {
     pub(super) from: Offset,
     /// Batches from here on must have the right checksum. `None` if the segment is trusted and scanned for its producers only.
     pub(super) checksums_from: Option<Offset>,
-    /// Appends will go on in this segment.
-    pub(super) is_active: bool,
+    /// Both of its index files exist.
+    pub(super) has_indexes: bool,
+    /// The segments behind it. If there are none, appends will go on in this one.
+    pub(super) later: &'a [SegmentFacts],
+    pub(super) scope: CrashScope,
 }
 
 /// A segment that was scanned.
@@ -36,26 +42,27 @@ pub(super) struct ScannedSegment<S: Sys> {
     pub(super) log: S::File,
     pub(super) index: IndexBuilder,
     pub(super) next_offset: Offset,
-    /// The segment was truncated.
+    /// The segment was truncated, and the later ones were removed.
     pub(super) is_cut: bool,
 }
 
 impl SegmentToScan<'_> {
-    /// Scans the segment, truncates it behind the last good batch, and repairs its index files.
+    /// Scans the segment, cuts off what a crash has torn, and repairs its index files.
     pub(super) async fn run<S: Sys>(
         &self,
         sys: &S,
         on_batch: &mut impl FnMut(&BatchHeader, Option<EndMarker>),
     ) -> io::Result<ScannedSegment<S>> {
-        let open = |kind| sys.open(path_of(self.directory, self.base, kind), OpenMode::Create);
-        let log = open(SegmentFileKind::Log).await?;
-        let offset_index = open(SegmentFileKind::OffsetIndex).await?;
-        let time_index = open(SegmentFileKind::TimeIndex).await?;
+        let log = sys.open(path_of(self.directory, self.base, SegmentFileKind::Log), OpenMode::Create).await?;
         let file_bytes = sys.len(&log)?;
-
-        let mut entries = (read_whole(sys, &offset_index).await?, read_whole(sys, &time_index).await?);
+        // Order: missing indexes are created after the scan. The next start would trust a refused segment that has empty ones.
+        let index_files = if self.has_indexes { Some(self.open_indexes(sys).await?) } else { None };
+        let mut entries = match &index_files {
+            Some((offsets, times)) => (read_whole(sys, offsets).await?, read_whole(sys, times).await?),
+            None => (Bytes::new(), Bytes::new()),
+        };
         let mut is_trusted = self.checksums_from.is_none();
-        let (scan, end) = loop {
+        let scan = loop {
             let mut scan = SegmentScan::new(
                 self.base,
                 FilePosition(file_bytes),
@@ -66,41 +73,37 @@ impl SegmentToScan<'_> {
             match scan_batches(sys, &log, &mut scan, on_batch).await? {
                 // The scan checks the index entry first, so it has not reported any batch yet.
                 ScanEnd::WrongIndex => (entries, is_trusted) = ((Bytes::new(), Bytes::new()), false),
-                end => break (scan, end),
+                ScanEnd::Whole | ScanEnd::Damaged(_) => break scan,
             }
         };
         let good_end = scan.good_end();
         let next_offset = scan.next_offset();
-        let is_cut = if let ScanEnd::Cut(reason) = end {
-            tracing::warn!(
-                segment = %path_of(self.directory, self.base, SegmentFileKind::Log).display(),
-                bytes = file_bytes.saturating_sub(good_end.0),
-                next_offset = next_offset.0,
-                ?reason,
-                "log cut at its last good batch"
-            );
-            sys.truncate(&log, good_end.0).await?;
-            sys.sync_data(&log).await?;
-            true
-        } else {
-            false
-        };
+        let damage = scan.damage();
+        if let Some(damage) = damage {
+            self.cut(sys, &log, damage).await?;
+        }
+        let is_cut = damage.is_some();
         let mut index = scan.into_index();
         if is_trusted && !is_cut {
             // The index files are on the device and the next start trusts them, so they stay as they are.
             let segment = trusted_segment(sys, self.directory, self.base).await?;
             return Ok(ScannedSegment { segment, log, index, next_offset, is_cut });
         }
-        if !self.is_active && !is_cut {
+        if !self.later.is_empty() && !is_cut {
             index.finish();
         }
         let UnwrittenEntries { offset_position, offset_entries, time_position, time_entries } = index.take_unwritten();
+        let (offset_index, time_index) = match index_files {
+            Some(files) => files,
+            None => self.open_indexes(sys).await?,
+        };
         // Order: recovery notices a time entry too many, but not one too few.
         replace_tail(sys, &time_index, time_position, time_entries).await?;
         replace_tail(sys, &offset_index, offset_position, offset_entries).await?;
 
         let header = sys.read_at(&log, FilePosition(0), HEADER_BYTES).await?;
-        let first_timestamp = BatchHeader::parse(&header).map_or(Timestamp::NONE, |header| header.max_timestamp());
+        let first_timestamp =
+            BatchHeader::parse_stored(&header).map_or(Timestamp::NONE, |header| header.max_timestamp());
         let segment = Segment {
             bytes: good_end.0,
             first_timestamp,
@@ -108,6 +111,43 @@ impl SegmentToScan<'_> {
             ..Segment::new(self.base, sys.wall())
         };
         Ok(ScannedSegment { segment, log, index, next_offset, is_cut })
+    }
+
+    /// Opens the offset index and the time index, and creates those that are missing.
+    async fn open_indexes<S: Sys>(&self, sys: &S) -> io::Result<(S::File, S::File)> {
+        let open = |kind| sys.open(path_of(self.directory, self.base, kind), OpenMode::Create);
+        Ok((open(SegmentFileKind::OffsetIndex).await?, open(SegmentFileKind::TimeIndex).await?))
+    }
+
+    /// Ends the log in front of `damage`.
+    ///
+    /// # Errors
+    /// A [refusal](super::refusal) if no crash explains the damage. No file is changed then.
+    async fn cut<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
+        let path = path_of(self.directory, self.base, SegmentFileKind::Log);
+        let Damage { kind, position, next_offset, .. } = damage;
+        let examined = sys.read_at(log, position, damage.examined_bytes()).await?;
+        let (scope, is_last) = (self.scope, self.later.is_empty());
+        if let Some(why) = sys.work(move || scope.refusal(&damage, is_last, &examined)).await {
+            return Err(refusal(format!(
+                "{} is damaged at byte {position}, where offset {next_offset} is next: {kind}. No crash explains that, because \
+                 {why}, so nothing was cut. Stop the broker, and restore the file, or remove the partition's directory if \
+                 another replica leads it, or give up the records from there on: truncate the file to {position} bytes \
+                 and remove the later segments",
+                path.display()
+            )));
+        }
+        tracing::warn!(
+            segment = %path.display(),
+            bytes = sys.len(log)?.saturating_sub(position.0),
+            next_offset = next_offset.0,
+            reason = ?kind,
+            "log cut at its last good batch"
+        );
+        // Order: while a later segment is left, the damage tells the next start to remove it.
+        remove_segments_durably(sys, self.directory, self.later).await?;
+        sys.truncate(log, position.0).await?;
+        sys.sync_data(log).await
     }
 }
 

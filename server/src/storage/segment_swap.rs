@@ -16,6 +16,7 @@ use corelane_core::partition::Segment;
 
 use super::PartitionLog;
 use super::cleaner::PassError;
+use super::refusal::refusal;
 use super::segment_scan::scan_batches;
 use super::segments::{self, SEGMENT_FILES, path_of, staged_path_of};
 use crate::sys::{OpenMode, Sys};
@@ -167,7 +168,7 @@ async fn end_of<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<O
                 path.display(),
                 scan.good_end()
             );
-            Err(io::Error::new(io::ErrorKind::InvalidData, message))
+            Err(refusal(message))
         }
     }
 }

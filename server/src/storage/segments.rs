@@ -8,6 +8,8 @@ use corelane_core::base::Offset;
 use corelane_core::limits::UNWRITTEN_INDEX_ENTRIES_MAX;
 use corelane_core::log::index::UnwrittenEntries;
 use corelane_core::log::names::{FileStage, SegmentFile, SegmentFileKind};
+use corelane_core::log::recovery::SegmentFacts;
+use corelane_core::log::roll::segment_base_for;
 use corelane_core::partition::Segment;
 
 use super::PartitionLog;
@@ -55,6 +57,18 @@ pub(super) async fn remove_segment<S: Sys>(sys: &S, directory: &Path, base: Offs
     remove_all(sys, SEGMENT_FILES.map(|kind| path_of(directory, base, kind))).await
 }
 
+/// Removes the last segments of a log, the newest first. They are gone from the device afterwards: new records get their offsets.
+pub(super) async fn remove_segments_durably<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    segments: &[SegmentFacts],
+) -> io::Result<()> {
+    for segment in segments.iter().rev() {
+        remove_segment(sys, directory, segment.base_offset).await?;
+    }
+    if segments.is_empty() { Ok(()) } else { sys.sync_directory(directory.to_owned()).await }
+}
+
 /// Removes files one after the other. Another task may be removing them too, so a missing file is no error.
 pub(super) async fn remove_all<S: Sys>(sys: &S, paths: impl IntoIterator<Item = PathBuf>) -> io::Result<()> {
     for path in paths {
@@ -90,10 +104,16 @@ impl<S: Sys> PartitionLog<S> {
         Ok(())
     }
 
-    /// Ends the active segment and begins the next at the log's end.
+    /// Ends the active segment and begins the next at the log's end. An empty segment ends only in front of a large gap in the
+    /// leader's offsets, and the next one begins behind that gap.
     ///
     /// A crash in between leaves no new file or empty ones. The next start opens them as an empty segment or removes them.
     pub(super) async fn roll(self: &Rc<Self>) -> io::Result<()> {
+        let (log_end, base) = (self.machine.borrow().log_end(), self.next_segment_base());
+        if base == self.machine.borrow().active().base {
+            // A failed write has taken back the batches that filled the segment.
+            return Ok(());
+        }
         let (ended_log_permit, _roll_permit) = self.open_files.permit_roll(&self.sys).await;
         // The cut must be on the device: once there is a next segment, a start takes the length of this file as it is.
         self.leave_direct_io(true).await?;
@@ -101,8 +121,7 @@ impl<S: Sys> PartitionLog<S> {
         self.machine.borrow_mut().index_mut().finish();
         self.flush_index().await?;
         self.files.close_active_indexes();
-        let base = self.machine.borrow().log_end();
-        self.snapshot_before_roll(base).await?;
+        self.snapshot_before_roll(log_end).await?;
         let (ended, log) = (self.machine.borrow().active().base, self.files.active_log());
         let indexes = [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex];
         self.unsynced.add_files(indexes.map(|kind| (ended, kind)));
@@ -110,6 +129,9 @@ impl<S: Sys> PartitionLog<S> {
         self.unsynced.add_name();
         self.files.begin_segment(base, next_log);
         self.unsynced.add_ended_log(ended, log, ended_log_permit);
+        if base > log_end {
+            self.machine.borrow_mut().skip_to(base);
+        }
         self.machine.borrow_mut().roll(self.sys.wall(), self.sys.random());
         self.writeback.restart();
         // The ended segment becomes durable in the background, and the recovery point moves with it.
@@ -125,7 +147,13 @@ impl<S: Sys> PartitionLog<S> {
         Ok(())
     }
 
-    /// Writes the producer snapshot that belongs to the segment which will begin at `base`.
+    fn next_segment_base(&self) -> Offset {
+        let machine = self.machine.borrow();
+        let waiting = if machine.active().bytes == 0 { self.queue.next_replicated() } else { None };
+        waiting.map_or(machine.log_end(), |header| segment_base_for(&header).max(machine.log_end()))
+    }
+
+    /// Writes the producer snapshot as of `base`, the end of the log.
     async fn snapshot_before_roll(&self, base: Offset) -> io::Result<()> {
         match self.write_producer_snapshot().await {
             // A segment must be able to end on a full disk, so that it can be deleted. Recovery uses an older snapshot then.

@@ -283,6 +283,7 @@ mod tests {
             leadership: Leadership::Theirs(LeaderEpoch(1)),
             node: NodeId(1),
             checkpoints: &Checkpoints::default(),
+            is_cache: false,
             lower_entries: Rc::new(|_, _| Box::pin(async { Ok(()) })),
             stages: Rc::default(),
             traffic: Rc::default(),

@@ -11,9 +11,11 @@
 //!
 //! In each case the walk begins no later than the newest producer snapshot that can be trusted, by headers alone until
 //! checksums are due, and a segment without its indexes is walked from its start. A snapshot has only the last batch of
-//! each producer, and five may come again: the others are looked for in the log before it ([`producer_scans`]). The first batch that is not good
-//! ends the log: it and all behind it, later segments too, were never acknowledged as durable and are cut off. Size
-//! decides nothing: reserved blocks read as zeros, and zeros are not a batch.
+//! each producer, and five may come again: the others are looked for in the log before it ([`producer_scans`]).
+//!
+//! The walk ends at the first batch that is not good. If the crash can have torn it ([`CrashScope`]), it is cut off with
+//! everything behind it, later segments too. Otherwise the log is refused and stays as it is. Size decides nothing: reserved
+//! blocks read as zeros, and zeros are not a batch.
 //!
 //! Two rules of writing make this right. The index files of a segment are synced before the recovery point passes its
 //! end: a time index that lost its tail without notice would hide its largest timestamp. And new time entries are
@@ -22,14 +24,16 @@
 
 use crate::base::Offset;
 
+mod damage;
 mod producer_scan;
 mod scan;
 mod segment_swap;
 #[cfg(test)]
 mod tests;
 
+pub use damage::{CrashScope, Damage, DamageKind, NotTorn};
 pub use producer_scan::{ProducerScan, producer_scans};
-pub use scan::{CutReason, IndexFiles, ScanDepth, ScanEnd, ScanStep, SegmentScan};
+pub use scan::{IndexFiles, ScanDepth, ScanEnd, ScanStep, SegmentScan};
 pub use segment_swap::InterruptedSwap;
 
 /// How the run before this one ended.

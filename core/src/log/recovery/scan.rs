@@ -2,31 +2,20 @@
 //!
 //! Memory does not grow with what the file claims: a payload passes through in pieces.
 
+use super::damage::{Damage, DamageKind};
 use crate::base::{FilePosition, Offset};
+use crate::limits::SECTOR_BYTES;
 use crate::log::index::{IndexBuilder, IndexOptions, OffsetEntry, OffsetIndex, TimeIndex};
-use crate::record::header::{HEADER_BYTES, MAGIC};
+use crate::record::header::{HEADER_BYTES, MAGIC_AT};
 use crate::record::{BatchHeader, EndMarker};
-
-/// Why a segment's good part ends before its file does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CutReason {
-    /// The file ends inside a batch.
-    Torn,
-    /// What stands there is no header of a batch.
-    NotABatch,
-    /// The checksum does not match.
-    Checksum,
-    /// Its offsets lie below those before it, or too far from the segment's first for an index entry.
-    OffsetOrder,
-}
 
 /// How a scan ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanEnd {
     /// The whole file is good.
     Whole,
-    /// The file is to be cut to the good part, and all later segments are to be removed.
-    Cut(CutReason),
+    /// Something else follows the good part. [`CrashScope`](super::CrashScope) says whether it may be cut off.
+    Damaged(DamageKind),
     /// The last index entry that was kept is wrong; the segment is to be scanned from its start, without its indexes.
     WrongIndex,
 }
@@ -47,7 +36,7 @@ pub enum ScanStep {
 }
 
 /// Walks one segment.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct SegmentScan {
     base_offset: Offset,
     file_bytes: FilePosition,
@@ -55,6 +44,10 @@ pub struct SegmentScan {
     index: IndexBuilder,
     /// The entry whose batch comes first, until that has been seen to be there.
     unproven_entry: Option<OffsetEntry>,
+    /// Position of the last batch that the offset index lists.
+    last_indexed: FilePosition,
+    /// End of the batch whose header was seen last, as that claims.
+    claimed_end: FilePosition,
     /// End of the last good batch.
     good_end: FilePosition,
     /// Least offset that the next batch may begin with.
@@ -64,22 +57,47 @@ pub struct SegmentScan {
 }
 
 /// A batch whose header is good and whose payload is passing through.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 struct OpenBatch {
     header: BatchHeader,
     end: FilePosition,
     /// Next byte of it wanted.
     position: FilePosition,
-    crc: u32,
-    is_checked: bool,
+    /// Checksum of the bytes so far, if it is checked.
+    checksum: Option<Checksum>,
     /// Start of the payload of a control batch, enough to read a marker.
     control: Option<Vec<u8>>,
+}
+
+/// A running checksum.
+#[derive(Debug)]
+enum Checksum {
+    /// CRC-32C, of format 2.
+    Batch(u32),
+    /// CRC-32, of formats 0 and 1.
+    Message(flate2::Crc),
+}
+
+impl Checksum {
+    fn add(&mut self, bytes: &[u8]) {
+        match self {
+            Self::Batch(crc) => *crc = crc32c::crc32c_append(*crc, bytes),
+            Self::Message(crc) => crc.update(bytes),
+        }
+    }
+
+    fn value(&self) -> u32 {
+        match self {
+            Self::Batch(crc) => *crc,
+            Self::Message(crc) => crc.sum(),
+        }
+    }
 }
 
 impl OpenBatch {
     fn needs_payload(&self) -> bool {
         let wants_marker = |control: &Vec<u8>| control.len() < EndMarker::PAYLOAD_BYTES_MAX;
-        self.position < self.end && (self.is_checked || self.control.as_ref().is_some_and(wants_marker))
+        self.position < self.end && (self.checksum.is_some() || self.control.as_ref().is_some_and(wants_marker))
     }
 }
 
@@ -114,12 +132,15 @@ impl SegmentScan {
         let offsets = OffsetIndex::new(base_offset, files.offsets).ascending_prefix(file_bytes);
         let times = TimeIndex::new(base_offset, files.times).ascending_prefix(Offset(i64::MAX));
         let mut index = IndexBuilder::resume(options, offsets, times);
+        let last_indexed = index.resume_position();
         index.truncate_to(depth.from);
         let unproven_entry = index.offsets().last();
         Self {
             base_offset,
             file_bytes,
             checksums_from: depth.checksums_from,
+            last_indexed,
+            claimed_end: FilePosition(0),
             good_end: index.resume_position(),
             index,
             unproven_entry,
@@ -136,7 +157,11 @@ impl SegmentScan {
             (Some(end), _) => ScanStep::Done(end),
             (None, Some(batch)) => ScanStep::Read { position: batch.position, bytes_min: 1 },
             (None, None) if self.good_end == self.file_bytes => ScanStep::Done(ScanEnd::Whole),
-            (None, None) => ScanStep::Read { position: self.good_end, bytes_min: HEADER_BYTES },
+            (None, None) => {
+                // A message of an old format may be shorter than the header of a batch.
+                let left = usize::try_from(self.file_bytes.0 - self.good_end.0).unwrap_or(usize::MAX);
+                ScanStep::Read { position: self.good_end, bytes_min: HEADER_BYTES.min(left) }
+            }
         }
     }
 
@@ -145,7 +170,7 @@ impl SegmentScan {
     pub fn feed(&mut self, mut chunk: &[u8], mut on_batch: impl FnMut(&BatchHeader, Option<EndMarker>)) -> ScanStep {
         let ScanStep::Read { position, bytes_min } = self.step() else { return self.step() };
         if chunk.len() < bytes_min {
-            self.end = Some(ScanEnd::Cut(CutReason::Torn));
+            self.end = Some(ScanEnd::Damaged(DamageKind::Torn));
             return self.step();
         }
         let mut at = position;
@@ -175,6 +200,21 @@ impl SegmentScan {
         self.next_offset
     }
 
+    /// The damage that ended the scan, if any did.
+    #[must_use]
+    pub fn damage(&self) -> Option<Damage> {
+        let Some(ScanEnd::Damaged(kind)) = self.end else { return None };
+        let end = self.claimed_end.max(self.good_end.plus(HEADER_BYTES as u64));
+        let end = end.0.next_multiple_of(SECTOR_BYTES as u64).min(self.file_bytes.0);
+        Some(Damage {
+            kind,
+            position: self.good_end,
+            bytes: end.saturating_sub(self.good_end.0),
+            next_offset: self.next_offset,
+            has_indexed_successor: self.last_indexed > self.good_end,
+        })
+    }
+
     /// The indexes of the good part.
     #[must_use]
     pub fn into_index(self) -> IndexBuilder {
@@ -187,42 +227,53 @@ impl SegmentScan {
             Ok(batch) if batch.needs_payload() => self.batch = Some(batch),
             Ok(batch) => self.close(&batch, on_batch),
             Err(_) if self.unproven_entry.is_some() => self.end = Some(ScanEnd::WrongIndex),
-            Err(reason) => self.end = Some(ScanEnd::Cut(reason)),
+            Err(reason) => self.end = Some(ScanEnd::Damaged(reason)),
         }
     }
 
-    fn check_header(&self, chunk: &[u8]) -> Result<OpenBatch, CutReason> {
-        let header = BatchHeader::parse(chunk).ok_or(CutReason::Torn)?;
-        let size = header.batch_bytes().filter(|_| header.magic() == MAGIC && header.last_offset_delta() >= 0);
-        let size = size.and_then(|size| u64::try_from(size).ok()).ok_or(CutReason::NotABatch)?;
+    fn check_header(&mut self, chunk: &[u8]) -> Result<OpenBatch, DamageKind> {
+        let header = BatchHeader::parse_stored(chunk).ok_or(DamageKind::Torn)?;
+        let size = header.stored_bytes().filter(|_| header.last_offset_delta() >= 0);
+        let size = size.and_then(|size| u64::try_from(size).ok()).ok_or(DamageKind::NotABatch)?;
         let end = self.good_end.plus(size);
+        self.claimed_end = end;
         if end > self.file_bytes {
-            return Err(CutReason::Torn);
+            return Err(DamageKind::Torn);
         }
-        let is_far = i32::try_from(header.last_offset() - self.base_offset).is_err();
-        if header.base_offset() < self.next_offset || is_far {
-            return Err(CutReason::OffsetOrder);
+        if !self.continues_offsets(&header) {
+            return Err(DamageKind::OffsetOrder);
         }
-        if self.unproven_entry.is_some_and(|entry| entry.offset != header.last_offset()) {
-            return Err(CutReason::OffsetOrder);
-        }
-        Ok(OpenBatch {
-            header,
-            end,
-            position: self.good_end.plus(HEADER_BYTES as u64),
-            crc: header.covered_crc(),
+        let (read, checksum) = if header.is_legacy() {
+            // Always checked: the magic of a batch is outside its checksum, and a damaged one may look like an old format.
+            (MAGIC_AT, Some(Checksum::Message(flate2::Crc::new())))
+        } else {
             // The batch of a kept index entry is checked in any case: it proves the entry.
-            is_checked: header.last_offset() >= self.checksums_from || self.unproven_entry.is_some(),
-            control: header.attributes().is_control().then(Vec::new),
-        })
+            let is_checked = header.last_offset() >= self.checksums_from || self.unproven_entry.is_some();
+            (HEADER_BYTES, is_checked.then(|| Checksum::Batch(header.covered_crc())))
+        };
+        let control = header.attributes().is_control().then(Vec::new);
+        Ok(OpenBatch { header, end, position: self.good_end.plus(read as u64), checksum, control })
+    }
+
+    fn continues_offsets(&self, header: &BatchHeader) -> bool {
+        let last = header.last_offset();
+        if self.unproven_entry.is_some_and(|entry| entry.offset != last) {
+            return false;
+        }
+        if self.good_end == FilePosition(0) {
+            // Earlier releases put a replicated batch into an empty segment however far ahead it was. A batch that was made of
+            // a wrapper may begin below the segment's first offset.
+            return header.base_offset() >= Offset(0) && last >= self.base_offset;
+        }
+        header.base_offset() >= self.next_offset && i32::try_from(last - self.base_offset).is_ok()
     }
 
     /// Payload of the open batch at the start of `chunk`.
     fn pass(&mut self, mut batch: OpenBatch, chunk: &[u8], on_batch: &mut impl FnMut(&BatchHeader, Option<EndMarker>)) {
         let left = usize::try_from(batch.end.0 - batch.position.0).unwrap_or(usize::MAX);
         let piece = chunk.get(..left.min(chunk.len())).unwrap_or_default();
-        if batch.is_checked {
-            batch.crc = crc32c::crc32c_append(batch.crc, piece);
+        if let Some(checksum) = &mut batch.checksum {
+            checksum.add(piece);
         }
         if let Some(control) = &mut batch.control {
             let room = EndMarker::PAYLOAD_BYTES_MAX.saturating_sub(control.len());
@@ -238,9 +289,9 @@ impl SegmentScan {
 
     fn close(&mut self, batch: &OpenBatch, on_batch: &mut impl FnMut(&BatchHeader, Option<EndMarker>)) {
         let header = &batch.header;
-        if batch.is_checked && batch.crc != header.crc() {
+        if batch.checksum.as_ref().is_some_and(|checksum| checksum.value() != header.crc()) {
             let is_unproven = self.unproven_entry.is_some();
-            self.end = Some(if is_unproven { ScanEnd::WrongIndex } else { ScanEnd::Cut(CutReason::Checksum) });
+            self.end = Some(if is_unproven { ScanEnd::WrongIndex } else { ScanEnd::Damaged(DamageKind::Checksum) });
             return;
         }
         self.unproven_entry = None;

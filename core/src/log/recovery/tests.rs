@@ -4,7 +4,8 @@ use super::*;
 use crate::base::{FilePosition, LeaderEpoch, Timestamp};
 use crate::log::ProducerStates;
 use crate::log::index::IndexOptions;
-use crate::record::{Batch, BatchHeader, EndMarker};
+use crate::record::legacy::Message;
+use crate::record::{Batch, BatchBuilder, BatchHeader, BatchOptions, EndMarker};
 use crate::test_support::{Random, random_batch, random_options, with_producer};
 
 const MIN: Offset = Offset(i64::MIN);
@@ -170,13 +171,13 @@ fn a_file_cut_anywhere_keeps_its_whole_batches() {
     }));
     for cut in 0..=log.len() {
         let good = *ends.iter().rfind(|end| **end <= cut).unwrap();
-        let expected = if good == cut { ScanEnd::Whole } else { ScanEnd::Cut(CutReason::Torn) };
+        let expected = if good == cut { ScanEnd::Whole } else { ScanEnd::Damaged(DamageKind::Torn) };
         let (end, scan, _) = run(&log[..cut], (MIN, MIN), (&[], &[]), 256);
         assert_eq!((end, scan.good_end().0), (expected, good as u64), "cut at {cut}");
         let mut padded = log[..cut].to_vec();
         padded.resize(cut + 200, 0);
         let (end, scan, _) = run(&padded, (MIN, MIN), (&[], &[]), 256);
-        assert!(matches!(end, ScanEnd::Cut(_)));
+        assert!(matches!(end, ScanEnd::Damaged(_)));
         // The last bytes of a batch may be zeros themselves.
         let good = *ends.iter().rfind(|end| log.get(..**end) == padded.get(..**end)).unwrap();
         assert_eq!(scan.good_end().0, good as u64, "zeros from {cut}");
@@ -195,7 +196,7 @@ fn a_changed_byte_ends_the_good_part_where_checksums_are_due() {
             // The leader epoch is outside the checksum, and so is the base offset, which may grow.
             let is_uncovered = (0..8).contains(&at) || (12..16).contains(&at);
             if !is_uncovered {
-                assert!(matches!(end, ScanEnd::Cut(_)), "byte {at} of batch {number}");
+                assert!(matches!(end, ScanEnd::Damaged(_)), "byte {at} of batch {number}");
                 assert_eq!((scan.good_end().0, seen.len()), (start as u64, number), "byte {at} of batch {number}");
             }
         }
@@ -211,7 +212,7 @@ fn checksums_are_looked_at_from_the_recovery_point_on() {
     damaged[third - 1] ^= 1;
     let after = batches[3].header().base_offset();
     assert_eq!(run(&damaged, (MIN, after), (&[], &[]), 256).0, ScanEnd::Whole);
-    assert_eq!(run(&damaged, (MIN, after.plus(-1)), (&[], &[]), 256).0, ScanEnd::Cut(CutReason::Checksum));
+    assert_eq!(run(&damaged, (MIN, after.plus(-1)), (&[], &[]), 256).0, ScanEnd::Damaged(DamageKind::Checksum));
 }
 
 #[test]
@@ -221,10 +222,120 @@ fn offsets_that_go_back_end_the_log_though_their_checksums_are_right() {
     // What a recycled block would hold: an older batch, whole and valid.
     log.extend_from_slice(batches[1].bytes());
     let (end, scan, _) = run(&log, (MIN, MIN), (&[], &[]), 256);
-    assert_eq!((end, scan.good_end().0), (ScanEnd::Cut(CutReason::OffsetOrder), good));
-    let far = batches[0].stamped(BASE.plus(i64::from(i32::MAX)), LeaderEpoch(0));
-    let far = far.stamped(BASE.plus(i64::from(i32::MAX) + 1), LeaderEpoch(0));
-    assert_eq!(run(far.bytes(), (MIN, MIN), (&[], &[]), 256).0, ScanEnd::Cut(CutReason::OffsetOrder));
+    assert_eq!((end, scan.good_end().0), (ScanEnd::Damaged(DamageKind::OffsetOrder), good));
+}
+
+#[test]
+fn only_the_first_batch_may_be_too_far_ahead_for_the_index() {
+    let (_, batches) = segment(&mut Random::new(4), 2);
+    let far = batches[1].stamped(BASE.plus(i64::from(i32::MAX) + 1), LeaderEpoch(0));
+    assert_eq!(run(far.bytes(), (MIN, MIN), (&[], &[]), 256).0, ScanEnd::Whole);
+    let log = [&batches[0].bytes()[..], far.bytes()].concat();
+    assert_eq!(run(&log, (MIN, MIN), (&[], &[]), 256).0, ScanEnd::Damaged(DamageKind::OffsetOrder));
+}
+
+#[test]
+fn messages_of_old_formats_are_walked_and_always_checked() {
+    let mut log = Vec::new();
+    for (offset, magic, value) in [(0, 0, None), (1, 1, Some(&[7; 300][..])), (5, 1, None), (6, 0, None)] {
+        let timestamp = Timestamp(if magic == 0 { -1 } else { 5_000 - offset });
+        let message = Message { offset: BASE.plus(offset), magic, attributes: 0, timestamp, key: None, value };
+        assert!(message.write_to(&mut log));
+    }
+    for chunk_bytes in [1, 30, 100, log.len()] {
+        let (end, scan, seen) = run(&log, (MIN, MAX), (&[], &[]), chunk_bytes);
+        assert_eq!((end, scan.next_offset(), seen.len()), (ScanEnd::Whole, BASE.plus(7), 4));
+        assert_eq!(scan.into_index().largest().timestamp, Timestamp(4_999));
+    }
+    assert_eq!(run(&log[..log.len() - 1], (MIN, MAX), (&[], &[]), 64).0, ScanEnd::Damaged(DamageKind::Torn));
+    log[200] ^= 1;
+    assert_eq!(run(&log, (MIN, MAX), (&[], &[]), 64).0, ScanEnd::Damaged(DamageKind::Checksum));
+}
+
+/// Four batches of one record and 2000 bytes each.
+fn even_segment() -> Vec<u8> {
+    let batch = |number| {
+        let mut builder = BatchBuilder::new(BatchOptions { base_offset: BASE.plus(number), ..BatchOptions::default() });
+        builder.append(Timestamp(5_000), None, Some(&[7; 1_930]), &[]);
+        builder.build().unwrap().bytes().to_vec()
+    };
+    let log: Vec<u8> = (0..4).flat_map(batch).collect();
+    assert_eq!(log.len(), 8_000);
+    log
+}
+
+fn refusal(scope: CrashScope, log: &[u8], offset_index: &[u8], is_last: bool) -> Option<NotTorn> {
+    let damage = run(log, (MIN, MIN), (offset_index, &[]), 256).1.damage().expect("the log is damaged");
+    let examined = &log[damage.position.0 as usize..][..damage.examined_bytes()];
+    scope.refusal(&damage, is_last, examined)
+}
+
+#[test]
+fn only_what_the_crash_can_have_torn_is_cut() {
+    use PreviousRun::{OtherBoot, SameBoot, Stopped};
+    let changed = |change: fn(&mut Vec<u8>)| {
+        let mut log = even_segment();
+        change(&mut log);
+        log
+    };
+    // Each damage is in the third batch, which begins at byte 4000.
+    for (name, log, is_left_by_a_kill) in [
+        ("the file ends in the payload", changed(|log| log.truncate(5_000)), true),
+        ("the file ends in the header", changed(|log| log.truncate(4_020)), true),
+        ("zeros ahead", changed(|log| log[4_000..].fill(0)), true),
+        ("the first sector was not written", changed(|log| log[4_000..4_096].fill(0)), true),
+        ("a later sector was not written", changed(|log| log[4_608..5_120].fill(0)), true),
+        ("a bit of the payload", changed(|log| log[5_000] ^= 1), false),
+        ("an unknown magic", changed(|log| log[4_016] = 3), false),
+        ("the magic of an old format", changed(|log| log[4_016] = 0), false),
+        ("a length beyond the file", changed(|log| log[4_009] ^= 1), false),
+        ("an offset that goes back", changed(|log| log[4_006] = 0), false),
+    ] {
+        let verdict = |previous, synced: i64, is_last| {
+            refusal(CrashScope::new(previous, BASE.plus(synced), Offset(0), None), &log, &[], is_last)
+        };
+        assert_eq!(verdict(Stopped, 2, true), Some(NotTorn::CleanStop), "{name}");
+        assert_eq!(verdict(SameBoot, 2, true), (!is_left_by_a_kill).then_some(NotTorn::Written), "{name}");
+        assert_eq!(verdict(SameBoot, 2, false), Some(NotTorn::Written), "{name}");
+        assert_eq!((verdict(OtherBoot, 2, true), verdict(OtherBoot, 2, false)), (None, None), "{name}");
+        for previous in [SameBoot, OtherBoot] {
+            assert_eq!(verdict(previous, 3, true), Some(NotTorn::Synced(BASE.plus(3))), "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_write_was_finished_if_the_index_lists_a_later_batch() {
+    let mut log = even_segment();
+    let index = run(&log, (MIN, MIN), (&[], &[]), 256).1.into_index();
+    log[4_608..5_120].fill(0);
+    let scope = CrashScope::new(PreviousRun::SameBoot, Offset(0), Offset(0), None);
+    assert_eq!(refusal(scope, &log, index.offsets().bytes(), true), Some(NotTorn::Written));
+}
+
+#[test]
+fn a_loss_of_power_may_damage_deleted_records_and_those_that_a_follower_cuts() {
+    let log = &even_segment()[..5_000];
+    let scope =
+        |log_start, high_watermark| CrashScope::new(PreviousRun::OtherBoot, BASE.plus(4), log_start, high_watermark);
+    assert_eq!(refusal(scope(BASE.plus(4), None), log, &[], true), None);
+    assert_eq!(refusal(scope(BASE, Some(BASE.plus(2))), log, &[], true), None);
+    assert_eq!(refusal(scope(BASE, Some(BASE.plus(3))), log, &[], true), Some(NotTorn::Synced(BASE.plus(3))));
+}
+
+#[test]
+fn a_gap_between_segments_is_a_loss_only_after_a_loss_of_power() {
+    let is_lost = |previous, end, next_base| {
+        let scope = CrashScope::new(previous, Offset(50), Offset(0), None);
+        scope.has_lost_batches(Offset(10), Offset(end), Offset(next_base))
+    };
+    assert!(is_lost(PreviousRun::OtherBoot, 60, 70));
+    assert!(is_lost(PreviousRun::OtherBoot, 10, 70));
+    assert!(is_lost(PreviousRun::OtherBoot, 60, 3_000_000_000));
+    assert!(!is_lost(PreviousRun::OtherBoot, 70, 70));
+    assert!(!is_lost(PreviousRun::OtherBoot, 40, 50), "below the recovery point");
+    assert!(!is_lost(PreviousRun::OtherBoot, 10, 3_000_000_000), "a replica has skipped the offsets");
+    assert!(!is_lost(PreviousRun::SameBoot, 60, 70) && !is_lost(PreviousRun::Stopped, 60, 70));
 }
 
 #[test]
@@ -233,16 +344,18 @@ fn a_scan_from_an_index_entry_gives_what_a_whole_one_does() {
         let mut random = Random::new(seed);
         let (log, batches) = segment(&mut random, 15);
         let (_, whole, _) = run(&log, (MIN, MIN), (&[], &[]), 256);
-        let mut index = whole.clone().into_index();
+        let next_offset = whole.next_offset();
+        let whole = whole.into_index();
+        let mut index = whole.clone();
         index.finish();
         let (offsets, times) = (index.offsets().bytes().to_vec(), index.times().bytes().to_vec());
         let from = batches[random.below(batches.len())].header().base_offset();
         for from in [from, MAX] {
             let (end, part, seen) = run(&log, (from, MIN), (&offsets, &times), 256);
             assert_eq!(end, ScanEnd::Whole);
-            assert_eq!(part.next_offset(), whole.next_offset());
+            assert_eq!(part.next_offset(), next_offset);
             assert!(seen.len() <= batches.len() && seen.first().unwrap().0.base_offset() <= from);
-            let (part, whole) = (part.into_index(), whole.clone().into_index());
+            let part = part.into_index();
             assert_eq!(part.offsets().bytes(), whole.offsets().bytes());
             assert_eq!(part.times().bytes(), whole.times().bytes());
             assert_eq!(part.largest(), whole.largest());

@@ -1,0 +1,180 @@
+//! Decides whether a crash can have caused the damage that a scan found. Only such damage is cut off.
+//!
+//! | the last run | damage that counts as torn |
+//! | --- | --- |
+//! | stopped cleanly | none |
+//! | was killed, same boot | an unfinished write at the end of the last segment |
+//! | ended with its machine | anything from the recovery point on |
+//!
+//! A kill leaves one of two traces. A write through the page cache ends early, so the file ends inside a batch. A write into
+//! a file that was filled with zeros ahead leaves sectors that still hold those zeros.
+
+use std::fmt;
+
+use super::PreviousRun;
+use crate::base::{FilePosition, Offset};
+use crate::limits::{DAMAGE_EXAMINED_BYTES_MAX, SECTOR_BYTES};
+use crate::record::BatchHeader;
+use crate::record::header::HEADER_BYTES;
+
+/// Gaps in the offsets from this size on are larger than all records of a segment, so they are not lost records.
+const SKIPPED_OFFSETS_MIN: i64 = crate::log::roll::WRAPPER_OFFSETS_MAX / 2;
+
+/// What is wrong with the bytes behind the good part of a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DamageKind {
+    /// The file ends inside a batch.
+    Torn,
+    /// The bytes are not the header of a batch.
+    NotABatch,
+    /// The checksum does not match.
+    Checksum,
+    /// Its offsets lie below those before it, or too far from the segment's first for an index entry.
+    OffsetOrder,
+}
+
+impl fmt::Display for DamageKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Torn => "the batch is longer than the rest of the file",
+            Self::NotABatch => "there is no header of a batch",
+            Self::Checksum => "the checksum of the batch does not match",
+            Self::OffsetOrder => "the offsets of the batch do not continue those of the segment",
+        })
+    }
+}
+
+/// The first damage in a segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// What is wrong.
+    pub kind: DamageKind,
+    /// End of the good part.
+    pub position: FilePosition,
+    /// Bytes from there to the end of the last sector that the damaged batch claims, or to the end of the file.
+    pub bytes: u64,
+    /// The offset after the good part.
+    pub next_offset: Offset,
+    /// The offset index lists a later batch. An index never runs ahead of its log, so this write had finished.
+    pub has_indexed_successor: bool,
+}
+
+impl Damage {
+    /// How many bytes from [`position`](Self::position) on [`CrashScope::refusal`] wants to see.
+    #[must_use]
+    pub fn examined_bytes(&self) -> usize {
+        usize::try_from(self.bytes).unwrap_or(usize::MAX).min(DAMAGE_EXAMINED_BYTES_MAX)
+    }
+
+    fn is_unfinished_write(&self, examined: &[u8]) -> bool {
+        match self.kind {
+            _ if self.has_indexed_successor => false,
+            DamageKind::Torn => !has_wrong_length(examined),
+            // The missing sector may lie in the part that was not read.
+            _ if self.bytes > DAMAGE_EXAMINED_BYTES_MAX as u64 => true,
+            _ => has_unwritten_sector(examined, self.position),
+        }
+    }
+}
+
+/// The reason why no crash explains a damage.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NotTorn {
+    /// The last run stopped cleanly.
+    CleanStop,
+    /// The log was on the device up to this offset.
+    Synced(Offset),
+    /// The machine kept running, and the write of this batch had finished.
+    Written,
+}
+
+impl fmt::Display for NotTorn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CleanStop => f.write_str("the last run stopped cleanly"),
+            Self::Synced(offset) => write!(f, "the log was on the device up to offset {offset}"),
+            Self::Written => f.write_str("the batch had been written whole, and the machine kept running"),
+        }
+    }
+}
+
+/// The part of a log that the end of the last run can have damaged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CrashScope {
+    /// How the last run ended.
+    pub previous: PreviousRun,
+    /// Everything below was synced.
+    pub recovery_point: Offset,
+    /// No crash has touched the batches below.
+    intact_to: Offset,
+}
+
+impl CrashScope {
+    /// The scope of a log with these checkpoints. `high_watermark` is given for a replica in a cluster.
+    #[must_use]
+    pub fn new(
+        previous: PreviousRun,
+        recovery_point: Offset,
+        log_start: Offset,
+        high_watermark: Option<Offset>,
+    ) -> Self {
+        let intact_to = match (previous, high_watermark) {
+            // The recovery point follows the log's start, although deleted records may never have been synced.
+            _ if recovery_point <= log_start => Offset(i64::MIN),
+            // A follower may have been cutting synced records above its high watermark.
+            (PreviousRun::OtherBoot, Some(high_watermark)) => recovery_point.min(high_watermark),
+            _ => recovery_point,
+        };
+        Self { previous, recovery_point, intact_to }
+    }
+
+    /// The scope of a log that is only a cache of another one: everything is checked, and any damage is cut off.
+    #[must_use]
+    pub fn whole_log() -> Self {
+        Self::new(PreviousRun::OtherBoot, Offset(0), Offset(0), None)
+    }
+
+    /// Why the log must not be cut at `damage`; `None` if the crash explains it. `examined` are the
+    /// [bytes](Damage::examined_bytes) at the damage.
+    #[must_use]
+    pub fn refusal(&self, damage: &Damage, is_last_segment: bool, examined: &[u8]) -> Option<NotTorn> {
+        match self.previous {
+            PreviousRun::Stopped => Some(NotTorn::CleanStop),
+            _ if damage.next_offset < self.intact_to => Some(NotTorn::Synced(self.intact_to)),
+            PreviousRun::OtherBoot => None,
+            PreviousRun::SameBoot if is_last_segment && damage.is_unfinished_write(examined) => None,
+            PreviousRun::SameBoot => Some(NotTorn::Written),
+        }
+    }
+
+    /// Whether a whole segment at `base`, whose batches end at `end`, has lost batches because the next one begins at
+    /// `next_base`. Only a loss of power takes whole batches. The caller leaves out compacted logs, which have gaps anyway.
+    #[must_use]
+    pub fn has_lost_batches(&self, base: Offset, end: Offset, next_base: Offset) -> bool {
+        // A replica leaves an empty segment in front of a gap that no index can span.
+        let is_skipped = base == end && next_base - end >= SKIPPED_OFFSETS_MIN;
+        self.previous == PreviousRun::OtherBoot && next_base > self.recovery_point && next_base != end && !is_skipped
+    }
+}
+
+/// Whether the bytes, which were read at `position`, are all zeros within some sector.
+fn has_unwritten_sector(bytes: &[u8], position: FilePosition) -> bool {
+    let into_sector = usize::try_from(position.0 % SECTOR_BYTES as u64).unwrap_or(0);
+    let (first, rest) = bytes.split_at((SECTOR_BYTES - into_sector).min(bytes.len()));
+    std::iter::once(first).chain(rest.chunks(SECTOR_BYTES)).any(|sector| sector.iter().all(|byte| *byte == 0))
+}
+
+/// Whether `bytes` begin with a whole batch whose length field is too large. No checksum covers that field. The batch is
+/// whole if its checksum matches up to the next offset's header, or up to the end of the bytes.
+fn has_wrong_length(bytes: &[u8]) -> bool {
+    let Some(header) = BatchHeader::parse(bytes) else { return false };
+    let payload = bytes.get(HEADER_BYTES..).unwrap_or_default();
+    let next_offset = header.last_offset().plus(1).0.to_be_bytes();
+    let successors = payload.windows(next_offset.len()).enumerate().filter(|(_, found)| *found == next_offset);
+    let (mut crc, mut covered) = (header.covered_crc(), 0);
+    successors.map(|(at, _)| at).chain([payload.len()]).any(|end| {
+        crc = crc32c::crc32c_append(crc, payload.get(covered..end).unwrap_or_default());
+        covered = end;
+        crc == header.crc()
+    })
+}

@@ -1,0 +1,60 @@
+//! Prepares the data directories when the metadata is known for the first time, before any partition is opened.
+//!
+//! A broker of a cluster may wait long for that, and may be stopped meanwhile. Its record of a clean stop stays until then, so
+//! that the controllers can still elect it after the next start. Strays are found here because no log is open yet: later, a
+//! directory may belong to a topic that the catalog does not list yet.
+
+use std::io;
+use std::path::Path;
+
+use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
+use corelane_core::metadata::METADATA_TOPIC_NAME;
+
+use super::data_directory::forget_clean_stop;
+use crate::error_hints::{StartError, WithRemedy};
+use crate::metadata::catalog::Catalog;
+use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionKey;
+
+/// Returns when logs may be opened. If they must not, the start fails and this never returns.
+pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog) {
+    // A single node has done this before it wrote to its metadata log.
+    let cluster = shard.cluster.borrow().clone();
+    if let Some(cluster) = cluster
+        && let Err(StartError(why)) = forget_clean_stop(shard).await
+    {
+        cluster.fail(why);
+        return std::future::pending().await;
+    }
+    for root in shard.settings.directories() {
+        // A stray that stays does no harm: a new topic of its name finds the other topic id in it.
+        if let Err(error) = put_strays_aside(&shard.sys, catalog, root).await {
+            let error = WithRemedy(&error);
+            tracing::warn!(directory = %root.display(), %error, "directories of unknown partitions could not be put aside");
+        }
+    }
+}
+
+/// Renames directories of partitions that the metadata does not know, as Kafka does: a topic whose deletion was recorded
+/// and not finished before a crash, or something that was copied here. They are kept for a person to look at.
+async fn put_strays_aside<S: ShardSys>(sys: &S, catalog: &Catalog, root: &Path) -> io::Result<()> {
+    for entry in sys.list(root.to_owned()).await? {
+        let Some(directory) = PartitionDirectory::parse(&entry.name).filter(|_| entry.is_directory) else { continue };
+        let known = directory.topic == METADATA_TOPIC_NAME
+            || catalog
+                .topic_by_name(&directory.topic)
+                .is_some_and(|t| catalog.holds(PartitionKey { topic: t.image.id, index: directory.partition }));
+        if known || directory.stage != DirectoryStage::Live {
+            continue;
+        }
+        let unique = format!("{:016x}{:016x}", sys.random(), sys.random());
+        let aside = PartitionDirectory { stage: DirectoryStage::Stray(unique), ..directory }.name();
+        tracing::warn!(
+            directory = entry.name,
+            aside,
+            "the metadata does not know this partition; its directory is put aside"
+        );
+        sys.rename(root.join(&entry.name), root.join(aside)).await?;
+    }
+    sys.sync_directory(root.to_owned()).await
+}

@@ -1,0 +1,179 @@
+"""A start cuts only what a crash can have torn. A log that it cannot use stays as it is, and offline alone."""
+
+import socket
+from pathlib import Path
+
+import pytest
+
+from harness.batch import Batch, decode_all, with_crc
+from harness.errors import KAFKA_STORAGE_ERROR
+from harness.old_logs import replace_segments
+from harness.session import Session
+from harness.topics import create_topic
+
+ASKS_KAFKA = False
+pytestmark = pytest.mark.in_turn
+
+BATCHES = 6
+SEGMENT = f"{0:020}.log"
+REFUSED = "log is refused"
+
+
+def batch(offset: int = 0) -> bytes:
+    return Batch([(None, b"x" * 300)], base_offset=offset).encode()
+
+
+BATCH_BYTES = len(batch())
+
+
+def with_records(brokers, broker_kind):
+    broker = brokers.create(broker_kind).start()
+    with Session(broker.address) as session:
+        for topic in ["t", "other"]:
+            create_topic(broker, topic)
+            for _ in range(BATCHES):
+                assert session.produce(topic, batch()).error == 0
+    return broker
+
+
+def end(broker, how: str) -> None:
+    if how == "stop":
+        broker.stop()
+        return
+    broker.kill()
+    if how == "loss of power":
+        (broker.directory / ".corelane_run").unlink()
+
+
+def flip(path: Path, position: int, bits: int = 1) -> None:
+    data = bytearray(path.read_bytes())
+    data[position] ^= bits
+    path.write_bytes(data)
+
+
+def files(directory: Path) -> dict[str, bytes]:
+    return {path.name: path.read_bytes() for path in directory.iterdir()}
+
+
+def assert_only_t_is_offline(broker) -> None:
+    with Session(broker.address) as session:
+        assert session.produce("t", batch()).error == KAFKA_STORAGE_ERROR
+        assert session.fetch("t", 0).error == KAFKA_STORAGE_ERROR
+        assert session.produce("other", batch()).error == 0
+
+
+@pytest.mark.parametrize(
+    ("ending", "is_synced", "byte", "bits"),
+    [
+        pytest.param("stop", True, 16, 1, id="an unknown format after a clean stop"),
+        pytest.param("kill", False, 200, 1, id="a checksum after a kill"),
+        pytest.param("kill", False, 9, 1, id="a length after a kill"),
+        pytest.param("loss of power", True, 16, 2, id="a synced header after a loss of power"),
+    ],
+)
+def test_damage_that_no_crash_explains_is_refused(brokers, broker_kind, ending, is_synced, byte, bits):
+    broker = with_records(brokers, broker_kind)
+    if is_synced:
+        broker.stop()
+        broker.start()
+    end(broker, ending)
+    partition, position = broker.directory / "t-0", 3 * BATCH_BYTES
+    flip(partition / SEGMENT, position + byte, bits)
+    before = files(partition)
+    for _ in range(2):
+        broker.start()
+        assert_only_t_is_offline(broker)
+        end(broker, "stop" if ending == "stop" else "kill")
+        assert files(partition) == before
+    told = [line for line in broker.log_path.read_text().splitlines() if REFUSED in line]
+    assert len(told) == 2 and f"{partition / SEGMENT} is damaged at byte {position}" in told[0]
+
+    # The remedy that the message names.
+    assert f"truncate the file to {position} bytes" in told[0]
+    (partition / SEGMENT).write_bytes(before[SEGMENT][:position])
+    broker.start()
+    with Session(broker.address) as session:
+        assert session.produce("t", batch()).base_offset == 3
+
+
+def test_a_refused_segment_gets_no_indexes_that_the_next_start_would_trust(brokers, broker_kind):
+    broker = with_records(brokers, broker_kind)
+    broker.stop()
+    partition = broker.directory / "t-0"
+    replace_segments(partition, {0: batch(0) + b"\xff" * 100, 2: batch(2)})
+    before = files(partition)
+    broker.start()
+    assert_only_t_is_offline(broker)
+    assert files(partition) == before
+
+
+@pytest.mark.parametrize("ending", ["kill", "loss of power"])
+def test_what_a_crash_can_have_torn_is_cut(brokers, broker_kind, ending):
+    broker = with_records(brokers, broker_kind)
+    end(broker, ending)
+    segment = broker.directory / "t-0" / SEGMENT
+    if ending == "kill":
+        segment.write_bytes(segment.read_bytes()[: 3 * BATCH_BYTES + 200])
+    else:
+        flip(segment, 3 * BATCH_BYTES + 200)
+        segment.with_name(f"{BATCHES:020}.log").write_bytes(batch(BATCHES))
+    broker.start()
+    with Session(broker.address) as session:
+        assert session.produce("t", batch()).base_offset == 3
+    assert list(segment.parent.glob("*.log")) == [segment]
+
+
+@pytest.mark.parametrize("next_base", [1, 10], ids=["a far batch of an earlier release", "a gap between segments"])
+def test_gaps_in_the_offsets_are_no_damage_after_a_kill(brokers, broker_kind, next_base):
+    broker = with_records(brokers, broker_kind)
+    broker.kill()
+    offset = 3_000_000_000 if next_base == 1 else next_base
+    replace_segments(broker.directory / "t-0", {0: batch(0), next_base: batch(offset), offset + 1: batch(offset + 1)})
+    broker.start()
+    with Session(broker.address) as session:
+        assert session.end_offset("t") == offset + 2
+        assert decode_all(session.fetch("t", 1).records)[0].base_offset == offset
+
+
+def test_a_partition_of_a_tiered_topic_is_not_opened(brokers, broker_kind):
+    broker = brokers.create(broker_kind).start()
+    create_topic(broker, "t", min_compaction_lag_ms=1234)
+    create_topic(broker, "other")
+    broker.stop()
+    # Only Apache Kafka writes this setting. Its name and value are as long as those that it replaces.
+    log = broker.directory / "__cluster_metadata-0" / SEGMENT
+    rest, changed = log.read_bytes().replace(b"min.compaction.lag.ms\x051234", b"remote.storage.enable\x05true"), b""
+    while rest:
+        size = 12 + int.from_bytes(rest[8:12])
+        changed, rest = changed + with_crc(rest[:size]), rest[size:]
+    log.write_bytes(changed)
+    replace_segments(broker.directory / "t-0", {500: batch(500)})
+    before = files(broker.directory / "t-0")
+    broker.start()
+    assert_only_t_is_offline(broker)
+    broker.stop()
+    assert files(broker.directory / "t-0") == before
+    assert any(REFUSED in line and "remote.storage.enable=true" in line for line in broker.log_path.open())
+
+
+def test_a_start_trims_the_leader_epochs_to_the_start_of_the_log(brokers, broker_kind):
+    """Retention writes them last, so a kill can leave epochs below the start."""
+    broker = with_records(brokers, broker_kind)
+    broker.stop()
+    replace_segments(broker.directory / "t-0", {500: batch(500)})
+    epochs = broker.directory / "t-0" / "leader-epoch-checkpoint"
+    epochs.write_text("0\n1\n0 0\n")
+    broker.start()
+    assert epochs.read_text().splitlines()[2] == "0 500"
+
+
+def test_a_start_that_fails_before_it_writes_keeps_the_clean_stop(brokers, broker_kind):
+    broker = with_records(brokers, broker_kind)
+    broker.stop()
+    with socket.create_server(("127.0.0.1", broker.port)):
+        broker.spawn()
+        assert broker.process.wait(60) != 0
+    broker.process = None
+    assert (broker.directory / ".kafka_cleanshutdown").exists()
+    broker.start()
+    assert not (broker.directory / ".kafka_cleanshutdown").exists()
