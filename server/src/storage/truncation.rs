@@ -5,7 +5,7 @@
 //! | later segments are removed, the newest first | gone | there or gone | a log that ends earlier, or a gap, behind which a start cuts |
 //! | producer snapshots beyond the cut are removed, and the indexes of the cut segment are renamed | gone | there or gone | the same |
 //! | the `.log` is cut | the good part | any length | the cut log, which the next start syncs; or the uncut one, and the next fetch finds the same cut |
-//! | the `.log` is synced | the good part | the good part | the cut log |
+//! | the `.log` and the directory are synced | the good part | the good part | the cut log |
 //! | the indexes get their names back | entries beyond the cut too | there or gone | the same; every recovery drops such entries |
 //! | the state is made anew from the files, from the last producer snapshot on; indexes and leader epochs are shortened | | | the same |
 //! | checkpoints beyond the cut are lowered | | the old or the new entries | the same; the next start lowers them |
@@ -216,6 +216,8 @@ impl<S: Sys> PartitionLog<S> {
         self.rename_to_deleted(segment.base, &INDEXES).await?;
         self.sys.truncate(&log, end.0).await?;
         self.sys.sync_data(&log).await.inspect_err(|error| self.fence("sync", error))?;
+        // Order: once the indexes are back, a start no longer syncs the removal of the later segments.
+        self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
         // Without its indexes, the recovery would read the segment from its start.
         for kind in INDEXES {
             let renamed = staged_path_of(&self.directory, segment.base, kind, FileStage::Deleted);
