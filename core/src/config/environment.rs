@@ -7,11 +7,17 @@ use super::broker::{ConfigError, Notice};
 use super::definition::elements;
 use super::listener::Listener;
 use super::properties::{Place, Setting, parse_properties};
+use super::security::{LISTENER_PREFIX, SecurityProtocol};
 use std::collections::BTreeMap;
 
 const PREFIX: &str = "KAFKA_";
 /// What Bitnami's image has before the names of settings.
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+/// What Bitnami's image has before its own variables for TLS.
+const BITNAMI_TLS_PREFIX: &str = "KAFKA_TLS_";
+const CLIENT_AUTH: &str = "ssl.client.auth";
+/// The option of the Java VM that has it refuse revoked certificates, in lower case.
+const CHECKS_REVOCATION: &str = "-dcom.sun.net.ssl.checkrevocation=true";
 
 const JAVA: &str = "there is no Java VM here";
 const LOG_LEVEL: &str = "the variable RUST_LOG sets the log level";
@@ -40,7 +46,6 @@ const IDLE: &[(&str, &str)] = &[
     ("KAFKA_SSL_KEY_CREDENTIALS", TLS),
     ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", TLS),
     ("KAFKA_SSL_TRUSTSTORE_FILENAME", TLS),
-    ("KAFKA_TLS_CLIENT_AUTH", TLS),
     ("KAFKA_TLS_TRUSTSTORE_FILE", TLS),
     ("KAFKA_TLS_TYPE", TLS),
     ("KAFKA_TOOLS_LOG4J_LOGLEVEL", LOG_LEVEL),
@@ -84,6 +89,8 @@ pub struct Environment {
     pub cluster_id: Option<String>,
     /// The variables are those of Bitnami's image.
     pub is_bitnami: bool,
+    /// Some variable is one that Bitnami's image has for TLS.
+    has_bitnami_tls: bool,
 }
 
 impl Environment {
@@ -99,6 +106,7 @@ impl Environment {
         let mut read = Self {
             cluster_id: CLUSTER_IDS.iter().find(|name| is_set(name)).map(|name| variables[*name].trim().to_owned()),
             is_bitnami: variables.keys().any(bitnami),
+            has_bitnami_tls: variables.keys().any(|name| name.starts_with(BITNAMI_TLS_PREFIX)),
             ..Self::default()
         };
         let mut errors = Vec::new();
@@ -112,6 +120,8 @@ impl Environment {
                 }
                 Meaning::Refused(message) => errors.push(ConfigError::new(place(name), message)),
                 Meaning::Setting(setting) => match parse(name, &setting, value) {
+                    // In Bitnami's image, the variables that name settings win over these.
+                    Ok(setting) if name.starts_with(BITNAMI_TLS_PREFIX) => read.settings.insert(0, setting),
                     Ok(setting) if name.starts_with(BITNAMI_PREFIX) => read.settings.push(setting),
                     Ok(setting) => strong.push(setting),
                     Err(error) => errors.push(error),
@@ -147,14 +157,46 @@ impl Environment {
     /// on port 9092 of the machine that runs the container, as one of apache/kafka.
     #[must_use]
     pub fn over(&self, file: Vec<Setting>) -> Vec<Setting> {
+        // Beside a file, Bitnami's image has no defaults of its own.
+        let has_bitnami_defaults = (self.is_bitnami || self.has_bitnami_tls) && file.is_empty();
         let mut settings = file;
         settings.extend(self.settings.iter().cloned());
+        if has_bitnami_defaults && last_value(&settings, CLIENT_AUTH).is_none() && has_tls_listener(&settings) {
+            let place = place("KAFKA_TLS_CLIENT_AUTH (`required` unless it is set, as in Bitnami's image)");
+            settings.push(Setting { name: CLIENT_AUTH.to_owned(), value: "required".to_owned(), place });
+        }
         let says = |name: &str| settings.iter().any(|setting| setting.name == name);
         if !self.is_bitnami && !["listeners", "advertised.listeners", "process.roles"].into_iter().any(says) {
             settings.push(Setting::built_in("listeners", "PLAINTEXT://:9092"));
             settings.push(Setting::built_in("advertised.listeners", "PLAINTEXT://localhost:9092"));
         }
         settings
+    }
+}
+
+/// The value that wins.
+fn last_value<'a>(settings: &'a [Setting], name: &str) -> Option<&'a str> {
+    settings.iter().rfind(|setting| setting.name == name).map(|setting| setting.value.as_str())
+}
+
+/// Whether the settings open a listener with TLS. Their mistakes are reported later.
+fn has_tls_listener(settings: &[Setting]) -> bool {
+    let list = |name| elements(last_value(settings, name).unwrap_or_default());
+    list("listeners").filter_map(|text| Listener::parse(text).ok()).any(|listener| {
+        let mapped = list("listener.security.protocol.map").filter_map(|entry| entry.rsplit_once(':'));
+        let mapped = mapped.filter(|(name, _)| name.trim().eq_ignore_ascii_case(&listener.name)).last();
+        let protocol = mapped.map_or(listener.name.as_str(), |(_, protocol)| protocol.trim());
+        SecurityProtocol::parse(protocol).is_some_and(SecurityProtocol::has_tls)
+    })
+}
+
+/// The setting that `KAFKA_TLS_CLIENT_AUTH` or `KAFKA_TLS_<LISTENER>_CLIENT_AUTH` of Bitnami's image stands for.
+fn client_auth_setting(variable: &str) -> Option<String> {
+    match variable.strip_prefix(BITNAMI_TLS_PREFIX)?.strip_suffix("CLIENT_AUTH")? {
+        "" => Some(CLIENT_AUTH.to_owned()),
+        listener => {
+            Some(format!("{LISTENER_PREFIX}{}.{CLIENT_AUTH}", listener.strip_suffix('_')?.to_ascii_lowercase()))
+        }
     }
 }
 
@@ -177,6 +219,13 @@ fn meaning(name: &str, value: &str) -> Meaning {
             let message = "listeners are as KAFKA_LISTENERS and KAFKA_LISTENER_SECURITY_PROTOCOL_MAP say; set these, and take this one out";
             return Meaning::Refused(message.to_owned());
         }
+        "KAFKA_OPTS" | "KAFKA_JVM_PERFORMANCE_OPTS" | "JAVA_TOOL_OPTIONS"
+            if value.to_ascii_lowercase().contains(CHECKS_REVOCATION) =>
+        {
+            let message = "revoked certificates would be accepted, because revocation is not checked; replace their \
+                           authority in the trust store, and remove -Dcom.sun.net.ssl.checkRevocation";
+            return Meaning::Refused(message.to_owned());
+        }
         "KAFKA_ENABLE_KRAFT" if is_no() => return Meaning::Idle("there is no other way; ZooKeeper is not used"),
         "KAFKA_ENABLE_KRAFT" | MOUNTED_CONFIG => return Meaning::Nothing,
         _ => {}
@@ -195,6 +244,9 @@ fn meaning(name: &str, value: &str) -> Meaning {
     }
     if let Some(wanted) = name.strip_suffix("_COMMAND") {
         return Meaning::Refused(format!("commands in variables are not run; give the value itself in {wanted}"));
+    }
+    if let Some(setting) = client_auth_setting(name) {
+        return if value.is_empty() { Meaning::Nothing } else { Meaning::Setting(setting) };
     }
     if let Ok(at) = IDLE.binary_search_by(|(idle, _)| (*idle).cmp(name)) {
         return Meaning::Idle(IDLE[at].1);
@@ -331,6 +383,7 @@ mod tests {
             ("KAFKA_CLIENT_PASSWORDS", "secret"),
             ("KAFKA_CLIENT_USERS_FILE", "/run/secrets/users"),
             ("ALLOW_PLAINTEXT_LISTENER", "no"),
+            ("KAFKA_OPTS", "-Xss1m -Dcom.sun.net.ssl.checkRevocation=true"),
             ("KAFKA_NODE_ID_COMMAND", "hostname | tr -d a-z"),
         ] {
             let errors = read(&[(variable, value)]).unwrap_err();
@@ -340,6 +393,42 @@ mod tests {
         let sasl = read(&[("KAFKA_ADVERTISED_LISTENERS", "SASL_SSL://h:1")]).unwrap();
         let errors = BrokerConfig::from_settings(&sasl.over(vec![])).unwrap_err();
         assert!(errors[0].to_string().starts_with("KAFKA_ADVERTISED_LISTENERS: listeners: SASL_SSL://"), "{errors:?}");
+    }
+
+    #[test]
+    fn clients_need_certificates_where_bitnamis_image_demands_them() {
+        const LISTENERS: [(&str, &str); 2] = [
+            ("KAFKA_CFG_LISTENERS", "IN_SIDE://localhost:1,OUT://localhost:2"),
+            ("KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP", "IN_SIDE:SSL,OUT:SSL"),
+        ];
+        let configure = |variables: &[(&str, &str)], file: Vec<Setting>| {
+            BrokerConfig::from_settings(&read(variables).unwrap().over(file))
+        };
+        let demands = |variables: &[(&str, &str)], file: Vec<Setting>| {
+            let (config, _) = configure(variables, file).unwrap();
+            config.security.iter().map(|it| it.value(CLIENT_AUTH).unwrap()).collect::<Vec<_>>().join(" ")
+        };
+        for (more, expected) in [
+            (&[][..], "required required"),
+            (&[("KAFKA_TLS_CLIENT_AUTH", "")], "required required"),
+            (&[("KAFKA_TLS_CLIENT_AUTH", "requested")], "requested requested"),
+            (&[("KAFKA_TLS_IN_SIDE_CLIENT_AUTH", "none")], "none required"),
+            (&[("KAFKA_TLS_CLIENT_AUTH", "none"), ("KAFKA_TLS_OUT_CLIENT_AUTH", "required")], "none required"),
+            (&[("KAFKA_TLS_CLIENT_AUTH", "none"), ("KAFKA_CFG_SSL_CLIENT_AUTH", "required")], "required required"),
+            (&[("KAFKA_CFG_SSL_CLIENT_AUTH", "none")], "none none"),
+        ] {
+            assert_eq!(demands(&[&LISTENERS[..], more].concat(), vec![]), expected, "{more:?}");
+        }
+        for variable in ["KAFKA_TLS_CLIENT_AUTH", "KAFKA_TLS_OUT_CLIENT_AUTH"] {
+            let errors = configure(&[&LISTENERS[..], &[(variable, "yes")]].concat(), vec![]).unwrap_err();
+            assert!(errors[0].to_string().starts_with(variable), "{errors:?}");
+        }
+        assert_eq!(demands(&LISTENERS, vec![Setting::built_in("num.partitions", "2")]), "none none", "beside a file");
+        let apache = ("KAFKA_LISTENERS", "SSL://localhost:1");
+        assert_eq!(demands(&[apache], vec![]), "none");
+        assert_eq!(demands(&[apache, ("KAFKA_TLS_TYPE", "PEM")], vec![]), "required");
+        let (_, notices) = configure(&[("KAFKA_CFG_LISTENERS", "PLAINTEXT://localhost:1")], vec![]).unwrap();
+        assert_eq!(notices, [], "the default is not mentioned where no listener has TLS");
     }
 
     #[test]

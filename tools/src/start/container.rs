@@ -22,8 +22,13 @@ const BITNAMI_VOLUMES: [&str; 3] = ["/bitnami", "/bitnami/kafka", BITNAMI_DATA_D
 /// The cluster of every node of apache/kafka's image that is told none.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Variables that Bitnami's image also reads from the file that `NAME_FILE` names.
-const FROM_FILES: &[&str] =
-    &["KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID", "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS"];
+const FROM_FILES: &[&str] = &[
+    "KAFKA_CLUSTER_ID",
+    "KAFKA_KRAFT_CLUSTER_ID",
+    "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS",
+    "KAFKA_CFG_SASL_ENABLED_MECHANISMS",
+    "KAFKA_TLS_CLIENT_AUTH",
+];
 
 /// What a container says about its broker.
 pub(super) struct Container {
