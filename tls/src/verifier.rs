@@ -1,17 +1,24 @@
 //! Checks the certificates of servers.
 //!
-//! As webpki does, but a certificate that is itself in the trust store is accepted whatever its extensions say: `openssl req
-//! -x509` makes such ones with CA:TRUE, and Java's clients take them.
+//! A certificate counts if an authority in the trust store vouches for it, or if it is itself in the trust store. In the second
+//! case its extensions do not matter: `openssl req -x509` makes such ones with CA:TRUE, and Java's clients take them.
 
-use std::sync::Arc;
-
-use corelane_core::security::certificates::validity;
+use corelane_core::security::certificates::{is_authority, validity};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::CryptoProvider;
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+
+/// The entries of a trust store that may vouch for other certificates. There may be none.
+#[must_use]
+pub fn authorities(trusted: &[CertificateDer<'static>]) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    // Lists of public authorities have some that are too old to be read.
+    roots.add_parsable_certificates(trusted.iter().filter(|certificate| is_authority(certificate)).cloned());
+    roots
+}
 
 /// Checks that a certificate is valid now.
 ///
@@ -29,55 +36,51 @@ pub fn check_dates(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<()
     Ok(())
 }
 
+/// Accepts the servers that a trust store names or vouches for.
 #[derive(Debug)]
-pub(super) struct TrustStoreVerifier {
-    by_issuer: Arc<WebPkiServerVerifier>,
+pub struct ServerVerifier {
     trusted: Vec<CertificateDer<'static>>,
+    authorities: RootCertStore,
+    algorithms: WebPkiSupportedAlgorithms,
     /// Whether the certificate must name the host.
     checks_host: bool,
 }
 
-impl TrustStoreVerifier {
+impl ServerVerifier {
+    /// `trusted` has the entries of the trust store, in DER.
+    ///
     /// # Errors
     /// Nobody could be trusted.
-    pub(super) fn new(
-        trusted: Vec<Vec<u8>>,
-        checks_host: bool,
-        provider: &Arc<CryptoProvider>,
-    ) -> Result<Self, String> {
+    pub fn new(trusted: Vec<Vec<u8>>, checks_host: bool, provider: &CryptoProvider) -> Result<Self, String> {
         let trusted: Vec<CertificateDer<'static>> = trusted.into_iter().map(CertificateDer::from).collect();
-        let mut roots = RootCertStore::empty();
-        // Lists of public authorities have some that are too old to be read.
-        roots.add_parsable_certificates(trusted.iter().cloned());
-        let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
-        let by_issuer = builder.build().map_err(|error| format!("its certificates cannot be used: {error}"))?;
-        Ok(Self { by_issuer, trusted, checks_host })
+        let authorities = authorities(&trusted);
+        if authorities.is_empty() && trusted.iter().all(|entry| ParsedCertificate::try_from(entry).is_err()) {
+            return Err("none of its certificates can be used; import the one of the authority".to_owned());
+        }
+        Ok(Self { trusted, authorities, algorithms: provider.signature_verification_algorithms, checks_host })
     }
 }
 
-impl ServerCertVerifier for TrustStoreVerifier {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
+        _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let parsed = ParsedCertificate::try_from(end_entity)?;
         if self.trusted.contains(end_entity) {
             check_dates(end_entity, now)?;
-            if self.checks_host {
-                verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
-            }
-            return Ok(ServerCertVerified::assertion());
+        } else {
+            let Self { authorities, algorithms, .. } = self;
+            verify_server_cert_signed_by_trust_anchor(&parsed, authorities, intermediates, now, algorithms.all)?;
         }
-        match self.by_issuer.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-            // The name is looked at last.
-            Err(Error::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.checks_host => Ok(ServerCertVerified::assertion()),
-            verified => verified,
+        if self.checks_host {
+            verify_server_name(&parsed, server_name)?;
         }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -86,7 +89,7 @@ impl ServerCertVerifier for TrustStoreVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_issuer.verify_tls12_signature(message, certificate, signature)
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -95,10 +98,10 @@ impl ServerCertVerifier for TrustStoreVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_issuer.verify_tls13_signature(message, certificate, signature)
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_issuer.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }

@@ -31,6 +31,8 @@ mod string_tag {
 
 /// What a certificate says of names, in DER.
 struct Names<'a> {
+    /// Version 1 has no field for the version, and no extensions.
+    is_version_1: bool,
     issuer: &'a [u8],
     validity: &'a [u8],
     subject: &'a [u8],
@@ -40,7 +42,7 @@ struct Names<'a> {
 impl<'a> Names<'a> {
     fn read(certificate: &'a [u8]) -> Option<Self> {
         let mut fields = Reader::new(certificate).enter(tag::SEQUENCE)?.enter(tag::SEQUENCE)?;
-        let _version = fields.take_if(tag::EXPLICIT_0);
+        let is_version_1 = fields.take_if(tag::EXPLICIT_0).is_none();
         let _serial_number = fields.take(tag::INTEGER)?;
         let _signature = fields.take(tag::SEQUENCE)?;
         let issuer = fields.take(tag::SEQUENCE)?;
@@ -49,7 +51,7 @@ impl<'a> Names<'a> {
         let _key = fields.take(tag::SEQUENCE);
         let _ids = (fields.take_if(tag::IMPLICIT_1), fields.take_if(tag::IMPLICIT_2));
         let extensions = fields.take_if(tag::EXPLICIT_3).and_then(|inside| Reader::new(inside).enter(tag::SEQUENCE));
-        Some(Self { issuer, validity, subject, extensions })
+        Some(Self { is_version_1, issuer, validity, subject, extensions })
     }
 }
 
@@ -103,6 +105,42 @@ pub fn alternative_names(certificate: &[u8]) -> Option<BTreeSet<String>> {
         }
     }
     Some(names)
+}
+
+/// The numbers of the extensions that say what the owner may do with its key.
+const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
+const KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x0f];
+
+/// Whether a certificate in a trust store may vouch for others (RFC 5280, 4.2.1.3 and 4.2.1.9).
+///
+/// It needs `CA:TRUE`, and `keyCertSign` if it has a key usage. A certificate of version 1 cannot say either, and counts if
+/// its subject is its issuer. webpki checks none of this for a root.
+#[must_use]
+pub fn is_authority(certificate: &[u8]) -> bool {
+    const KEY_CERT_SIGN: u8 = 0x04;
+    let read = || {
+        let names = Names::read(certificate)?;
+        if names.is_version_1 {
+            return Some(names.issuer == names.subject);
+        }
+        let (mut extensions, mut is_ca, mut signs_certificates) = (names.extensions?, false, true);
+        while !extensions.is_empty() {
+            let mut extension = extensions.enter(tag::SEQUENCE)?;
+            let number = extension.take(tag::OBJECT_IDENTIFIER)?;
+            let _is_critical = extension.take_if(tag::BOOLEAN);
+            let mut value = extension.enter(tag::OCTET_STRING)?;
+            match number {
+                BASIC_CONSTRAINTS => {
+                    is_ca = matches!(value.enter(tag::SEQUENCE)?.take_if(tag::BOOLEAN), Some([1..=0xff]))
+                }
+                // The first byte of a bit string counts its unused bits.
+                KEY_USAGE => signs_certificates = value.take(tag::BIT_STRING)?.get(1)? & KEY_CERT_SIGN != 0,
+                _ => {}
+            }
+        }
+        Some(is_ca && signs_certificates)
+    };
+    read().unwrap_or(false)
 }
 
 /// The first and the last second, since 1970, in which a certificate is valid.
@@ -229,6 +267,21 @@ mod tests {
         ] {
             assert_eq!(escape(text), escaped, "{text:?}");
         }
+    }
+
+    /// Today's tools no longer make version 1. tests/security has certificates of version 3 from openssl and keytool.
+    #[test]
+    fn a_certificate_without_extensions_is_an_authority_only_in_version_1_and_by_its_own_issue() {
+        let sequence = |contents: &[u8]| [&[tag::SEQUENCE, u8::try_from(contents.len()).unwrap()], contents].concat();
+        let certificate = |version: &[u8], issuer: &[u8]| {
+            let (serial_number, unread) = ([tag::INTEGER, 1, 1], sequence(b""));
+            let fields = [version, &serial_number, &unread, &sequence(issuer), &unread, &sequence(b"own"), &unread];
+            sequence(&sequence(&fields.concat()))
+        };
+        assert!(is_authority(&certificate(&[], b"own")));
+        assert!(!is_authority(&certificate(&[], b"other")));
+        assert!(!is_authority(&certificate(&[tag::EXPLICIT_0, 3, tag::INTEGER, 1, 2], b"own")));
+        assert!(!is_authority(b"no certificate"));
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! TLS of the listeners: what each shows and asks of its clients.
 //!
-//! The engine of a connection is in `corelane_tls`. Only this module and `connection::transport` name rustls. Nothing here
+//! The engine of a connection is in `corelane_tls`. Only this module, `connection::transport` and the downloads of `sys`
+//! name rustls. Nothing here
 //! does I/O: the transport moves the bytes, and the start of the node and `renewal` read the files.
 
 mod listener;

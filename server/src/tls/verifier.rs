@@ -1,22 +1,27 @@
 //! Checks the certificates of clients.
 //!
-//! As webpki does, but a certificate that is itself in the trust store is accepted whatever its extensions say: `openssl req
-//! -x509` makes such ones with CA:TRUE, and Kafka takes them.
+//! A certificate counts if an authority in the trust store vouches for it, or if it is itself in the trust store. In the second
+//! case its extensions do not matter: `openssl req -x509` makes such ones with CA:TRUE, and Kafka takes them.
 
 use std::sync::Arc;
 
-use corelane_tls::check_dates;
+use corelane_tls::{authorities, check_dates};
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::CryptoProvider;
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
 #[derive(Debug)]
 pub(super) struct TrustStoreVerifier {
-    by_issuer: Arc<dyn ClientCertVerifier>,
+    /// `None` if the trust store has no authority; rustls makes no verifier without one.
+    by_issuer: Option<Arc<dyn ClientCertVerifier>>,
     trusted: Vec<CertificateDer<'static>>,
+    /// The subjects of all entries. Clients choose their certificate by these.
+    subjects: Vec<DistinguishedName>,
+    algorithms: WebPkiSupportedAlgorithms,
+    is_required: bool,
 }
 
 impl TrustStoreVerifier {
@@ -28,26 +33,27 @@ impl TrustStoreVerifier {
         provider: &Arc<CryptoProvider>,
     ) -> Result<Self, String> {
         let trusted: Vec<CertificateDer<'static>> = trusted.into_iter().map(CertificateDer::from).collect();
-        let mut roots = RootCertStore::empty();
+        let mut entries = RootCertStore::empty();
         for certificate in &trusted {
-            roots
+            entries
                 .add(certificate.clone())
                 .map_err(|error| format!("one of its certificates cannot be used: {error}"))?;
         }
-        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
-        let builder = if is_required { builder } else { builder.allow_unauthenticated() };
-        let by_issuer = builder.build().map_err(|error| error.to_string())?;
-        Ok(Self { by_issuer, trusted })
+        let roots = Some(authorities(&trusted)).filter(|roots| !roots.is_empty());
+        let build = |roots| WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build();
+        let by_issuer = roots.map(build).transpose().map_err(|error| error.to_string())?;
+        let algorithms = provider.signature_verification_algorithms;
+        Ok(Self { by_issuer, trusted, subjects: entries.subjects(), algorithms, is_required })
     }
 }
 
 impl ClientCertVerifier for TrustStoreVerifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.by_issuer.client_auth_mandatory()
+        self.is_required
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.by_issuer.root_hint_subjects()
+        &self.subjects
     }
 
     fn verify_client_cert(
@@ -57,7 +63,8 @@ impl ClientCertVerifier for TrustStoreVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         if !self.trusted.contains(end_entity) {
-            return self.by_issuer.verify_client_cert(end_entity, intermediates, now);
+            let by_issuer = self.by_issuer.as_ref().ok_or(CertificateError::UnknownIssuer)?;
+            return by_issuer.verify_client_cert(end_entity, intermediates, now);
         }
         check_dates(end_entity, now)?;
         Ok(ClientCertVerified::assertion())
@@ -69,7 +76,7 @@ impl ClientCertVerifier for TrustStoreVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_issuer.verify_tls12_signature(message, certificate, signature)
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -78,10 +85,10 @@ impl ClientCertVerifier for TrustStoreVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.by_issuer.verify_tls13_signature(message, certificate, signature)
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.by_issuer.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }

@@ -83,7 +83,8 @@ pub fn read_key_store(bytes: &[u8], password: Option<&str>, key_password: Option
     Ok(entry)
 }
 
-/// Reads the certificates of those who may vouch for clients, in DER.
+/// Reads the trusted certificates, in DER. Only those of [authorities](super::certificates::is_authority) may vouch for
+/// others.
 ///
 /// # Errors
 /// What is wrong with the store or its password, and what to do about it.

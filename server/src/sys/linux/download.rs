@@ -1,16 +1,18 @@
 //! Small documents that other machines publish by HTTP and HTTPS.
 
+mod https;
+
 use std::fs;
 use std::io;
-use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use corelane_core::security::stores::read_trust_store;
-use rustls::crypto::ring;
 use ureq::Agent;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector, TcpConnector};
 
+use self::https::HttpsConnector;
 use crate::sys::Download;
 
 /// Where distributions keep the certificates of public authorities.
@@ -35,22 +37,17 @@ pub(crate) fn download(asked: &Download) -> io::Result<Vec<u8>> {
 }
 
 fn agent(asked: &Download) -> io::Result<Agent> {
-    let mut config = Agent::config_builder()
+    let config = Agent::config_builder()
         .timeout_global(Some(Duration::from_millis(asked.timeout_ms)))
         // Only the URL that somebody has allowed is opened.
         .max_redirects(0)
-        .proxy(None);
-    if asked.url.starts_with("https:") {
-        let authorities = authorities(asked)?;
-        let authorities: Vec<_> = authorities.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
-        #[expect(deprecated, reason = "it has no post-quantum key exchange, which the server does without")]
-        let provider = ring::default_provider();
-        let tls = TlsConfig::builder()
-            .unversioned_rustls_crypto_provider(Arc::new(provider))
-            .root_certs(RootCerts::new_with_certs(&authorities));
-        config = config.tls_config(tls.build());
+        .proxy(None)
+        .build();
+    if !asked.url.starts_with("https:") {
+        return Ok(config.new_agent());
     }
-    Ok(config.build().new_agent())
+    let connector = ().chain(TcpConnector::default()).chain(HttpsConnector::new(trusted(asked)?)?);
+    Ok(Agent::with_parts(config, connector, DefaultResolver::default()))
 }
 
 fn get(agent: &Agent, asked: &Download) -> io::Result<Vec<u8>> {
@@ -62,8 +59,8 @@ fn get(agent: &Agent, asked: &Download) -> io::Result<Vec<u8>> {
     body.read_to_vec().map_err(io::Error::other)
 }
 
-/// The certificates that may vouch for the server.
-fn authorities(asked: &Download) -> io::Result<Vec<Vec<u8>>> {
+/// The entries of the trust store that the server is checked by.
+fn trusted(asked: &Download) -> io::Result<Vec<Vec<u8>>> {
     let (path, password) = match &asked.trust_store {
         Some(store) => (store.path.as_str(), store.password.as_deref()),
         None => {
