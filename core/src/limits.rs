@@ -574,6 +574,12 @@ pub const OPEN_WAIT_MS_MAX: u64 = 5_000;
 /// nor have the shard wait for it.
 pub const LOGGED_REFUSALS_MAX: u32 = 100;
 
+/// Bytes of a client's or a resource's name in a line of the log: any topic's name fits.
+pub const LOGGED_NAME_BYTES_MAX: usize = 256;
+
+/// Bytes of the message of a line in the log, and of each of its fields.
+pub const LOGGED_FIELD_BYTES_MAX: usize = 4 * 1024;
+
 /// Clients whose rights a shard remembers.
 pub const KNOWN_CLIENTS_MAX: usize = 4 * 1024;
 

@@ -1,10 +1,14 @@
 //! What the broker's log shows, and how that is changed while it runs.
 
+mod printable;
+
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
 
 use corelane_core::config::{LogLevelChange, LogLevels};
 use corelane_core::protocol::ErrorCode;
+
+pub use self::printable::Printable;
 
 /// Loggers whose code has another path than their name says. Users have these names in `RUST_LOG` and in settings of
 /// broker-loggers, so a name stays when its module moves.

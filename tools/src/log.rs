@@ -1,8 +1,10 @@
 //! The log of the process, on the standard error: what it shows, and how that is changed while a broker runs.
 
 use corelane_core::config::{LogLevel, LogLevels, ROOT_LOGGER};
-use corelane_server::logging::{LOGGERS, Logging};
+use corelane_server::logging::{LOGGERS, Logging, Printable};
+use tracing_subscriber::field::MakeExt;
 use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -27,8 +29,13 @@ pub(crate) fn start() -> Logging {
     let targets = wanted.unwrap_or_else(|| LOGGED.parse().unwrap_or_default());
     let levels = levels_of(&targets);
     let (layer, handle) = reload::Layer::new(targets.clone());
+    // Any field may carry the text of a client, which must not begin a line of its own.
+    let fields = debug_fn(|line, field, value| match field.name() {
+        "message" => write!(line, "{}", Printable::field(format_args!("{value:?}"))),
+        name => write!(line, "{name}={}", Printable::field(format_args!("{value:?}"))),
+    });
     tracing_subscriber::registry()
-        .with(tracing_subscriber::fmt::layer().with_writer(std::io::stderr))
+        .with(tracing_subscriber::fmt::layer().fmt_fields(fields.delimited(" ")).with_writer(std::io::stderr))
         .with(layer)
         .init();
     Logging::new(levels, move |levels| {

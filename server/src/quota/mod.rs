@@ -21,6 +21,7 @@ use corelane_core::quota::{ClientLimit, Granted, Permits, QuotaKind};
 pub(crate) use self::meter::Meter;
 use crate::api::{self, Request, Serving};
 use crate::connection::responses::Response;
+use crate::logging::Printable;
 use crate::shard::calls::{Charge, Permit, Serve};
 use crate::shard::{Shard, ShardSys};
 
@@ -54,7 +55,8 @@ pub(crate) fn serve<S: ShardSys>(shard: Rc<Shard<S>>, mut request: Request) -> S
         if wait_ms == 0 {
             return Response::Frame(pieces, memory);
         }
-        tracing::debug!(api = key.name(), user = %meter.user, client = %meter.client_id, wait_ms, "client is over its quota");
+        let (user, client) = (Printable::name(&meter.user), Printable::name(&meter.client_id));
+        tracing::debug!(api = key.name(), %user, %client, wait_ms, "client is over its quota");
         peer.mute(shard.sys.now(), wait_ms);
         Response::Frame(told::tell(key, version, pieces, wait_ms), memory)
     })

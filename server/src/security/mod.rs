@@ -18,6 +18,7 @@ use corelane_core::security::acl::{AclRules, CLUSTER_NAME, Operation, ResourceTy
 
 use self::known_clients::{KnownClient, KnownClients};
 use crate::api::Request;
+use crate::logging::Printable;
 use crate::logging::loggers::AUTHORIZER;
 use crate::shard::{Shard, ShardSys};
 
@@ -215,13 +216,14 @@ impl Asker<'_> {
         count: usize,
         logged: Logged,
     ) {
+        let name = Printable::name(name);
         macro_rules! log {
             ($level:ident, $decision:literal) => {
                 tracing::$level!(
                     target: AUTHORIZER,
                     "Principal = {} is {} operation = {operation} from host = {} on resource = {}:LITERAL:{name} for \
                      request = {} with resourceRefCount = {count} based on rule {rule}",
-                    self.known.client.principal(),
+                    Printable::name(self.known.client.principal()),
                     $decision,
                     self.known.client.host(),
                     resource_type.title(),
