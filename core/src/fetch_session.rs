@@ -4,10 +4,14 @@
 //! A session lives on the shard of the connection that opened it, and moves with that connection. A client that comes
 //! back on another one is told that the session is unknown and opens a new one, which every client must cope with
 //! anyway because a broker may evict a session at any time.
+//!
+//! The sessions of a shard are bounded in number and in bytes. A session with very many partitions in error is
+//! not kept either: a client needs no rights to open one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::{LeaderEpoch, Monotonic, Offset};
+use crate::limits::{FETCH_SESSION_ENTRY_BYTES, FETCH_SESSION_ERRORS_MAX, FETCH_SESSIONS_BYTES_MAX};
 use crate::protocol::ErrorCode;
 
 /// A session is evicted in favour of any newcomer once it was unused for this long, as in Kafka.
@@ -124,6 +128,8 @@ pub struct Outcome {
 #[derive(Debug)]
 pub struct SessionCache<K> {
     slots_max: usize,
+    /// Partitions in all sessions together.
+    entries_max: usize,
     sessions: BTreeMap<i32, Session<K>>,
 }
 
@@ -131,7 +137,7 @@ impl<K: Ord + Clone> SessionCache<K> {
     /// A cache for at most `slots_max` sessions (`max.incremental.fetch.session.cache.slots`).
     #[must_use]
     pub fn new(slots_max: usize) -> Self {
-        Self { slots_max, sessions: BTreeMap::new() }
+        Self { slots_max, entries_max: FETCH_SESSIONS_BYTES_MAX / FETCH_SESSION_ENTRY_BYTES, sessions: BTreeMap::new() }
     }
 
     /// Sessions that live.
@@ -168,6 +174,7 @@ impl<K: Ord + Clone> SessionCache<K> {
         }
         session.used = now;
         session.next_epoch = if epoch == i32::MAX { 1 } else { epoch + 1 };
+        let entries_before = session.entries.len();
         if !forgotten.is_empty() {
             // In one pass: a consumer that loses its partitions drops thousands of them at once.
             let forgotten: BTreeSet<K> = forgotten.into_iter().collect();
@@ -188,7 +195,25 @@ impl<K: Ord + Clone> SessionCache<K> {
             return Ok(SessionFetch { wanted: Vec::new(), kind: Kind::Sessionless });
         }
         let wanted = session.entries.iter().map(|entry| (entry.key.clone(), entry.wanted)).collect();
+        if session.entries.len() != entries_before {
+            session.entries.shrink_to_fit();
+            if self.entries() > self.entries_max {
+                // The client opens a new session, for which others may have to make room.
+                self.end(id);
+                return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
+            }
+        }
         Ok(SessionFetch { wanted, kind: Kind::Incremental { id } })
+    }
+
+    /// Ends a session, as if it were evicted.
+    pub fn end(&mut self, id: i32) {
+        self.sessions.remove(&id);
+    }
+
+    /// Partitions in all sessions together.
+    fn entries(&self) -> usize {
+        self.sessions.values().map(|session| session.entries.len()).sum()
     }
 
     /// Which partitions an incremental answer would mention, without changing the session.
@@ -221,8 +246,14 @@ impl<K: Ord + Clone> SessionCache<K> {
         random_id: i32,
     ) -> (i32, Vec<bool>) {
         let mentioned = self.has_news(fetch, told);
+        let has_many_errors = told.iter().filter(|(_, outcome)| outcome.must_tell).count() > FETCH_SESSION_ERRORS_MAX;
         match fetch.kind {
             Kind::Sessionless => (0, mentioned),
+            Kind::Full { .. } if has_many_errors => (0, mentioned),
+            Kind::Incremental { id } if has_many_errors => {
+                self.end(id);
+                (id, mentioned)
+            }
             Kind::Full { by_id } => {
                 if fetch.wanted.is_empty() || !self.make_room(fetch.wanted.len(), now) {
                     return (0, mentioned);
@@ -268,18 +299,27 @@ impl<K: Ord + Clone> SessionCache<K> {
 
     /// Makes room for a session of `size` partitions; false if every other has a better claim.
     fn make_room(&mut self, size: usize, now: Monotonic) -> bool {
-        if self.sessions.len() < self.slots_max {
-            return true;
+        if size > self.entries_max {
+            return false;
         }
+        let mut entries = self.entries();
+        while self.sessions.len() >= self.slots_max || entries + size > self.entries_max {
+            let Some(evicted) = self.evict(size, now) else { return false };
+            entries -= evicted.entries.len();
+        }
+        true
+    }
+
+    /// Takes out a session that has a worse claim than a new one of `size` partitions.
+    fn evict(&mut self, size: usize, now: Monotonic) -> Option<Session<K>> {
         let old = |since: Monotonic| now.since_ns(since) > EVICTION_MS * 1_000_000;
         let idle = self.sessions.iter().filter(|(_, s)| old(s.used)).min_by_key(|(_, s)| s.used);
         let smaller = || {
             let old_enough = self.sessions.iter().filter(|(_, s)| old(s.created));
             old_enough.min_by_key(|(_, s)| s.entries.len()).filter(|(_, s)| s.entries.len() < size)
         };
-        let Some(id) = idle.or_else(smaller).map(|(id, _)| *id) else { return false };
-        self.sessions.remove(&id);
-        true
+        let id = *idle.or_else(smaller)?.0;
+        self.sessions.remove(&id)
     }
 }
 
@@ -506,5 +546,48 @@ mod tests {
         assert_ne!(open(&mut cache, &[1, 2, 3], later), 0);
         assert_eq!(cache.len(), 1);
         assert_ne!(open(&mut cache, &[1], later.plus_ms(EVICTION_MS + 1)), 0, "an idle one goes");
+    }
+
+    fn of_range(id: i32, epoch: i32, keys: std::ops::Range<usize>) -> SessionRequest<usize> {
+        let wanted = keys.map(|key| (key, wanted(0))).collect();
+        SessionRequest { id, epoch, by_id: true, wanted, forgotten: Vec::new() }
+    }
+
+    /// The session id of the response.
+    fn serve(
+        cache: &mut SessionCache<usize>,
+        request: SessionRequest<usize>,
+        must_tell: bool,
+        ms: u64,
+    ) -> Result<i32, ErrorCode> {
+        let now = Monotonic(0).plus_ms(ms);
+        let fetch = cache.begin(request, now)?;
+        let outcome = Outcome { high_watermark: Offset(0), log_start: Offset(0), has_records: false, must_tell };
+        let told: Vec<_> = fetch.wanted.iter().map(|(key, _)| (*key, outcome)).collect();
+        Ok(cache.finish(&fetch, &told, now, 1).0)
+    }
+
+    #[test]
+    fn sessions_together_have_a_bounded_number_of_partitions() {
+        let mut cache = SessionCache { entries_max: 100, ..SessionCache::new(1_000) };
+        assert_eq!(serve(&mut cache, of_range(0, 0, 0..101), false, 0), Ok(0));
+        assert_eq!(serve(&mut cache, of_range(0, 0, 0..40), false, 0), Ok(1));
+        assert_eq!(serve(&mut cache, of_range(0, 0, 0..40), false, 0), Ok(2));
+        assert_eq!(serve(&mut cache, of_range(0, 0, 0..40), false, 0), Ok(0), "the others are in use");
+        assert_eq!(serve(&mut cache, of_range(2, 1, 40..60), false, 0), Ok(2));
+        assert_eq!(serve(&mut cache, of_range(2, 2, 60..61), false, 0), Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
+        assert_eq!(serve(&mut cache, of_range(0, 0, 0..60), false, 0), Ok(2));
+        assert_eq!(serve(&mut cache, of_range(0, 0, 0..100), false, EVICTION_MS + 1), Ok(1), "both are idle");
+        assert_eq!((cache.len(), cache.entries()), (1, 100));
+    }
+
+    #[test]
+    fn a_session_with_very_many_errors_is_not_kept() {
+        const MOST: usize = FETCH_SESSION_ERRORS_MAX;
+        let mut cache = SessionCache::new(10);
+        assert_eq!(serve(&mut cache, of_range(0, 0, 0..MOST + 1), true, 0), Ok(0));
+        assert_eq!(serve(&mut cache, of_range(0, 0, 0..MOST), true, 0), Ok(1));
+        assert_eq!(serve(&mut cache, of_range(1, 1, MOST..MOST + 1), true, 0), Ok(1));
+        assert!(cache.is_empty());
     }
 }

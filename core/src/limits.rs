@@ -251,6 +251,16 @@ pub const MEMORY_LOOK_MS: u64 = 10;
 /// Bytes that answers to fetches hold in memory until their readers take them; beyond it each gets a little.
 pub const ANSWER_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// Bytes that the fetch sessions of one shard hold. A client whose session does not fit fetches without one.
+pub const FETCH_SESSIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// Bytes that one partition takes in a fetch session at most, with the longest name of a topic.
+pub const FETCH_SESSION_ENTRY_BYTES: usize = 384;
+
+/// Partitions with an error in one response, beyond which its fetch session ends. Each further request of a few bytes would
+/// have all of them answered again.
+pub const FETCH_SESSION_ERRORS_MAX: usize = SERVED_BYTES_FREE / SERVED_PART_BYTES;
+
 /// Bytes of a large request that must have come before it gets room for all of it.
 pub const FRAME_PART_BYTES: usize = 1024 * 1024;
 

@@ -6,14 +6,11 @@
 use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_core::base::{
-    BrokerEpoch, FilePosition, LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, ShardId, Uuid,
-};
+use corelane_core::base::{BrokerEpoch, FilePosition, Monotonic, NodeId, Offset, PartitionIndex, ShardId};
 use corelane_core::config::FetchPath;
-use corelane_core::fetch_session::{Outcome, SessionFetch, SessionRequest, Wanted};
+use corelane_core::fetch_session::{Outcome, SessionFetch, Wanted};
 use corelane_core::log::aborted::AbortedTransaction as Aborted;
 use corelane_core::log::read_plan::{ReadLimits, Walked};
 use corelane_core::protocol::messages::fetch_response::{
@@ -31,7 +28,7 @@ use corelane_core::security::acl::Operation;
 use super::by_owner::ByOwner;
 use super::k01_down_conversion::{convert, error_code};
 use super::metadata_fields::{Broker, leading_brokers, wants_leader};
-use super::{HandlerResult, READ_COMMITTED, Request, ServeError, k01_traffic};
+use super::{HandlerResult, READ_COMMITTED, Request, ServeError, k01_session, k01_traffic};
 use crate::connection::memory_budget::ResponseMemory;
 use crate::connection::responses::{Piece, Response};
 use crate::metadata::catalog::Catalog;
@@ -61,7 +58,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let asked: FetchRequest = request.decode()?;
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
     let now = shard.sys.now();
-    let begun = shard.sessions.borrow_mut().begin(session_request(&asked, by_id), now);
+    let begun = k01_session::begin(&mut shard.sessions.borrow_mut(), &asked, by_id, now);
     let mut fetch = match begun {
         Ok(fetch) => fetch,
         Err(code) => return request.respond(&FetchResponse { error_code: code, ..Default::default() }),
@@ -139,9 +136,7 @@ fn denied<S: ShardSys>(
     }
     let catalog = shard.catalog();
     let mut denied = Vec::with_capacity(fetch.wanted.len());
-    let is_same_topic =
-        |(a, _): &(SessionKey, Wanted), (b, _): &(SessionKey, Wanted)| a.0 == b.0 && a.1.topic == b.1.topic;
-    for of_topic in fetch.wanted.chunk_by(is_same_topic) {
+    for of_topic in fetch.wanted.chunk_by(|(a, _), (b, _)| k01_session::is_same_topic(a, b)) {
         let Some(((name, key), _)) = of_topic.first() else { continue };
         let by_id = catalog.topic_by_id(key.topic).map(|topic| &*topic.image.name);
         // A topic with an unknown id has an error of its own.
@@ -234,9 +229,10 @@ fn respond<S: ShardSys>(
     let read_committed = asked.isolation_level == READ_COMMITTED;
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     let mentioned = fetch.wanted.iter().zip(read).zip(mentioned).filter(|(_, mentioned)| *mentioned);
-    for (((name, key), _), partition) in mentioned.map(|(pair, _)| pair) {
-        let same = |topic: &FetchableTopicResponse| *topic.topic == **name && topic.topic_id == key.topic;
-        if !responses.last().is_some_and(same) {
+    let mut previous = None;
+    for ((session_key, _), partition) in mentioned.map(|(pair, _)| pair) {
+        let (name, key) = session_key;
+        if !previous.replace(session_key).is_some_and(|before| k01_session::is_same_topic(before, session_key)) {
             responses.push(FetchableTopicResponse {
                 topic: name.to_string().into(),
                 topic_id: key.topic,
@@ -265,35 +261,6 @@ fn respond<S: ShardSys>(
         }
     });
     Ok(Response::Frame(pieces.collect(), Some(reservation)))
-}
-
-/// The key of a partition in the session. It has an empty name if the client uses topic ids, and the id zero otherwise.
-fn session_key(name: &str, id: Uuid, index: i32, by_id: bool) -> SessionKey {
-    let topic = if by_id { id } else { Uuid::ZERO };
-    (Arc::from(if by_id { "" } else { name }), PartitionKey { topic, index: PartitionIndex(index) })
-}
-
-fn session_request(asked: &FetchRequest, by_id: bool) -> SessionRequest<SessionKey> {
-    let mut wanted = Vec::new();
-    for topic in &asked.topics {
-        for partition in &topic.partitions {
-            let options = Wanted {
-                offset: Offset(partition.fetch_offset),
-                bytes_max: partition.partition_max_bytes,
-                current_epoch: LeaderEpoch(partition.current_leader_epoch),
-                last_fetched_epoch: LeaderEpoch(partition.last_fetched_epoch),
-                log_start: Offset(partition.log_start_offset),
-            };
-            wanted.push((session_key(&topic.topic, topic.topic_id, partition.partition, by_id), options));
-        }
-    }
-    let mut forgotten = Vec::new();
-    for topic in &asked.forgotten_topics_data {
-        for index in &topic.partitions {
-            forgotten.push(session_key(&topic.topic, topic.topic_id, *index, by_id));
-        }
-    }
-    SessionRequest { id: asked.session_id, epoch: asked.session_epoch, by_id, wanted, forgotten }
 }
 
 /// Asks the owners until they find enough records or an error, the time is up, or the client closes the connection.

@@ -12,6 +12,7 @@ mod forwarded;
 mod k00_produce;
 mod k01_down_conversion;
 mod k01_fetch;
+mod k01_session;
 mod k01_traffic;
 mod k02_list_offsets;
 mod k03_metadata;

@@ -1,0 +1,66 @@
+//! The partitions that a Fetch names, as its session keeps them.
+//!
+//! This happens before any right is checked. So the partitions of a topic share one copy of its name, and no session keeps a
+//! name that is longer than a topic's can be.
+
+use std::sync::Arc;
+
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex, Uuid};
+use corelane_core::fetch_session::{SessionCache, SessionFetch, SessionRequest, Wanted};
+use corelane_core::limits::TOPIC_NAME_BYTES_MAX;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::messages::FetchRequest;
+
+use crate::shard::SessionKey;
+use crate::storage::PartitionKey;
+
+/// The session epoch of a fetch that wants no session.
+const SESSIONLESS: i32 = -1;
+
+/// Opens or continues the session of a request. Gives the partitions to read, or the error of the whole response.
+pub(super) fn begin(
+    sessions: &mut SessionCache<SessionKey>,
+    asked: &FetchRequest,
+    by_id: bool,
+    now: Monotonic,
+) -> Result<SessionFetch<SessionKey>, ErrorCode> {
+    let mut epoch = asked.session_epoch;
+    if asked.topics.iter().any(|topic| topic.topic.len() > TOPIC_NAME_BYTES_MAX) {
+        if epoch > 0 {
+            // The client repeats it as a full fetch, which gets an error for each such partition.
+            sessions.end(asked.session_id);
+            return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
+        }
+        epoch = SESSIONLESS;
+    }
+    let mut wanted = Vec::new();
+    for topic in &asked.topics {
+        let key = keys_of(&topic.topic, topic.topic_id, by_id);
+        wanted.extend(topic.partitions.iter().map(|partition| {
+            let options = Wanted {
+                offset: Offset(partition.fetch_offset),
+                bytes_max: partition.partition_max_bytes,
+                current_epoch: LeaderEpoch(partition.current_leader_epoch),
+                last_fetched_epoch: LeaderEpoch(partition.last_fetched_epoch),
+                log_start: Offset(partition.log_start_offset),
+            };
+            (key(partition.partition), options)
+        }));
+    }
+    let mut forgotten = Vec::new();
+    for topic in asked.forgotten_topics_data.iter().filter(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX) {
+        forgotten.extend(topic.partitions.iter().copied().map(keys_of(&topic.topic, topic.topic_id, by_id)));
+    }
+    sessions.begin(SessionRequest { id: asked.session_id, epoch, by_id, wanted, forgotten }, now)
+}
+
+/// Makes the keys of a topic's partitions. A key has an empty name if the client uses topic ids, and the id zero otherwise.
+fn keys_of(name: &str, id: Uuid, by_id: bool) -> impl Fn(i32) -> SessionKey + use<> {
+    let (name, topic): (Arc<str>, _) = if by_id { (Arc::default(), id) } else { (name.into(), Uuid::ZERO) };
+    move |index| (Arc::clone(&name), PartitionKey { topic, index: PartitionIndex(index) })
+}
+
+/// Whether two partitions belong to one topic. A name that they share is not compared, however long it is.
+pub(super) fn is_same_topic((a_name, a): &SessionKey, (b_name, b): &SessionKey) -> bool {
+    a.topic == b.topic && (Arc::ptr_eq(a_name, b_name) || a_name == b_name)
+}
