@@ -160,6 +160,10 @@ pub const LOGIN_MS_MAX: u64 = 10_000;
 /// Time between two beginnings of logging in anew on one connection, as in Kafka.
 pub const LOGIN_RENEWAL_MS_MIN: u64 = 1_000;
 
+/// Bytes that the large frames of logins hold on one shard. One frame may go beyond it. They have a budget of their own, so
+/// that clients who have not logged in take nothing from those who have.
+pub const LOGIN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
+
 /// Missing bytes from which the rest of a frame is received straight into its own buffer instead of through a shared one.
 pub const EXACT_RECEIVE_BYTES_MIN: usize = 32 * 1024;
 

@@ -131,12 +131,13 @@ fn is_quick(came_bytes: usize, elapsed_ms: u64) -> Option<bool> {
 /// Waits for memory. The socket is not read meanwhile. Gives `None` if the connection is closed before there is some.
 pub(super) async fn wait_for_memory<S: ShardSys>(
     shard: &Shard<S>,
+    budget: &RequestBudget,
     responses: &ResponseQueue<S>,
     bytes: usize,
 ) -> Option<RequestMemory> {
     responses.liveness.set_waits_for_memory(true);
     let pause = || shard.sys.sleep_until(shard.sys.now().plus_ms(MEMORY_LOOK_MS));
-    let memory = first_of(shard.request_budget.wait(bytes, pause), responses.until_closed()).await;
+    let memory = first_of(budget.wait(bytes, pause), responses.until_closed()).await;
     responses.liveness.set_waits_for_memory(false);
     responses.liveness.active(shard.sys.now());
     match memory {

@@ -4,7 +4,7 @@
 //! mechanism's tokens, in SaslAuthenticate requests or, after version 0 of SaslHandshake, as bare frames. Anything else
 //! closes the connection. A client whose session ends may log in anew on the same connection (KIP-368), and comes here again.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
@@ -22,6 +22,8 @@ use corelane_core::security::sasl::scram::hidden_salt;
 use corelane_core::security::sasl::{Exchange, Hash, Mechanism, PlainUsers, ScramCredential, Step, Users};
 use corelane_core::security::tokens::TokenLogin;
 
+use super::large::{self, LargeRequest, wait_for_memory};
+use super::memory_budget::requests::RequestMemory;
 use super::responses::{Piece, Response, ResponseQueue};
 use super::transport::Transport;
 use super::{End, Peer};
@@ -109,6 +111,8 @@ pub(super) struct Login<'a, S: ShardSys> {
     /// The client, which is nobody yet, or logs in anew.
     pub(super) peer: &'a Rc<Peer>,
     pub(super) sasl: &'a SaslConfig,
+    /// Of its large frames. The handshake and the mechanism may keep them until the login ends.
+    pub(super) memory: RefCell<Vec<RequestMemory>>,
 }
 
 impl<S: ShardSys> Login<'_, S> {
@@ -283,16 +287,32 @@ impl<S: ShardSys> Login<'_, S> {
         }
     }
 
-    /// Receives the next frame.
+    /// Receives the next frame. A large one first needs room in the shard's budget for logins.
     async fn frame(&self, buffer: &mut BytesMut) -> Result<Bytes, End<S>> {
         let Self { shard, transport, responses, .. } = *self;
+        let mut large = LargeRequest::default();
         loop {
             let missing_bytes = match next_frame(buffer, self.sasl.request_bytes_max) {
-                Ok(Frame::Complete(frame)) => return Ok(frame),
+                Ok(Frame::Complete(frame)) => {
+                    if large.holds_memory() {
+                        // The next frame gets a buffer of its own, or it would keep the memory of the large one.
+                        *buffer = BytesMut::from(&**buffer);
+                        self.memory.borrow_mut().extend(large.complete());
+                    }
+                    return Ok(frame);
+                }
                 Ok(Frame::Incomplete { missing_bytes }) => missing_bytes,
                 Err(error) => return Err(End::Broker(error.to_string())),
             };
-            let (received, more) = transport.receive(std::mem::take(buffer), missing_bytes).await;
+            let receivable_bytes = match large.step(&shard.login_budget, buffer, missing_bytes, shard.sys.now(), &mut 0)
+            {
+                large::Step::Receive { missing } => missing,
+                large::Step::Wait { bytes } => {
+                    let memory = wait_for_memory(shard, &shard.login_budget, responses, bytes).await;
+                    large.grow(memory.ok_or(End::Client)?, buffer, missing_bytes, shard.sys.now(), &mut 0)
+                }
+            };
+            let (received, more) = transport.receive(std::mem::take(buffer), receivable_bytes).await;
             *buffer = more;
             if !matches!(received, Ok(bytes) if bytes > 0) || responses.is_closed() {
                 return Err(End::Client);

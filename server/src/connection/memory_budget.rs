@@ -8,6 +8,7 @@
 //! | a large request is received | up to `FRAME_PART_BYTES`, and room for all of it once so much has come | [`requests`]: `queued.max.request.bytes` for the whole process, and one request beyond it |
 //! | it is served: its records are ranges of the received frame | the same memory, until its response is ready | the same |
 //! | it has many parts, and takes more than `SERVED_BYTES_FREE` beside its frame | that, as decoding it tells | the same; a request that takes more than `socket.request.max.bytes` is refused |
+//! | a large frame is part of a login | the frame, until the login ends | `LOGIN_MEMORY_BYTES_MAX` for each shard, and one frame beyond it |
 //! | the same with TLS | also encrypted bytes that have come, and records that the client does not take | `TLS_RECEIVE_BYTES` and `TLS_SEND_BYTES` for each connection |
 //! | the response to a fetch waits for its client | [`ResponseBudget`] | `ANSWER_MEMORY_BYTES_MAX`, divided by the shards; beyond it records are sent from their files |
 

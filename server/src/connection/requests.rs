@@ -5,6 +5,7 @@
 //! their arrival. Each handler is polled once before the next frame is read. By then a Produce has put its batches into
 //! the queues of their partitions, or into the rings that lead to the owners.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::task::Poll;
 
@@ -165,7 +166,9 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 &mut copied_bytes,
             ),
             Step::Wait { bytes } => {
-                let Some(memory) = wait_for_memory(shard, responses, bytes).await else { return false };
+                let Some(memory) = wait_for_memory(shard, &shard.request_budget, responses, bytes).await else {
+                    return false;
+                };
                 self.large.grow(memory, &mut self.buffer, missing_bytes, shard.sys.now(), &mut copied_bytes)
             }
         };
@@ -306,7 +309,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             None => {
                 self.write_deferred();
                 responses.flush().await;
-                wait_for_memory(shard, responses, bytes).await.ok_or(Response::Close)?
+                wait_for_memory(shard, &shard.request_budget, responses, bytes).await.ok_or(Response::Close)?
             }
         };
         memory.push(more);
@@ -318,7 +321,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let Self { shard, transport, responses, peer, .. } = *self;
         self.wait_for_turn(false).await;
         let sasl = shard.settings.config.sasl(peer.origin.listener).expect("a session begins on a listener with SASL");
-        let login = Login { shard, transport, responses, peer, sasl };
+        let login = Login { shard, transport, responses, peer, sasl, memory: RefCell::default() };
         peer.login.set(Some(login.renew(handshake, &mut self.buffer).await?));
         self.now = shard.sys.now();
         self.received_at = self.now;

@@ -70,6 +70,8 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) pending: PendingCalls<S>,
     /// What large requests hold while they are received and served.
     pub(crate) request_budget: RequestBudget,
+    /// What the large frames of logins hold.
+    pub(crate) login_budget: RequestBudget,
     /// What answers to fetches hold until they are sent.
     pub(crate) response_budget: ResponseBudget,
     pub(crate) sessions: RefCell<SessionCache<SessionKey>>,
@@ -140,6 +142,7 @@ impl<S: ShardSys> Shard<S> {
         Rc::new(Self {
             pending: PendingCalls::new(sys.clone()),
             request_budget: RequestBudget::new(settings.request_memory_bytes_max),
+            login_budget: RequestBudget::new(corelane_core::limits::LOGIN_MEMORY_BYTES_MAX),
             response_budget: ResponseBudget::new(settings.answer_memory_bytes_max / shards),
             sessions: RefCell::new(SessionCache::new(settings.fetch_sessions_max().div_ceil(shards))),
             telemetry: RefCell::default(),
