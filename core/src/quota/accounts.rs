@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+
 use super::bucket::TokenBucket;
 use super::client_quotas::{ClientLimit, QuotaKind};
 use super::rate::{SampledRate, Window};
@@ -26,7 +28,18 @@ impl AccountKey {
     pub fn spread(&self) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c(self.user.as_bytes()), self.client_id.as_bytes())
     }
+
+    /// Stands for the names, which clients choose and which may have 32 KB. Nobody can find names with another's digest.
+    fn digest(&self) -> AccountDigest {
+        let mut context = Context::new(&SHA256);
+        context.update(&(self.user.len() as u64).to_be_bytes());
+        context.update(self.user.as_bytes());
+        context.update(self.client_id.as_bytes());
+        (self.kind, context.finish().as_ref().try_into().expect("is the length of SHA-256"))
+    }
 }
+
+type AccountDigest = (QuotaKind, [u8; SHA256_OUTPUT_LEN]);
 
 #[derive(Debug, Default)]
 struct Account {
@@ -55,7 +68,7 @@ pub struct Permits {
 
 /// The accounts of one shard. There are never more than [`QUOTA_ACCOUNTS_MAX`]: then those go that were not used for longest.
 #[derive(Debug, Default)]
-pub struct Accounts(BTreeMap<AccountKey, Account>);
+pub struct Accounts(BTreeMap<AccountDigest, Account>);
 
 impl Accounts {
     /// Counts what a client has used. Gives how long it has to wait, if its account is over the limit.
@@ -114,17 +127,11 @@ impl Accounts {
     }
 
     fn account(&mut self, key: &AccountKey, now_ms: u64) -> &mut Account {
-        if !self.0.contains_key(key) {
+        let digest = key.digest();
+        if !self.0.contains_key(&digest) {
             self.make_room();
-            // Copied: the names may be ranges of a request.
-            let copied = AccountKey {
-                kind: key.kind,
-                user: KafkaString::copied(&key.user),
-                client_id: KafkaString::copied(&key.client_id),
-            };
-            self.0.insert(copied, Account::default());
         }
-        let account = self.0.get_mut(key).expect("it is there by now");
+        let account = self.0.entry(digest).or_default();
         account.used_ms = now_ms;
         account
     }
@@ -175,6 +182,17 @@ mod tests {
     }
 
     #[test]
+    fn accounts_differ_by_where_the_user_ends_and_by_the_last_byte_of_a_long_client_id() {
+        let (mut accounts, long) = (Accounts::default(), "c".repeat(32_000));
+        for (user, client_id) in [("a", "bc"), ("ab", "c"), ("a", &format!("{long}1")), ("a", &format!("{long}2"))] {
+            let mut limit = limit(QuotaKind::Produce, user, 1_000.0);
+            limit.account.client_id = KafkaString::copied(client_id);
+            assert_eq!(accounts.charge(WINDOW, &limit, 9_000.0, Monotonic(0)), 0);
+            assert_eq!(accounts.charge(WINDOW, &limit, 9_000.0, Monotonic(0)), 8_000);
+        }
+    }
+
+    #[test]
     fn waits_for_time_are_short() {
         let (mut accounts, limit) = (Accounts::default(), limit(QuotaKind::RequestTime, "ann", 1.0));
         assert_eq!(accounts.charge(WINDOW, &limit, 10_000.0, Monotonic(0)), 1_000);
@@ -201,7 +219,7 @@ mod tests {
             let limit = limit(QuotaKind::Produce, &name.to_string(), 1.0);
             accounts.charge(WINDOW, &limit, 100.0, Monotonic(0).plus_ms(ms / 8));
             assert!(accounts.0.len() <= QUOTA_ACCOUNTS_MAX);
-            assert!(accounts.0.contains_key(&limit.account));
+            assert!(accounts.0.contains_key(&limit.account.digest()));
         }
     }
 }
