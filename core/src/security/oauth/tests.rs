@@ -74,6 +74,7 @@ fn claims_decide_as_in_kafka() {
         json!({"exp": NOW - 29, "iat": NOW - 60}),
         json!({"exp": NOW as f64 + 0.5}),
         json!({"nbf": NOW + 30}),
+        json!({"iat": NOW + 86_400, "exp": NOW + 90_000}),
         json!({"aud": "kafka"}),
         json!({"scope": "a a"}),
         json!({"scope": ["a", "b"]}),

@@ -8,7 +8,8 @@
 //! | server final | `v=SIGNATURE` |
 //!
 //! Both sides sign the text of the first three as it was sent. A login by an unknown user goes the same way and fails at the
-//! proof, so that nobody learns which users there are.
+//! proof, so the error does not tell which users there are. The first answer can: an unknown user gets a salt of 24 characters
+//! and the least number of iterations, while Java's tools nearly always draw 25 or 26 characters.
 
 use std::fmt;
 use std::num::NonZeroU32;
