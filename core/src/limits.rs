@@ -119,6 +119,9 @@ pub const PARTITION_PRODUCERS_MAX: usize = 10_000;
 /// Length of a topic name in bytes.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
+/// Bytes of a topic's name that an error message repeats for each partition. A name that is cut is still too long for a topic.
+pub const QUOTED_NAME_BYTES_MAX: usize = TOPIC_NAME_BYTES_MAX + 7;
+
 /// Bytes that one positioned write of a shard's own to the page cache covers, up to a multiple of them in the file; larger
 /// appends are cut.
 /// The kernel looks for as much memory in one piece as a write is long, and where free memory is in small pieces it moves

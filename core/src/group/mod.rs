@@ -47,6 +47,7 @@ pub use message::{
     Answer, DeleteGroup, DescribeConsumerGroup, DescribeGroup, Effect, ListGroups, OffsetFetch, Request, RequestContext,
 };
 pub use progress::GroupProgress;
+pub use removal::short_list_filter;
 pub use settings::{ConsumerSettings, ConsumerTiming, GroupSettings, MigrationPolicy};
 pub use versions::{offset_fetch_groups, offset_fetch_response};
 

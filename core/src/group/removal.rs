@@ -63,6 +63,9 @@ impl GroupCoordinator {
             }
             response.topics.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions });
         }
+        // Each tombstone has a copy of the group's id, so a partition that is named again gets none.
+        gone.sort_unstable();
+        gone.dedup();
         let group_id = asked.group_id.clone();
         let answer = Answer::OffsetDelete(response);
         if gone.is_empty() {
@@ -341,6 +344,10 @@ impl GroupCoordinator {
 
     pub(super) fn list(&mut self, id: RequestId, states: &[KafkaString], types: &[KafkaString]) {
         let passes = |filter: &[KafkaString], value: &str| {
+            debug_assert!(
+                LISTED_NAMES.iter().any(|name| name.eq_ignore_ascii_case(value)),
+                "{value} is not in LISTED_NAMES"
+            );
             filter.is_empty() || filter.iter().any(|one| one.trim().eq_ignore_ascii_case(value))
         };
         let listed = self.groups.iter().map(|(group_id, group)| match &group.kind {
@@ -352,6 +359,32 @@ impl GroupCoordinator {
             listed.filter(|group| passes(states, &group.group_state) && passes(types, &group.group_type)).collect();
         self.answer(id, Answer::ListGroups(ListGroupsResponse { groups, ..Default::default() }));
     }
+}
+
+/// Every state and type that a listed group can have.
+const LISTED_NAMES: [&str; 12] = [
+    "Assigning",
+    "CompletingRebalance",
+    "Dead",
+    "Empty",
+    "PreparingRebalance",
+    "Reconciling",
+    "Stable",
+    "Unknown",
+    "classic",
+    "consumer",
+    "share",
+    "streams",
+];
+
+/// A filter of ListGroups that passes the same groups and has few names. Each coordinator gets a copy of it and compares each
+/// group with it, before any right is checked.
+#[must_use]
+pub fn short_list_filter(filter: &[KafkaString]) -> Vec<KafkaString> {
+    let known = |one: &KafkaString| LISTED_NAMES.into_iter().find(|name| name.eq_ignore_ascii_case(one.trim()));
+    // The empty name stands for all unknown ones. Without it, the filter could become empty and pass every group.
+    let names: BTreeSet<&str> = filter.iter().map(|one| known(one).unwrap_or_default()).collect();
+    names.into_iter().map(KafkaString::from_static).collect()
 }
 
 /// A group of another protocol. What its members are doing is not known here.

@@ -1,5 +1,7 @@
 //! Requests on groups go to the coordinator of their group.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::rc::Rc;
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
@@ -97,6 +99,32 @@ pub(super) async fn ask<S: ShardSys, Q: Question<GroupRequest, Answer>>(
     }
     let call = GroupCall { partition, context: context(shard, request), request: asked };
     Q::answer_from(*shard.ask(owner, Group(Box::new(call))).await)
+}
+
+/// Adds the topics that a handler has refused to the coordinator's answer. `join` moves the partitions of a topic that is there
+/// already, which `key` tells.
+pub(super) fn add_topics<T, K: Ord>(
+    topics: &mut Vec<T>,
+    more: Vec<T>,
+    key: impl Fn(&T) -> K,
+    join: impl Fn(&mut T, T),
+) {
+    if more.is_empty() {
+        return;
+    }
+    let mut places = BTreeMap::new();
+    for (place, topic) in topics.iter().enumerate() {
+        places.entry(key(topic)).or_insert(place);
+    }
+    for topic in more {
+        match places.entry(key(&topic)) {
+            Entry::Occupied(place) => join(&mut topics[*place.get()], topic),
+            Entry::Vacant(place) => {
+                place.insert(topics.len());
+                topics.push(topic);
+            }
+        }
+    }
 }
 
 /// Whether a topic exists and has this partition.

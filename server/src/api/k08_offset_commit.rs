@@ -66,11 +66,11 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let group_id = asked.group_id.clone();
         coordinator::ask(shard, request, &group_id, asked).await
     };
-    for topic in unknown {
-        match response.topics.iter_mut().find(|known| known.name == topic.name && known.topic_id == topic.topic_id) {
-            Some(known) => known.partitions.extend(topic.partitions),
-            None => response.topics.push(topic),
-        }
-    }
+    coordinator::add_topics(
+        &mut response.topics,
+        unknown,
+        |topic| (topic.name.clone(), topic.topic_id),
+        |known, topic| known.partitions.extend(topic.partitions),
+    );
     request.respond(&response)
 }

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use corelane_core::group::short_list_filter;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
 
@@ -12,7 +13,10 @@ use crate::shard::{Shard, ShardSys};
 use crate::task_sync::all_of;
 
 pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ListGroupsRequest = request.decode()?;
+    let mut asked: ListGroupsRequest = request.decode()?;
+    for filter in [&mut asked.states_filter, &mut asked.types_filter] {
+        *filter = short_list_filter(filter);
+    }
     let view = shard.view(request.origin);
     let context = || Box::new(coordinator::context(shard, request));
     let lists = view.shards().map(|to| shard.ask(to, ListGroups(context(), asked.clone())));

@@ -39,6 +39,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     refusals.extend(take_over_quota(shard, request, &mut asked).await);
     let mut topics = match shard.ask(CONTROLLER_SHARD, CreateTopics(asked.clone())).await {
         Ok(answers) => {
+            let by_name: BTreeMap<&str, _> = asked.topics.iter().map(|topic| (&*topic.name, topic)).collect();
             let mut topics = Vec::with_capacity(answers.len());
             for (name, outcome) in answers {
                 let unopened = match &outcome {
@@ -77,10 +78,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
                         }
                     }
                     Ok(created) => {
-                        let overrides: TopicOverrides = asked
-                            .topics
-                            .iter()
-                            .filter(|topic| *topic.name == *name)
+                        let overrides: TopicOverrides = by_name.get(&*name).into_iter()
                             .flat_map(|topic| &topic.configs)
                             .filter_map(|config| Some((config.name.to_string(), config.value.as_ref()?.to_string())))
                             .collect();

@@ -3,7 +3,7 @@
 //! Up to version 3, clients do so before they write. Later versions are for brokers: the leaders of partitions ask for the
 //! producers that write there (KIP-890).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{ProducerEpoch, ProducerId};
@@ -61,10 +61,13 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     } else {
         ErrorCode::OPERATION_NOT_ATTEMPTED
     };
-    let codes = named(topics).map(|(topic, index)| match denied.contains(topic) {
-        true => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-        false if has(&catalog, topic, index) => added,
-        false => MISSING,
+    let codes = topics.iter().flat_map(|topic| {
+        let (is_denied, catalog) = (denied.contains(&*topic.name), &catalog);
+        topic.partitions.iter().map(move |index| match is_denied {
+            true => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            false if has(catalog, &topic.name, *index) => added,
+            false => MISSING,
+        })
     });
     let results_by_topic_v3_and_below = results(topics, codes);
     request.respond(&AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() })
@@ -79,30 +82,27 @@ async fn answer_leader<S: ShardSys>(
     asked: AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
     let catalog = shard.catalog();
+    // Each claim hashes the transactional id, so a partition that is named again is claimed once.
     let is_complete = has_all(&catalog, &asked.topics);
-    let claims = named(&asked.topics).map(|(topic, index)| {
+    let claimed: BTreeSet<(&str, i32)> = named(&asked.topics).filter(|_| is_complete).collect();
+    let claims = claimed.into_iter().map(|(topic, index)| {
         let claim = Claim {
             transactional_id: asked.transactional_id.clone(),
             producer: ProducerId(asked.producer_id),
             epoch: ProducerEpoch(asked.producer_epoch),
             adds: !asked.verify_only,
         };
-        let is_there = has(&catalog, topic, index);
-        async move {
-            match (is_complete, is_there) {
-                (true, _) => {
-                    let answer = shard.claim_here(claim, transactions::partition(topic, index)).await;
-                    answer.err().unwrap_or(ErrorCode::NONE)
-                }
-                (false, true) => ErrorCode::OPERATION_NOT_ATTEMPTED,
-                (false, false) => MISSING,
-            }
-        }
+        async move { ((topic, index), shard.claim_here(claim, transactions::partition(topic, index)).await) }
     });
-    let codes = each_of(claims).await;
+    let answers: BTreeMap<_, _> = each_of(claims).await.into_iter().collect();
+    let codes = named(&asked.topics).map(|(topic, index)| match answers.get(&(topic, index)) {
+        Some(answer) => answer.err().unwrap_or(ErrorCode::NONE),
+        None if has(&catalog, topic, index) => ErrorCode::OPERATION_NOT_ATTEMPTED,
+        None => MISSING,
+    });
     AddPartitionsToTxnResult {
         transactional_id: asked.transactional_id.clone(),
-        topic_results: results(&asked.topics, codes.into_iter()),
+        topic_results: results(&asked.topics, codes),
     }
 }
 

@@ -47,11 +47,11 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let group_id = asked.group_id.clone();
         coordinator::ask(shard, request, &group_id, asked).await
     };
-    for topic in unknown {
-        match response.topics.iter_mut().find(|known| known.name == topic.name) {
-            Some(known) => known.partitions.extend(topic.partitions),
-            None => response.topics.push(topic),
-        }
-    }
+    coordinator::add_topics(
+        &mut response.topics,
+        unknown,
+        |topic| topic.name.clone(),
+        |known, topic| known.partitions.extend(topic.partitions),
+    );
     request.respond(&response)
 }

@@ -1,5 +1,6 @@
 //! AlterReplicaLogDirs: moves replicas to another data directory. Nothing moves yet: only what a replica is in is accepted.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -22,10 +23,12 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
     // With one directory every replica is in it.
-    let marks = if directories.0.len() > 1 { shard.marks(shard.everybody()).await } else { Vec::new() };
-    let is_elsewhere = |topic: &str, index: i32, place: usize| {
-        marks.iter().any(|marks| marks.topic == topic && marks.index.0 == index && marks.directory != place)
-    };
+    let has_choice = allowed.is_ok() && directories.0.len() > 1;
+    let marks = if has_choice { shard.marks(shard.everybody()).await } else { Vec::new() };
+    let places: BTreeMap<_, _> =
+        marks.iter().map(|marks| ((marks.topic.as_str(), marks.index.0), marks.directory)).collect();
+    let is_elsewhere =
+        |topic: &str, index: i32, place: usize| places.get(&(topic, index)).is_some_and(|it| *it != place);
     let mut results = Vec::new();
     for directory in &asked.dirs {
         let wanted = Path::new(&*directory.path);

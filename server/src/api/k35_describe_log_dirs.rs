@@ -5,6 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelane_core::limits::TOPIC_NAME_BYTES_MAX;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -22,7 +23,9 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         return request.respond(&DescribeLogDirsResponse { error_code, ..Default::default() });
     }
     let wanted: Option<BTreeSet<(&str, i32)>> = asked.topics.as_ref().map(|topics| {
-        let named = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index)));
+        // No topic has a longer name, and each of its partitions would compare it.
+        let topics = topics.iter().filter(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX);
+        let named = topics.flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index)));
         named.collect()
     });
     let start = Arc::clone(&shard.catalog().start);

@@ -1,5 +1,6 @@
 //! CreatePartitions: adds partitions to topics.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelane_core::protocol::ErrorCode;
@@ -85,8 +86,9 @@ async fn take_over_quota<S: ShardSys>(
     let tried = CreatePartitionsRequest { validate_only: true, ..asked.clone() };
     let Ok(answers) = shard.ask(CONTROLLER_SHARD, CreatePartitions(tried)).await else { return Vec::new() };
     let catalog = shard.catalog();
+    let counts: BTreeMap<&str, i32> = asked.topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
     let possible = answers.into_iter().filter(|(_, outcome)| outcome.is_ok()).filter_map(|(name, _)| {
-        let wanted = asked.topics.iter().find(|topic| *topic.name == *name)?.count;
+        let wanted = *counts.get(&*name)?;
         let before = catalog.topic_by_name(&name)?.image.partition_count();
         Some((name, usize::try_from(wanted).ok()?.saturating_sub(before)))
     });

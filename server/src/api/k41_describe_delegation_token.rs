@@ -1,6 +1,7 @@
 //! DescribeDelegationToken: lists tokens with their signatures, which are passwords. A client sees those that it owns or may
 //! renew, and others only with the right to.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelane_core::metadata::may_renew;
@@ -31,13 +32,14 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let client = request.peer.principal().to_string();
     let owners = asked.owners.map(|owners| {
         let names = owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name));
-        names.collect::<Vec<_>>()
+        names.collect::<BTreeSet<_>>()
     });
     let access = Access::of(shard, request);
     let catalog = shard.catalog();
     let tokens = catalog.image.delegation_tokens().filter(|token| {
+        let mut named = token.renewers.iter().chain([&token.owner]);
         // No list is everybody, and an empty one nobody.
-        owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| may_renew(token, owner)))
+        owners.as_ref().is_none_or(|owners| named.any(|name| owners.contains(&**name)))
             && (may_renew(token, &client)
                 || access.lists(ResourceType::DELEGATION_TOKEN, &token.token_id)
                 || access.tokens_of(Operation::DESCRIBE_TOKENS, &token.owner).is_ok())

@@ -9,7 +9,7 @@ use corelane_core::protocol::messages::{ElectLeadersRequest, ElectLeadersRespons
 use corelane_core::protocol::wire::KafkaString;
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
+use super::{HandlerResult, Request, quoted};
 use crate::security::{Access, words};
 use crate::shard::{Shard, ShardSys};
 
@@ -48,7 +48,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
                 let message = format!("No such partition as {}-{index}", wanted.topic);
                 (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message)
             } else {
-                (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("No such topic as {}", wanted.topic))
+                (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("No such topic as {}", quoted(&wanted.topic)))
             };
             PartitionResult { partition_id: index, error_code: error, error_message: Some(message.into()) }
         };

@@ -10,7 +10,7 @@ use corelane_core::protocol::messages::alter_partition_reassignments_response::{
 use corelane_core::protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
+use super::{HandlerResult, Request, quoted};
 use crate::security::{Access, words};
 use crate::shard::{Shard, ShardSys};
 
@@ -30,7 +30,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             let unknown = |what: String| Some((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, Some(what)));
             let refused = match topic.map(|topic| topic.image.partition(PartitionIndex(index))) {
                 _ if denied.is_some() => denied.clone(),
-                None => unknown(format!("Unable to find a topic named {}.", wanted.name)),
+                None => unknown(format!("Unable to find a topic named {}.", quoted(&wanted.name))),
                 Some(None) => unknown(format!("Unable to find partition {}:{index}.", wanted.name)),
                 Some(Some(_)) => judge(replicas.as_deref(), node),
             };

@@ -44,12 +44,12 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let group_id = asked.group_id.clone();
     let mut response = coordinator::ask(shard, request, &group_id, asked).await;
     if response.error_code.is_none() {
-        for topic in unknown {
-            match response.topics.iter_mut().find(|known| known.name == topic.name) {
-                Some(known) => known.partitions.extend(topic.partitions),
-                None => response.topics.push(topic),
-            }
-        }
+        coordinator::add_topics(
+            &mut response.topics,
+            unknown,
+            |topic| topic.name.clone(),
+            |known, topic| known.partitions.extend(topic.partitions),
+        );
     }
     request.respond(&response)
 }

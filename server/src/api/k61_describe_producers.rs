@@ -1,16 +1,17 @@
 //! DescribeProducers: lists the producers that have written to partitions lately.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelane_core::base::Offset;
 use corelane_core::metadata::check_topic_name;
-use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use corelane_core::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
+use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
 use super::by_owner::for_each_partition;
-use super::{HandlerResult, Request, without_repeats};
+use super::{HandlerResult, Request, quoted, without_repeats};
 use crate::metadata::catalog::Catalog;
 use crate::security::{Access, words};
 use crate::shard::calls::Producers;
@@ -21,9 +22,11 @@ const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
 pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: DescribeProducersRequest = request.decode()?;
-    let mut is_answered = without_repeats();
-    for topic in &mut asked.topics {
-        topic.partition_indexes.retain(|index| is_answered((topic.name.clone(), *index)));
+    let (mut is_answered, mut numbers) = (without_repeats(), BTreeMap::new());
+    for (place, topic) in asked.topics.iter_mut().enumerate() {
+        // A number stands for the name, so that a long one is not compared for each partition.
+        let number = *numbers.entry(topic.name.clone()).or_insert(place);
+        topic.partition_indexes.retain(|index| is_answered((number, *index)));
     }
     let catalog = shard.catalog();
     let named =
@@ -38,9 +41,10 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let topics = found.into_iter().map(|(name, partitions)| {
         let is_denied = partitions.iter().any(|(_, found)| found.as_ref().err() == Some(&DENIED));
         let refusal = if is_denied { Some((DENIED, words(DENIED).to_owned())) } else { topic_refusal(&catalog, name) };
+        let refusal = refusal.map(|(error, message)| (error, KafkaString::from(message)));
         let partitions = partitions.into_iter().map(|(index, producers)| match &refusal {
             Some((error, message)) => {
-                PartitionResponse { error_message: Some(message.clone().into()), ..refused(index, *error) }
+                PartitionResponse { error_message: Some(message.clone()), ..refused(index, *error) }
             }
             None => partition_response(index, producers),
         });
@@ -51,7 +55,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 
 /// Why no partition of a topic can be described, in Kafka's words.
 fn topic_refusal(catalog: &Catalog, name: &str) -> Option<(ErrorCode, String)> {
-    if let Err(error) = check_topic_name(name) {
+    if let Err(error) = check_topic_name(quoted(name)) {
         return Some((ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()));
     }
     let message = "This server does not host this topic-partition.";

@@ -85,7 +85,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::limits::{REPEATS_ANSWERED_MAX, SERVED_BYTES_FREE, SERVED_PART_BYTES};
+use corelane_core::limits::{QUOTED_NAME_BYTES_MAX, REPEATS_ANSWERED_MAX, SERVED_BYTES_FREE, SERVED_PART_BYTES};
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{DecodeError, DecodeErrorKind, EncodeError, KafkaString, Reader, Writer};
 use corelane_core::protocol::{ApiKey, ErrorCode, Message, Request as RequestMessage};
@@ -305,6 +305,11 @@ fn without_repeats<T: Ord>() -> impl FnMut(T) -> bool {
         repeats += usize::from(!is_new);
         is_new || repeats <= REPEATS_ANSWERED_MAX
     }
+}
+
+/// A topic's name for a message that stands at each of its partitions. A request may name a topic with 32 KB.
+fn quoted(name: &str) -> &str {
+    &name[..name.floor_char_boundary(QUOTED_NAME_BYTES_MAX)]
 }
 
 /// The names in a request that are answered.

@@ -311,6 +311,14 @@ fn who_reads_nothing_yet_may_join() {
 }
 
 #[test]
+fn a_long_filter_of_groups_is_shortened_to_the_names_that_groups_have() {
+    let unknown = (0..1_000).map(|number| KafkaString::from(format!("state-{number}")));
+    let filter: Vec<_> = unknown.chain([" stable ", "STABLE", "Consumer"].map(KafkaString::from)).collect();
+    assert_eq!(short_list_filter(&filter), ["", "Stable", "consumer"].map(KafkaString::from));
+    assert!(short_list_filter(&[]).is_empty());
+}
+
+#[test]
 fn patterns_are_those_of_re2() {
     let mut broker = Broker::new();
     broker.topics(&[(1, 1), (2, 1), (11, 1)]);
