@@ -479,8 +479,18 @@ pub const CLIENT_NAME_BYTES_MAX: usize = 16 * 1024;
 /// What a pattern of clients may take when it is compiled, in bytes.
 pub const CLIENT_PATTERN_BYTES_MAX: usize = 1024 * 1024;
 
-/// What a pattern of topics may take when it is compiled, in bytes. A class of Unicode alone, as `\w`, takes some 45 KiB.
-pub const TOPIC_PATTERN_BYTES_MAX: usize = 1024 * 1024;
+/// Length of a pattern of topics or of transactional ids in a request, in bytes.
+pub const REQUEST_PATTERN_BYTES_MAX: usize = 4 * 1024;
+
+/// What such a pattern may take when it is compiled, in bytes. The time of a match grows with it. A class of Unicode, as
+/// `\pL`, takes some 45 KiB.
+pub const REQUEST_PATTERN_COMPILED_BYTES_MAX: usize = 256 * 1024;
+
+/// Large classes of characters in such a pattern. Each takes memory before the compiled size is known.
+pub const REQUEST_PATTERN_CLASSES_MAX: usize = 32;
+
+/// The same in a pattern that ignores case. Folding the case of one takes up to 10 ms.
+pub const REQUEST_PATTERN_FOLDED_CLASSES_MAX: usize = 2;
 
 /// Changes of topics that a coordinator remembers for its groups. One that has not looked for longer matches its patterns
 /// against all topics.

@@ -1,13 +1,56 @@
 //! Patterns that clients send, in the language of RE2, which is that of Kafka's brokers (KIP-848, KIP-1152).
 
+mod cost;
+
 use regex::{Regex, RegexBuilder, escape};
 
-/// A pattern that matches whole texts, compiled into at most `bytes_max` bytes.
+use crate::limits::{REQUEST_PATTERN_BYTES_MAX, REQUEST_PATTERN_COMPILED_BYTES_MAX};
+
+/// A pattern from a setting that matches whole texts, compiled into at most `bytes_max` bytes.
 ///
 /// # Errors
 /// What is wrong with it.
 pub fn whole_match(pattern: &str, bytes_max: usize) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(&format!("^(?:{})$", without_quotes(pattern))).size_limit(bytes_max).build()
+    anchored(&without_quotes(pattern), bytes_max)
+}
+
+/// A pattern from a request that matches whole texts. The time and the memory that compiling takes are bounded too.
+///
+/// # Errors
+/// What is wrong with it, in a few words that do not repeat it.
+pub fn of_request(pattern: &str) -> Result<Regex, String> {
+    if pattern.len() > REQUEST_PATTERN_BYTES_MAX {
+        return Err(format!("it is longer than {REQUEST_PATTERN_BYTES_MAX} bytes; use a shorter one"));
+    }
+    let pattern = with_ascii_classes(&without_quotes(pattern));
+    cost::check(&pattern)?;
+    anchored(&pattern, REQUEST_PATTERN_COMPILED_BYTES_MAX).map_err(|error| match error {
+        // The lines before the last one show the pattern.
+        regex::Error::Syntax(text) => text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned(),
+        _ => "it is too large when it is compiled; use fewer repetitions and classes of Unicode".to_owned(),
+    })
+}
+
+fn anchored(pattern: &str, bytes_max: usize) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(bytes_max).build()
+}
+
+/// In RE2, `\d`, `\s` and `\w` match only ASCII. The engine here would make large classes of Unicode of them.
+fn with_ascii_classes(pattern: &str) -> String {
+    let (mut ascii, mut chars) = (String::with_capacity(pattern.len()), pattern.chars());
+    while let Some(c) = chars.next() {
+        match if c == '\\' { chars.next() } else { None } {
+            Some('d') => ascii.push_str("[0-9]"),
+            Some('D') => ascii.push_str("[^0-9]"),
+            Some('s') => ascii.push_str(r"[\t\n\f\r\x20]"),
+            Some('S') => ascii.push_str(r"[^\t\n\f\r\x20]"),
+            Some('w') => ascii.push_str("[[:word:]]"),
+            Some('W') => ascii.push_str("[^[:word:]]"),
+            Some(escaped) => ascii.extend([c, escaped]),
+            None => ascii.push(c),
+        }
+    }
+    ascii
 }
 
 /// What stands between `\Q` and `\E`, or the end, is meant as it is; the engine here does not know that.
@@ -54,5 +97,44 @@ mod tests {
         assert!(whole_match(r"(?i)\Qa.B\E\pL*", 1 << 20).unwrap().is_match("A.bc"));
         assert!(!whole_match(r"\Qa.b\E", 1 << 20).unwrap().is_match("axb"));
         assert!(whole_match(r"a\", 1 << 20).is_err() && whole_match("(", 1 << 20).is_err());
+    }
+
+    #[test]
+    fn ordinary_patterns_of_requests_match_as_in_re2() {
+        let many_topics = (0..200).map(|number| format!("orders-region-{number}")).collect::<Vec<_>>().join("|");
+        for (pattern, matched, other) in [
+            (r"(?i)[\w.-]+-[\w.-]+-[\w.-]+\.\d{1,3}", "A-b-c.12", "A-b-c.1234"),
+            (r"\w{1,249}", "a_1", "ä"),
+            (r".{1,249}", "ä", ""),
+            (r"\S+\s\W\D", "a -x", "a -1"),
+            (r"(?i)[^_].*\pL", "aä", "_a"),
+            (r"\pL+-\pL+-\pN", "ä-b-1", "ä-b-c"),
+            (r"\\d\Q\d\E", r"\d\d", r"\11"),
+            (&many_topics, "orders-region-199", "orders-region-200"),
+        ] {
+            let regex = of_request(pattern).unwrap_or_else(|why| panic!("{pattern}: {why}"));
+            assert!(regex.is_match(matched) && !regex.is_match(other), "{pattern}");
+        }
+    }
+
+    #[test]
+    fn costly_and_wrong_patterns_of_requests_are_refused_with_the_reason() {
+        let folded = |class: &str| format!("(?i){}", class.repeat(100));
+        for (pattern, reason) in [
+            (r"\W".repeat(16_000), "longer than 4096 bytes"),
+            (r"\pL".repeat(1_000), "more than 32 large classes"),
+            (folded(r"\p{Any}"), "more than 2 large classes"),
+            (folded(r"[\x00-\x{10FFFF}]"), "more than 2 large classes"),
+            (folded(r"[a\W]"), "more than 2 large classes"),
+            (folded("[a[:^digit:]]"), "more than 2 large classes"),
+            (r"(?i:[a[b[c[d\pL]]]])".to_owned(), "more than 2 large classes"),
+            (r"(?i:[\pL--a--b--c])".to_owned(), "more than 2 large classes"),
+            ("((a{100}){100}){100}".to_owned(), "too large when it is compiled"),
+            ("a)|(b".to_owned(), "unopened group"),
+            (r"\p{Nothing}".to_owned(), "Unicode property not found"),
+        ] {
+            let why = of_request(&pattern).unwrap_err();
+            assert!(why.contains(reason) && why.len() < 200, "{pattern:.40}: {why}");
+        }
     }
 }

@@ -23,6 +23,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::records::GroupMetadataValue;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::{Batch, Batches};
+use corelane_core::security::Principal;
 
 const NOON: Now = Now { monotonic: Monotonic(0), wall: Timestamp(1_795_270_700_000) };
 
@@ -105,6 +106,8 @@ impl Broker {
             version,
             client_id: "fixture".into(),
             client_host: "/127.0.0.1".into(),
+            principal: Principal::anonymous().into(),
+            address: [127, 0, 0, 1].into(),
             random: self.random,
         };
         let effects = self.coordinator.handle(self.now, RequestId(1), &context, request);

@@ -14,6 +14,7 @@ use corelane_core::protocol::messages::offset_commit_request::{
 use corelane_core::protocol::messages::{HeartbeatRequest, OffsetCommitRequest};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::{Batch, BatchBuilder, BatchOptions};
+use corelane_core::security::Principal;
 use criterion::{BenchmarkId, Criterion, Throughput};
 
 const START: Now = Now { monotonic: Monotonic(0), wall: Timestamp(1_700_000_000_000) };
@@ -65,7 +66,14 @@ fn load(criterion: &mut Criterion) {
 }
 
 fn ask(coordinator: &mut GroupCoordinator, request: Request) -> Answer {
-    let context = RequestContext { version: 4, client_id: "bench".into(), client_host: "/127.0.0.1".into(), random: 1 };
+    let context = RequestContext {
+        version: 4,
+        client_id: "bench".into(),
+        client_host: "/127.0.0.1".into(),
+        principal: Principal::anonymous().into(),
+        address: [127, 0, 0, 1].into(),
+        random: 1,
+    };
     let mut effects = coordinator.handle(START, RequestId(1), &context, request);
     loop {
         match effects.remove(0) {

@@ -1,5 +1,8 @@
 //! What goes into a coordinator and what comes out of it.
 
+use std::net::IpAddr;
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::coordinator::{Append, RequestId};
@@ -15,6 +18,7 @@ use crate::protocol::messages::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, SyncGroupRequest,
     SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
+use crate::security::Principal;
 
 /// Who asks, and in which version.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,6 +29,10 @@ pub struct RequestContext {
     pub client_id: KafkaString,
     /// Address as Kafka shows it, `/127.0.0.1`.
     pub client_host: KafkaString,
+    /// As whom the client acts. ACLs decide by this and its address which topics a pattern gives it.
+    pub principal: Arc<Principal>,
+    /// Its address.
+    pub address: IpAddr,
     /// 128 random bits, for the id of a new member.
     pub random: u128,
 }

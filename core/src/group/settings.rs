@@ -4,6 +4,7 @@ use super::consumer::Assignor;
 use crate::config::BrokerConfig;
 use crate::limits::{GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX};
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
+use crate::security::acl::AclRules;
 
 /// Settings of a coordinator; the default has Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +30,8 @@ pub struct GroupSettings {
     pub state_bytes_max: usize,
     /// Those of groups of the consumer protocol.
     pub consumer: ConsumerSettings,
+    /// The rules beside the ACLs; `None` without an authorizer.
+    pub authorizer: Option<AclRules>,
 }
 
 /// Settings of groups of the consumer protocol (KIP-848); the default has Kafka's.
@@ -160,6 +163,7 @@ impl GroupSettings {
                 ),
             },
             batch_bytes_max: usize::try_from(batch_bytes_max).unwrap_or(usize::MAX).min(GROUP_STATE_BYTES_MAX),
+            authorizer: broker.authorizer.clone(),
             ..Self::default()
         }
     }
@@ -178,6 +182,7 @@ impl Default for GroupSettings {
             batch_bytes_max: OFFSETS_BATCH_BYTES_MAX,
             state_bytes_max: GROUP_STATE_BYTES_MAX,
             consumer: ConsumerSettings::default(),
+            authorizer: None,
         }
     }
 }

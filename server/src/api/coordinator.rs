@@ -39,6 +39,8 @@ pub(super) fn context<S: ShardSys>(shard: &Shard<S>, request: &Request) -> Reque
         version: request.version,
         client_id: request.client_id.clone().unwrap_or_default(),
         client_host: format!("/{}", request.origin.peer).into(),
+        principal: request.peer.principal(),
+        address: request.origin.peer,
         random: shard.random_bits(),
     }
 }

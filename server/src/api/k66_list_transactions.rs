@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use corelane_core::base::ProducerId;
-use corelane_core::pattern::whole_match;
+use corelane_core::pattern;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
 use corelane_core::security::acl::ResourceType;
@@ -15,21 +15,25 @@ use crate::shard::calls::ListTransactions;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::all_of;
 
-/// Largest size of a compiled pattern. A single Unicode class such as `\w` takes about 45 KiB.
-const PATTERN_BYTES_MAX: usize = 1024 * 1024;
-
 pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ListTransactionsRequest = request.decode()?;
     let failed = |code: ErrorCode| ListTransactionsResponse { error_code: code, ..Default::default() };
-    let pattern = match asked.transactional_id_pattern.as_deref().filter(|pattern| !pattern.is_empty()) {
+    // A pattern needs no rights, so helper threads compile and match it.
+    let pattern = match asked.transactional_id_pattern.filter(|text| !text.is_empty()) {
         None => None,
-        Some(pattern) => match whole_match(pattern, PATTERN_BYTES_MAX) {
+        Some(text) => match shard.sys.work(move || pattern::of_request(&text)).await {
             Ok(pattern) => Some(pattern),
-            Err(_) => return request.respond(&failed(ErrorCode::INVALID_REGULAR_EXPRESSION)),
+            Err(why) => {
+                tracing::info!(why, "a pattern of transactional ids was refused");
+                return request.respond(&failed(ErrorCode::INVALID_REGULAR_EXPRESSION));
+            }
         },
     };
-    let (states, unknown_state_filters) =
+    let (mut states, unknown_state_filters): (Vec<_>, _) =
         asked.state_filters.into_iter().partition(|name| TransactionState::of_name(name).is_some());
+    // Each transaction is compared with each of them.
+    states.sort_unstable();
+    states.dedup();
     let filter = ListFilter {
         states,
         producers: asked.producer_id_filters.into_iter().map(ProducerId).collect(),
@@ -48,11 +52,16 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             Err(code) => return request.respond(&failed(code)),
         }
     }
-    if let Some(pattern) = pattern {
-        response.transaction_states.retain(|state| pattern.is_match(&state.transactional_id));
-    }
     let access = Access::of(shard, request);
     response.transaction_states.retain(|state| access.lists(ResourceType::TRANSACTIONAL_ID, &state.transactional_id));
+    if let Some(pattern) = pattern {
+        let mut states = response.transaction_states;
+        let matching = move || {
+            states.retain(|state| pattern.is_match(&state.transactional_id));
+            states
+        };
+        response.transaction_states = shard.sys.work(matching).await;
+    }
     response.transaction_states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     request.respond(&response)
 }

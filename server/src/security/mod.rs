@@ -167,12 +167,6 @@ impl<'a> Access<'a> {
         self.may(Operation::DESCRIBE_CONFIGS, ResourceType::TOPIC, topic, 1, Logged::IfAllowed)
     }
 
-    /// Whether the client may see every topic, those that do not exist yet too.
-    pub(crate) fn sees_every_topic(&self) -> bool {
-        let Some(asker) = &self.0 else { return true };
-        asker.rules.allows_every(&asker.known.acls, &asker.known.client, Operation::DESCRIBE, ResourceType::TOPIC)
-    }
-
     /// Whether there can be a topic that the client may write to, as idempotent producers need it.
     pub(crate) fn writes_anywhere(&self) -> bool {
         let Some(asker) = &self.0 else { return true };

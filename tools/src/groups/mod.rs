@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 use clap::{ArgAction, Args, Subcommand};
 use corelane_core::base::Offset;
 use corelane_core::client::{Destination, ErrorCode};
-use corelane_core::limits::TOPIC_PATTERN_BYTES_MAX;
-use corelane_core::pattern::whole_match;
+use corelane_core::pattern::of_request;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use corelane_core::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
@@ -294,7 +293,7 @@ impl Groups {
 
 /// Says whether a group of the consumer protocol takes a pattern of topics (KIP-848).
 pub(crate) fn validate_regex(pattern: &str) -> Result<(), Failure> {
-    match whole_match(pattern, TOPIC_PATTERN_BYTES_MAX) {
+    match of_request(pattern) {
         Ok(_) => line(format!("The regular expression `{pattern}` is valid.")),
         Err(error) => Err(Failure::new(format!("the regular expression `{pattern}` is invalid: {error}"))),
     }

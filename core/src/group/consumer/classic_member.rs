@@ -316,7 +316,7 @@ impl ConsumerGroup {
         };
         self.change_member(&id, |member| member.rebalance_deadline = None);
         let has = owned(&subscription, turn.metadata);
-        self.tell(turn, &id, told, None);
+        self.tell(turn, &id, told);
         self.assign(turn);
         self.reconcile(turn, &id, Some(&has));
         self.touch(turn, &id);

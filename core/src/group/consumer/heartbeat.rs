@@ -7,13 +7,14 @@ use regex::Regex;
 use super::assignor::{Assignor, Partitions};
 use super::member::{Member, Told};
 use super::records::partitions;
-use super::subscription::compiled;
+use super::visibility::Viewer;
 use super::{ConsumerGroup, LEAVES, LEAVES_FOR_A_WHILE, RecordKey};
 use crate::coordinator::{RequestId, is_too_long};
 use crate::group::message::{Answer, Request, RequestContext, beginning, detached_text};
 use crate::group::settings::GroupSettings;
 use crate::group::turn::Turn;
 use crate::limits::{CLIENT_NAME_BYTES_MAX, GROUP_MEMBERS_MAX};
+use crate::pattern;
 use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use crate::protocol::{ErrorCode, KafkaString, Refusal};
@@ -23,6 +24,9 @@ const CLIENT_MAKES_ID_FROM: i16 = 1;
 
 /// What a name takes in a record besides its text.
 const NAME_OVERHEAD_BYTES: usize = 4;
+
+/// Bytes of a pattern that its refusal repeats.
+const QUOTED_PATTERN_BYTES_MAX: usize = 256;
 
 /// The answer to a heartbeat that is refused.
 pub(in super::super) fn refused_heartbeat(refusal: Refusal) -> ConsumerGroupHeartbeatResponse {
@@ -180,8 +184,9 @@ impl ConsumerGroup {
     fn new_pattern(&self, asked: &ConsumerGroupHeartbeatRequest) -> Result<Option<Regex>, Refusal> {
         match &asked.subscribed_topic_regex {
             Some(text) if !text.is_empty() && !self.patterns.contains_key(text) => {
-                compiled(text).map(Some).map_err(|error| {
-                    let message = format!("SubscribedTopicRegex {text} is not a valid regular expression: {error}");
+                pattern::of_request(text).map(Some).map_err(|why| {
+                    let text = beginning(text, QUOTED_PATTERN_BYTES_MAX);
+                    let message = format!("SubscribedTopicRegex {text} is not a valid regular expression: {why}");
                     Refusal::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message)
                 })
             }
@@ -296,20 +301,23 @@ impl ConsumerGroup {
         told.client_id = detached_text(beginning(&context.client_id, CLIENT_NAME_BYTES_MAX));
         told.client_host = detached_text(beginning(&context.client_host, CLIENT_NAME_BYTES_MAX));
         told.classic = None;
-        self.tell(turn, id, told, regex);
+        if let Some(text) = &told.pattern {
+            match regex {
+                Some(regex) => self.add_pattern(turn, text, &regex, Some(Viewer::new(id, context))),
+                None => self.offer_viewer(turn, text, Viewer::new(id, context)),
+            }
+        }
+        self.tell(turn, id, told);
     }
 
     /// A member is as it tells from now on. The group is another one if it reads something else, or if what there is to be
     /// read is something else.
-    pub(super) fn tell(&mut self, turn: &Turn<'_>, id: &KafkaString, told: Told, regex: Option<Regex>) {
+    pub(super) fn tell(&mut self, turn: &Turn<'_>, id: &KafkaString, told: Told) {
         let Some(member) = self.members.get(id) else { return };
         let before = &member.told;
         let reads_otherwise = told.names != before.names || told.pattern != before.pattern;
         if told != *before || !member.is_known {
             let no_more = before.pattern.clone().filter(|text| told.pattern.as_ref() != Some(text));
-            if let (Some(text), Some(regex)) = (&told.pattern, &regex) {
-                self.add_pattern(text, regex, turn.metadata, turn.now.wall);
-            }
             if let Some(instance_id) = &told.instance_id {
                 self.static_members.insert(instance_id.clone(), id.clone());
             }

@@ -23,8 +23,10 @@ mod member;
 mod reconciliation;
 mod records;
 mod subscription;
+mod visibility;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Weak;
 
 pub use self::assignor::Assignor;
 use self::assignor::{Partitions, Subscriber};
@@ -33,13 +35,15 @@ pub(super) use self::member::Member;
 use self::reconciliation::{Holding, MemberState, Target};
 pub use self::records::Part;
 pub(super) use self::records::RecordKey;
-use self::subscription::{Pattern, compiled};
+use self::subscription::Pattern;
 use super::turn::Turn;
 use crate::base::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
 use crate::coordinator::{LogRecord, Now};
 use crate::metadata::MetadataImage;
+use crate::pattern;
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
+use crate::security::acl::Acls;
 
 /// Epoch of a member that leaves for good.
 pub(super) const LEAVES: i32 = -1;
@@ -67,6 +71,8 @@ pub(super) struct ConsumerGroup {
     metadata_hash: i64,
     /// How far the metadata was when it was looked at last.
     seen: Option<Offset>,
+    /// The ACLs of that time.
+    seen_acls: Weak<Acls>,
 
     members: BTreeMap<KafkaString, Member>,
     /// Ids of the static members by instance id.
@@ -96,6 +102,7 @@ impl ConsumerGroup {
             assigned_at: Timestamp(0),
             metadata_hash: 0,
             seen: None,
+            seen_acls: Weak::new(),
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
             patterns: BTreeMap::new(),
@@ -391,8 +398,8 @@ impl ConsumerGroup {
         unread.into_iter().for_each(|text| self.put_pattern(text, None));
         let missing: Vec<_> = read.into_iter().filter(|text| !self.patterns.contains_key(text)).collect();
         for text in &missing {
-            let Ok(regex) = compiled(text) else { continue };
-            self.add_pattern(text, &regex, turn.metadata, turn.now.wall);
+            let Ok(regex) = pattern::of_request(text) else { continue };
+            self.add_pattern(turn, text, &regex, None);
             self.bump(turn.metadata);
         }
     }

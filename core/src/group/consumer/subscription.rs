@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use regex::Regex;
 
+use super::visibility::{Viewer, Visibility};
 use super::{ConsumerGroup, Member, RecordKey};
 use crate::base::{Timestamp, TopicId};
 use crate::group::turn::Turn;
-use crate::limits::TOPIC_PATTERN_BYTES_MAX;
 use crate::metadata::{MetadataImage, Topic, TopicChange};
-use crate::pattern::whole_match;
+use crate::pattern::of_request;
 use crate::protocol::KafkaString;
 
 /// Estimates of what a pattern and a topic that it matches take besides their texts, in bytes.
@@ -24,14 +24,8 @@ pub(super) struct Pattern {
     /// How far the metadata was, and when.
     pub(super) version: i64,
     pub(super) at: Timestamp,
-}
-
-/// The pattern that a text stands for.
-///
-/// # Errors
-/// What is wrong with it.
-pub(super) fn compiled(text: &str) -> Result<Regex, regex::Error> {
-    whole_match(text, TOPIC_PATTERN_BYTES_MAX)
+    /// Not known after a load.
+    pub(super) viewer: Option<Viewer>,
 }
 
 impl Pattern {
@@ -42,20 +36,21 @@ impl Pattern {
     pub(super) fn bytes(&self, text: &str) -> usize {
         PATTERN_BYTES + text.len() + self.topics.iter().map(|topic| NAME_BYTES + topic.len()).sum::<usize>()
     }
-
-    /// What a pattern matches now.
-    fn evaluated(regex: &Regex, metadata: &MetadataImage, at: Timestamp) -> Self {
-        let names = metadata.topics().map(|topic| &topic.name).filter(|name| regex.is_match(name));
-        let topics = names.map(|name| KafkaString::copied(name)).collect();
-        Self { topics, version: metadata.position.end_offset.0, at }
-    }
 }
 
 impl ConsumerGroup {
+    /// What a pattern matches now. Rights come first, so a client without any has nothing matched.
+    fn evaluated(&self, turn: &Turn<'_>, text: &KafkaString, regex: &Regex, viewer: Option<Viewer>) -> Pattern {
+        let visibility = Visibility::of(turn, viewer.as_ref(), || self.known_topics(turn, text));
+        let matched = turn.metadata.topics().filter(|topic| visibility.shows(topic) && regex.is_match(&topic.name));
+        let topics = matched.map(|topic| KafkaString::copied(&topic.name)).collect();
+        Pattern { topics, version: turn.metadata.position.end_offset.0, at: turn.now.wall, viewer }
+    }
+
     /// A member subscribes to a pattern, which nobody may have done before.
-    pub(super) fn add_pattern(&mut self, text: &KafkaString, regex: &Regex, metadata: &MetadataImage, at: Timestamp) {
+    pub(super) fn add_pattern(&mut self, turn: &Turn<'_>, text: &KafkaString, regex: &Regex, viewer: Option<Viewer>) {
         if !self.patterns.contains_key(text) {
-            self.put_pattern(text.clone(), Some(Pattern::evaluated(regex, metadata, at)));
+            self.put_pattern(text.clone(), Some(self.evaluated(turn, text, regex, viewer)));
             self.unwritten.insert(RecordKey::Pattern(text.clone()));
         }
     }
@@ -87,7 +82,8 @@ impl ConsumerGroup {
         if seen == Some(position) {
             return false;
         }
-        let may_be_other = match seen.and_then(|seen| turn.history.since(seen)) {
+        let has_other_acls = self.has_other_acls(turn);
+        let may_be_other = match seen.filter(|_| !has_other_acls).and_then(|seen| turn.history.since(seen)) {
             Some(changes) => self.follow(changes, turn),
             None => self.look_at_all_topics(turn),
         };
@@ -99,8 +95,9 @@ impl ConsumerGroup {
         let texts: Vec<KafkaString> = self.patterns.keys().cloned().collect();
         for text in texts {
             // One that another broker took and this one cannot read matches what it did.
-            let Ok(regex) = compiled(&text) else { continue };
-            let now = Pattern::evaluated(&regex, turn.metadata, turn.now.wall);
+            let Ok(regex) = of_request(&text) else { continue };
+            let viewer = self.patterns.get(&text).and_then(|pattern| pattern.viewer.clone());
+            let now = self.evaluated(turn, &text, &regex, viewer);
             if self.patterns.get(&text).is_some_and(|before| before.topics != now.topics) {
                 self.unwritten.insert(RecordKey::Pattern(text.clone()));
             }
@@ -127,13 +124,15 @@ impl ConsumerGroup {
             reads_one |= changed.keys().any(|name| pattern.has(name));
             let open: Vec<&str> = changed.keys().copied().filter(|name| pattern.has(name) != is_there(name)).collect();
             if !open.is_empty()
-                && let Ok(regex) = compiled(text)
+                && let Ok(regex) = of_request(text)
             {
+                let visibility = Visibility::of(turn, pattern.viewer.as_ref(), BTreeSet::new);
+                let shows = |name| turn.metadata.topic(name).is_some_and(|topic| visibility.shows(topic));
                 for name in open {
                     let name_bytes = NAME_BYTES + name.len();
                     if pattern.topics.remove(name) {
                         self.bytes -= name_bytes;
-                    } else if regex.is_match(name) {
+                    } else if shows(name) && regex.is_match(name) {
                         pattern.topics.insert(KafkaString::copied(name));
                         self.bytes += name_bytes;
                     } else {

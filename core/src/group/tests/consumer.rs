@@ -1,6 +1,7 @@
 //! Groups of the consumer protocol: each rule, and in `lives` random lives of members against what they may rely on.
 
 mod lives;
+mod rights;
 
 use std::collections::BTreeSet;
 

@@ -180,6 +180,8 @@ impl Broker {
             version,
             client_id: KafkaString::copied(client),
             client_host: "/127.0.0.1".into(),
+            principal: Arc::new(crate::security::Principal::user(KafkaString::copied(client))),
+            address: [127, 0, 0, 1].into(),
             random,
         };
         self.open.insert(self.asked, (version, request.clone()));

@@ -131,29 +131,6 @@ impl AclRules {
         }
     }
 
-    /// Whether a client may do something with every resource of a type, those that do not exist yet too.
-    #[must_use]
-    pub fn allows_every(
-        &self,
-        acls: &Acls,
-        client: &Client,
-        operation: Operation,
-        resource_type: ResourceType,
-    ) -> bool {
-        if self.super_users.contains(&client.principal) {
-            return true;
-        }
-        let Some(patterns) = acls.patterns(resource_type) else { return self.allows_without_acl };
-        let has = |of_pattern: &OfPattern, permission: Permission| {
-            client
-                .acls_in(of_pattern, acls.has_address_ranges)
-                .any(|acl| acl.permission == permission && acl.covers(operation))
-        };
-        let mut all = patterns.literal.into_iter().chain(&patterns.prefixed);
-        !all.any(|(_, acls)| has(acls, Permission::DENY))
-            && patterns.literal.get(WILDCARD).is_some_and(|acls| has(acls, Permission::ALLOW))
-    }
-
     /// Whether there can be a resource of a type with which a client may do something. Idempotent producers need to be
     /// allowed to write to any topic.
     #[must_use]

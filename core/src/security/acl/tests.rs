@@ -117,9 +117,6 @@ proptest! {
                     let group = rules.decide(&known, &client, operation, ResourceType::GROUP, name);
                     prop_assert_eq!(group.allows(), user == "root" || allows_without_acl);
                 }
-                let names = ["a", "ab", "abd", "b", "ä", "aä", "hard", "hardcode", "*", "new"];
-                let every = rules.allows_every(&known, &client, operation, ResourceType::TOPIC);
-                prop_assert!(!every || names.iter().all(|name| model.may(operation, name)));
                 let any = rules.allows_any(&known, &client, operation, ResourceType::TOPIC);
                 prop_assert_eq!(any, model.may_any(operation), "{} {}", user, operation);
             }

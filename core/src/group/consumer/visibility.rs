@@ -1,0 +1,101 @@
+//! The topics that a pattern may match where there is an authorizer.
+//!
+//! As in Kafka, a pattern has one set of topics for all members that subscribe to it: those that one of them may describe. That
+//! member is the pattern's viewer. It stays so while it subscribes, so members with different rights cause no rebalances.
+//!
+//! The log does not say who the viewer is. After a load, a pattern gains no topic until one of its members sends a heartbeat.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use super::ConsumerGroup;
+use crate::base::TopicId;
+use crate::group::message::RequestContext;
+use crate::group::turn::Turn;
+use crate::metadata::Topic;
+use crate::protocol::KafkaString;
+use crate::security::Principal;
+use crate::security::acl::{AclRules, Acls, Client, Operation, ResourceType};
+
+/// The member by whose rights a pattern is matched.
+#[derive(Clone, Debug)]
+pub(super) struct Viewer {
+    member_id: KafkaString,
+    principal: Arc<Principal>,
+    address: IpAddr,
+}
+
+impl Viewer {
+    /// The member that has sent a request.
+    pub(super) fn new(member_id: &KafkaString, context: &RequestContext) -> Self {
+        Self { member_id: member_id.clone(), principal: Arc::clone(&context.principal), address: context.address }
+    }
+}
+
+/// The topics that a pattern may match.
+pub(super) enum Visibility<'a> {
+    /// There is no authorizer.
+    All,
+    /// Those that the viewer may describe.
+    Described(&'a AclRules, &'a Acls, Client),
+    /// The viewer is not known: those that the pattern had before.
+    Known(BTreeSet<TopicId>),
+}
+
+impl<'a> Visibility<'a> {
+    /// `known` gives the topics that the pattern had before.
+    pub(super) fn of(turn: &Turn<'a>, viewer: Option<&Viewer>, known: impl FnOnce() -> BTreeSet<TopicId>) -> Self {
+        match (&turn.settings.authorizer, viewer) {
+            (None, _) => Self::All,
+            (Some(rules), Some(viewer)) => {
+                Self::Described(rules, &turn.metadata.acls, Client::new(&viewer.principal, viewer.address))
+            }
+            (Some(_), None) => Self::Known(known()),
+        }
+    }
+
+    pub(super) fn shows(&self, topic: &Topic) -> bool {
+        match self {
+            Self::All => true,
+            Self::Described(rules, acls, client) => {
+                rules.decide(acls, client, Operation::DESCRIBE, ResourceType::TOPIC, &topic.name).allows()
+            }
+            Self::Known(topics) => topics.contains(&topic.id),
+        }
+    }
+}
+
+impl ConsumerGroup {
+    /// Makes a subscriber the viewer of its pattern, unless another subscriber is.
+    pub(super) fn offer_viewer(&mut self, turn: &Turn<'_>, text: &KafkaString, offered: Viewer) {
+        let Some(pattern) = self.patterns.get_mut(text) else { return };
+        let subscribes = |id| self.members.get(id).is_some_and(|member| member.told.pattern.as_ref() == Some(text));
+        let viewer = pattern.viewer.as_ref();
+        if viewer.is_some_and(|viewer| viewer.member_id != offered.member_id && subscribes(&viewer.member_id)) {
+            return;
+        }
+        let is_same = viewer.is_some_and(|it| it.principal == offered.principal && it.address == offered.address);
+        if !is_same && turn.settings.authorizer.is_some() {
+            // All topics have to be looked at again.
+            self.seen = None;
+        }
+        pattern.viewer = Some(offered);
+    }
+
+    /// Whether the ACLs have changed since the last call, in a way that may matter to patterns.
+    pub(super) fn has_other_acls(&mut self, turn: &Turn<'_>) -> bool {
+        // Images share their ACLs until one changes.
+        let before = std::mem::replace(&mut self.seen_acls, Arc::downgrade(&turn.metadata.acls));
+        turn.settings.authorizer.is_some() && !self.patterns.is_empty() && !before.ptr_eq(&self.seen_acls)
+    }
+
+    /// The topics that a pattern is known to have matched. Its record leaves them out if they are very many, but the
+    /// assignments of its members have them.
+    pub(super) fn known_topics(&self, turn: &Turn<'_>, text: &KafkaString) -> BTreeSet<TopicId> {
+        let recorded = self.patterns.get(text).into_iter().flat_map(|pattern| &pattern.topics);
+        let members = self.members.values().filter(|member| member.told.pattern.as_ref() == Some(text));
+        let assigned = members.flat_map(|member| member.target.keys().copied());
+        recorded.filter_map(|name| turn.metadata.topic_id(name)).chain(assigned).collect()
+    }
+}
