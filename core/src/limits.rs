@@ -74,6 +74,9 @@ pub const FORWARDED_MS_MAX: u64 = 60_000;
 /// Milliseconds for which a broker waits until it has heard of a topic that it had made.
 pub const TOPIC_APPEARS_MS_MAX: u64 = 1_000;
 
+/// Host names that a shard looks up at the same time, each on a thread.
+pub const NAME_LOOKUPS_MAX: usize = 16;
+
 /// Milliseconds between heartbeats while something that the broker wishes is not granted yet.
 pub const HEARTBEAT_URGENT_MS: u64 = 20;
 

@@ -193,7 +193,7 @@ pub trait Sys: Clone + Sized + 'static {
     fn accept(&self, listener: &Self::Listener) -> impl Future<Output = io::Result<(Self::Socket, SocketAddr)>>;
     /// Connects to `address`. The system gives up after minutes only, so the caller limits the time.
     fn connect(&self, address: SocketAddr) -> impl Future<Output = io::Result<Self::Connection>> + 'static;
-    /// The addresses that a host name stands for, asked off the shard.
+    /// The addresses that a host name stands for, asked off the shard. A lookup and work on files never wait for each other.
     fn resolve(&self, host: String, port: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + 'static;
     /// Makes an accepted connection this shard's own.
     ///

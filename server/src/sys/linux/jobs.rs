@@ -34,11 +34,18 @@ impl Jobs {
         lane: Lane,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Work<T> {
+        let (work, finish) = self.await_result();
+        self.workers.run_detached(lane, move || finish(job()));
+        work
+    }
+
+    /// A result that is still to come, and the function by which any thread hands it in.
+    pub(crate) fn await_result<T: Send + 'static>(self: &Rc<Self>) -> (Work<T>, impl FnOnce(T) + Send + use<T>) {
         let number = self.next_number.replace(self.next_number.get() + 1);
         let outcome = Outcome::default();
         self.waiting.borrow_mut().insert(number, None);
-        self.workers.submit(lane, number, Arc::clone(&outcome), job);
-        Work { jobs: Rc::clone(self), number, outcome }
+        let finish = self.workers.finisher(number, Arc::clone(&outcome));
+        (Work { jobs: Rc::clone(self), number, outcome }, finish)
     }
 
     /// Wakes the tasks whose jobs have ended since the last call; whether there were any. The shard's doorbell rings when a

@@ -14,6 +14,7 @@ pub(super) mod jobs;
 pub(super) mod mailbox;
 pub(super) mod panics;
 mod preflight;
+mod resolver;
 pub(super) mod sending;
 pub(super) mod signals;
 pub(super) mod slow_tasks;
@@ -25,6 +26,7 @@ pub(super) mod workers;
 
 use std::cell::RefCell;
 use std::io;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -41,6 +43,7 @@ pub use socket::{LISTEN_BACKLOG, Socket};
 pub use workers::let_shards_go_first;
 
 use jobs::{Jobs, Work};
+use resolver::Resolver;
 use stall_guard::StallGuard;
 use workers::{Lane, Workers};
 
@@ -60,6 +63,7 @@ pub struct ShardOptions {
 /// What shared operations use of a shard.
 pub(super) struct Resources {
     pub(super) jobs: Rc<Jobs>,
+    resolver: Resolver,
     pub(super) random: clock::Random,
     pub(super) stall_guard: StallGuard,
     /// How files get to sockets.
@@ -74,6 +78,7 @@ impl Resources {
     pub(super) fn new(workers: Workers, options: ShardOptions) -> Self {
         Self {
             jobs: Rc::new(Jobs::new(workers)),
+            resolver: Resolver::default(),
             random: clock::Random::default(),
             stall_guard: StallGuard::default(),
             fetch_path: options.fetch_path,
@@ -96,6 +101,13 @@ pub(super) trait Host: 'static {
     /// Runs `job` on a helper thread. It runs even if the future is dropped.
     fn work<T: Send + 'static>(&self, lane: Lane, job: impl FnOnce() -> T + Send + 'static) -> Work<T> {
         self.resources().jobs.start(lane, job)
+    }
+
+    /// Looks up the addresses of a host.
+    fn resolve(&self, host: String, port: u16) -> Work<io::Result<Vec<SocketAddr>>> {
+        let (work, finish) = self.resources().jobs.await_result();
+        self.resources().resolver.resolve(host, port, finish);
+        work
     }
 }
 

@@ -88,26 +88,22 @@ impl Workers {
         Ok(Self { shared })
     }
 
-    /// Queues a job under a number that [`finished`](Self::finished) will name.
-    pub(crate) fn submit<T: Send + 'static>(
+    /// The function that leaves a job's result, under a number that [`finished`](Self::finished) will then name.
+    pub(crate) fn finisher<T: Send + 'static>(
         &self,
-        lane: Lane,
         number: u64,
         outcome: Outcome<T>,
-        job: impl FnOnce() -> T + Send + 'static,
-    ) {
+    ) -> impl FnOnce(T) + Send + use<T> {
         let shared = Arc::clone(&self.shared);
-        let job = Box::new(move || {
-            let value = job();
+        move |value| {
             *lock(&outcome) = Some(value);
             drop(outcome);
             lock(&shared.finished).push(number);
             shared.doorbells[usize::from(shared.shard.0)].ring();
-        });
-        self.push(lane, job);
+        }
     }
 
-    /// Queues a job whose end nobody waits for.
+    /// Queues a job. Nobody hears of its end unless it calls a [`finisher`](Self::finisher).
     pub(crate) fn run_detached(&self, lane: Lane, job: impl FnOnce() + Send + 'static) {
         self.push(lane, Box::new(job));
     }

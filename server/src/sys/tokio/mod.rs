@@ -13,7 +13,7 @@ mod tests;
 
 use std::future::poll_fn;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -183,8 +183,7 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
     }
 
     fn resolve(&self, host: String, port: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + 'static {
-        // The resolver may wait for a name server, and must not keep quick jobs waiting.
-        self.shard.work(Lane::Device, move || Ok((host.as_str(), port).to_socket_addrs()?.collect()))
+        self.shard.resolve(host, port)
     }
 
     fn adopt(&self, socket: Socket) -> io::Result<Connection> {
