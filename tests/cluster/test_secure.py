@@ -66,6 +66,22 @@ def test_acknowledged_records_survive_their_leader(secure_cluster, leader, other
     cluster.await_equal_logs(topic)
 
 
+@pytest.mark.parametrize("api, version", [("AlterConfigs", 2), ("IncrementalAlterConfigs", 1)])
+def test_settings_are_changed_by_the_rights_of_the_client(secure_cluster, api, version):
+    """The brokers' own user may not change any."""
+    cluster, topic = secure_cluster, f"altered-by-{api}"
+    cluster.create_topic(topic, [2])
+    resources = [
+        {"type": 2, "name": topic, "configs": [{"name": "retention.ms", "value": "123456"}]},
+        {"type": 4, "name": "2", "configs": [{"name": "log.retention.ms", "value": "604800000"}]},
+    ]
+    with Session(cluster.brokers[2].address) as session:
+        assert [result.error for result in session.call(api, version, resources=resources).results] == [0, 0]
+    cluster.settle()
+    told = cluster.tool("kafka-configs", "--describe", "--entity-type", "topics", "--entity-name", topic, through=2)
+    assert "retention.ms=123456" in told
+
+
 def test_sessions_are_renewed_before_they_end(secure_cluster):
     cluster = secure_cluster
     cluster.create_topic("renewed", [1, 2, 3], [2, 3, 1], [3, 1, 2])

@@ -118,8 +118,8 @@ fn check_of_listener(broker: &BrokerConfig, name: &str, value: &str, for_all: bo
 
 /// Why a setting of a table does nothing here; none if it acts. Only those of brokers have names that no table has.
 #[must_use]
-pub fn why_idle(table: &'static [Definition], name: &str) -> Option<String> {
-    match find(table, name).or_else(|| find(THROTTLES, name)).map(|definition| definition.effect) {
+pub fn why_idle(table: &'static [Definition], name: &str, in_cluster: bool) -> Option<String> {
+    match find(table, name).or_else(|| find(THROTTLES, name)).map(|definition| definition.effect_on(in_cluster)) {
         None if is_of_store(name) => None,
         None => Some(foreign::reason(name)),
         Some(Effect::Idle(reason)) => Some(reason.to_owned()),

@@ -2,7 +2,9 @@
 
 use std::rc::Rc;
 
-use corelane_core::protocol::{ApiKey, ErrorCode};
+use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
+use corelane_core::protocol::wire::{Reader, Writer};
+use corelane_core::protocol::{ApiKey, ErrorCode, Message, Refusal, Request as RequestMessage};
 
 use super::{HandlerResult, Request};
 use crate::connection::responses::{Piece, Response};
@@ -14,7 +16,7 @@ use crate::shard::{Shard, ShardSys};
 pub(super) const OF_CONTROLLERS: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
 
 /// Whether a broker of a cluster passes such requests on. AlterConfigs and IncrementalAlterConfigs are not among them: a part of
-/// what they name belongs to this process.
+/// what they name belongs to this process, and only the rest goes on ([`ask`]).
 pub(super) fn is_forwarded(key: ApiKey) -> bool {
     let is_of_controllers = OF_CONTROLLERS.contains(&key);
     is_of_controllers
@@ -61,4 +63,37 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             Ok(Response::Close)
         }
     }
+}
+
+/// Passes on `body` in place of the one that the client has sent. The controllers check and log it as the client's.
+///
+/// # Errors
+/// The controllers have not answered.
+pub(super) async fn ask<S: ShardSys, R: RequestMessage>(
+    shard: &Rc<Shard<S>>,
+    request: &Request,
+    body: &R,
+) -> Result<R::Response, Refusal> {
+    let failed = |why: String| Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, why);
+    let version = request.version;
+    let header = RequestHeader {
+        request_api_key: R::API as i16,
+        request_api_version: version,
+        correlation_id: request.correlation_id,
+        client_id: request.client_id.clone(),
+    };
+    let mut writer = Writer::frame();
+    let encoded = header.encode(&mut writer, R::API.request_header_version(version));
+    let encoded = encoded.and_then(|()| body.encode(&mut writer, version)).and_then(|()| writer.into_frame());
+    let frame = encoded.map_err(|error| failed(format!("the request could not be encoded: {error}")))?;
+    // An Envelope holds the request without its size.
+    let frame = bytes::Bytes::from(frame.concat()).slice(size_of::<i32>()..);
+    let answered = shard.ask(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await;
+    let mut reader = Reader::new(answered.map_err(|error| match error {
+        ErrorCode::REQUEST_TIMED_OUT => Refusal::new(error, "no controller has answered in time"),
+        error => failed(format!("the controllers refuse the request from this broker: {}", error.name())),
+    })?);
+    let decoded = ResponseHeader::decode(&mut reader, R::API.response_header_version(version));
+    let decoded = decoded.and_then(|_| R::Response::decode(&mut reader, version));
+    decoded.map_err(|error| failed(format!("the answer of the controllers is malformed: {error}")))
 }

@@ -1,5 +1,6 @@
 //! AlterConfigs: replaces all settings of a resource. Settings that it does not name get their defaults.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelane_core::config::{BROKER, TOPIC, why_idle};
@@ -10,7 +11,7 @@ use corelane_core::protocol::wire::KafkaString;
 use corelane_core::protocol::{ErrorCode, Refusal};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, renewal};
+use super::{HandlerResult, Request, forwarded, renewal};
 use crate::security::{Access, words};
 use crate::shard::calls::{AlterConfigs, Changed};
 use crate::shard::topology::CONTROLLER_SHARD;
@@ -34,6 +35,13 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let others = command.resources.len();
     let mut of_others = match others {
         0 if !denied.is_empty() => Vec::new(),
+        _ if shard.is_in_cluster() => {
+            let answered = forwarded::ask(shard, request, &command).await.map(|response| {
+                let answers = response.responses.into_iter();
+                answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
+            });
+            in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
+        }
         _ => outcomes(shard.ask(CONTROLLER_SHARD, AlterConfigs(command)).await, others),
     }
     .into_iter();
@@ -42,7 +50,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         answers.filter_map(|(resource, denied)| Some((resource, denied.or_else(|| of_others.next())?))).collect();
     for (resource, (error, _)) in &answers {
         if error.is_none() && !asked.validate_only {
-            log_idle(resource.resource_type, resource.configs.iter().map(|config| &*config.name));
+            log_idle(shard, resource.resource_type, resource.configs.iter().map(|config| &*config.name));
         }
     }
     let responses = answers.into_iter().map(|(resource, (error_code, error_message))| AlterConfigsResourceResponse {
@@ -70,14 +78,14 @@ pub(super) fn denied<'a, S: ShardSys>(
 }
 
 /// Logs accepted settings that do nothing here. The protocol has no field for a notice.
-pub(super) fn log_idle<'a>(kind: i8, names: impl Iterator<Item = &'a str>) {
+pub(super) fn log_idle<'a, S: ShardSys>(shard: &Shard<S>, kind: i8, names: impl Iterator<Item = &'a str>) {
     let table = match ConfigResourceKind(kind) {
         ConfigResourceKind::BROKER => BROKER,
         ConfigResourceKind::TOPIC => TOPIC,
         _ => return,
     };
     for name in names {
-        if let Some(reason) = why_idle(table, name) {
+        if let Some(reason) = why_idle(table, name, shard.is_in_cluster()) {
             tracing::warn!(setting = name, reason, "a setting was stored that has no effect");
         }
     }
@@ -88,6 +96,24 @@ pub(super) fn name_node<S: ShardSys>(shard: &Shard<S>, request: &Request, kind: 
     if matches!(ConfigResourceKind(kind), ConfigResourceKind::BROKER | ConfigResourceKind::BROKER_LOGGER) {
         *name = shard.view(request.origin).node_name(name).into();
     }
+}
+
+/// Type and name of a resource.
+type Resource = (i8, KafkaString);
+/// Error code and message.
+type Outcome = (ErrorCode, Option<KafkaString>);
+
+/// The outcome for each resource. The controllers answer in an order of their own, and only once about a repeated resource.
+pub(super) fn in_order(
+    answered: &Result<BTreeMap<Resource, Outcome>, Refusal>,
+    resources: impl Iterator<Item = Resource>,
+) -> Vec<Outcome> {
+    let missing = || (ErrorCode::UNKNOWN_SERVER_ERROR, Some("the controllers have left this resource out".into()));
+    let outcomes = resources.map(|resource| match answered {
+        Ok(outcomes) => outcomes.get(&resource).cloned().unwrap_or_else(missing),
+        Err(refusal) => (refusal.code, Some(refusal.message.clone().into())),
+    });
+    outcomes.collect()
 }
 
 /// The error code and message for each resource of the request.

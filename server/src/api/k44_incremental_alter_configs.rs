@@ -9,8 +9,8 @@ use corelane_core::protocol::messages::incremental_alter_configs_request::AlterC
 use corelane_core::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use corelane_core::protocol::messages::{IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse};
 
-use super::k33_alter_configs::{denied, log_idle, name_node, outcomes};
-use super::{HandlerResult, Request, renewal};
+use super::k33_alter_configs::{denied, in_order, log_idle, name_node, outcomes};
+use super::{HandlerResult, Request, forwarded, renewal};
 use crate::shard::calls::IncrementalAlterConfigs;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
@@ -40,6 +40,13 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let validate_only = command.validate_only;
     let mut of_others = match others {
         0 if !asked.resources.is_empty() => Vec::new(),
+        _ if shard.is_in_cluster() => {
+            let answered = forwarded::ask(shard, request, &command).await.map(|response| {
+                let answers = response.responses.into_iter();
+                answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
+            });
+            in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
+        }
         _ => outcomes(shard.ask(CONTROLLER_SHARD, IncrementalAlterConfigs(command)).await, others),
     }
     .into_iter();
@@ -61,7 +68,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let responses = answers.map(|(resource, (error_code, error_message))| {
         if error_code.is_none() && !validate_only {
             let set = resource.configs.iter().filter(|config| config.value.is_some());
-            log_idle(resource.resource_type, set.map(|config| &*config.name));
+            log_idle(shard, resource.resource_type, set.map(|config| &*config.name));
         }
         AlterConfigsResourceResponse {
             error_code,
