@@ -64,6 +64,23 @@ pub const COORDINATOR_ANSWER_MS_MAX: u64 = 5_000;
 /// Milliseconds after which the answer of another broker to a coordinator is no longer waited for.
 pub const PEER_ANSWER_MS_MAX: u64 = 10_000;
 
+/// Milliseconds for which WriteTxnMarkers waits for replicas. The coordinator must still be listening then, to learn which of
+/// its markers were written.
+pub const MARKER_WAIT_MS_MAX: u64 = 8_000;
+const _: () = assert!(MARKER_WAIT_MS_MAX < PEER_ANSWER_MS_MAX && COORDINATOR_ANSWER_MS_MAX < PEER_ANSWER_MS_MAX);
+
+/// Connections of a shard to one broker for markers, and as many for verifications. Each has one request in flight.
+pub const PEER_CONNECTIONS_MAX: usize = 32;
+
+/// Requests in flight on those connections that wait for the same replicas.
+pub const PEER_LANE_REQUESTS_MAX: usize = 4;
+
+/// Markers or verifications that are merged into one request.
+pub const PEER_BATCH_MAX: usize = 256;
+
+/// Milliseconds after which an unused one of those connections is not trusted to be open.
+pub const PEER_IDLE_MS_MAX: u64 = 60_000;
+
 /// Milliseconds between two questions to a coordinator that is ending the transaction before
 /// (`add.partitions.to.txn.retry.backoff.ms`).
 pub const CLAIM_RETRY_MS: u64 = 20;
@@ -71,8 +88,21 @@ pub const CLAIM_RETRY_MS: u64 = 20;
 /// Milliseconds for which a client's request is offered to the controllers.
 pub const FORWARDED_MS_MAX: u64 = 60_000;
 
-/// Milliseconds for which a broker waits until it has heard of a topic that it had made.
-pub const TOPIC_APPEARS_MS_MAX: u64 = 1_000;
+/// Milliseconds for which clients wait for a topic or producer ids that the broker has asked the controllers for. Later requests
+/// on their connections wait too.
+pub const CONTROLLER_WAIT_MS_MAX: u64 = 1_000;
+
+/// Topics that a broker has asked the controllers to create, without an answer yet.
+pub const TOPIC_CREATIONS_MAX: usize = 10_000;
+
+/// Milliseconds without a leader of the controllers after which a broker warns.
+pub const LEADERLESS_WARNING_MS: u64 = 5_000;
+
+/// Different reasons that a broker logs while it cannot follow the metadata log.
+pub const METADATA_WARNINGS_MAX: usize = 32;
+
+/// Milliseconds after which the next address of a host is tried beside one that has not answered (RFC 8305).
+pub const CONNECT_ATTEMPT_DELAY_MS: u64 = 250;
 
 /// Host names that a shard looks up at the same time, each on a thread.
 pub const NAME_LOOKUPS_MAX: usize = 16;
@@ -102,6 +132,9 @@ pub const CONTROLLED_SHUTDOWN_MS_MAX: u64 = 300_000;
 
 /// Producer ids that a broker draws at once; as many as Kafka's controller gives out.
 pub const PRODUCER_ID_BLOCK: i64 = 1_000;
+
+/// Producer ids that a shard has left when it asks for the next block.
+pub const PRODUCER_IDS_LOW: i64 = PRODUCER_ID_BLOCK / 10;
 
 /// Length of a setting's name or value in bytes: the longest text that Kafka reads back from its metadata log.
 pub const CONFIG_TEXT_BYTES_MAX: usize = i16::MAX as usize;

@@ -4,7 +4,7 @@ import pytest
 
 from harness.batch import small
 from harness.errors import NOT_LEADER_OR_FOLLOWER
-from harness.nodes import CorelaneBroker
+from harness.nodes import CONTROLLER_ID, CorelaneBroker
 from harness.session import Session
 from harness.waiting import until
 
@@ -68,4 +68,20 @@ def test_a_process_whose_id_another_has_taken_does_not_lead(patient_cluster, str
         with Session(present.address) as session:
             until("the other one leads", lambda: session.produce(topic, small(b"x"), acks=1).error == 0)
     finally:
+        cluster.change("DeleteTopics", 6, topics=[{"name": name} for name in (topic, "taken-over-later")])
         cluster.change("UnregisterBroker", 0, broker_id=5)
+
+
+def test_a_broker_with_the_id_of_a_controller_ends_and_says_why(patient_cluster, stranger):
+    broker = stranger(CONTROLLER_ID)
+    until("it has ended", lambda: not broker.is_alive())
+    assert broker.process.returncode != 0
+    assert f"node.id={CONTROLLER_ID} is the id of a controller" in broker.output_tail()
+    with Session(patient_cluster.controller.address) as session:
+        assert session.call("UnregisterBroker", 0, broker_id=CONTROLLER_ID).error != 0, "it was registered"
+
+
+def test_a_broker_that_is_sent_to_another_broker_for_its_controller_says_so(patient_cluster, stranger):
+    wrong = patient_cluster.brokers[1].address
+    broker = stranger(6, controller_quorum_bootstrap_servers=wrong)
+    until("it says why", lambda: f"{wrong}: this is the listener of a broker, not of a" in broker.output_tail())

@@ -123,6 +123,12 @@ impl ProducerIdBlock {
         self.next >= self.end
     }
 
+    /// How many ids are left.
+    #[must_use]
+    pub fn left(&self) -> i64 {
+        self.end.0.saturating_sub(self.next.0)
+    }
+
     /// The next id, which nobody else ever gets; `None` if the block is used up.
     pub fn take(&mut self) -> Option<ProducerId> {
         let id = self.next;

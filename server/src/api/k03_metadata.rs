@@ -128,7 +128,8 @@ fn may_create<S: ShardSys>(shard: &Shard<S>, request: &Request, asked: &Metadata
 }
 
 /// Creates the named topics that do not exist, before the response. Kafka responds that they are unknown and creates
-/// them in the background. Here clients need no second try, and clients that cannot handle the error (pykafka) work.
+/// them in the background. Here clients need no second try, and clients that cannot handle the error (pykafka) work. In a
+/// cluster the response waits for the controllers only briefly.
 ///
 /// Returns the names of those that the client may see, if they existed, but not create.
 async fn create_missing<S: ShardSys>(

@@ -1,8 +1,10 @@
-//! WriteTxnMarkers: ends hanging transactions, which no coordinator knows any more, in single partitions (KIP-664).
+//! WriteTxnMarkers: ends transactions in single partitions. Coordinators on other brokers send it, and so do operators for
+//! hanging transactions, which no coordinator knows any more (KIP-664).
 
 use std::rc::Rc;
 
 use corelane_core::base::{ProducerEpoch, ProducerId};
+use corelane_core::limits::MARKER_WAIT_MS_MAX;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use corelane_core::protocol::messages::write_txn_markers_response::{
@@ -36,7 +38,9 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let topics = marker.topics.iter();
         topics.map(move |topic| (&topic.name, topic.partition_indexes.iter().map(move |index| (*index, marker))))
     });
-    let ask = |owner, items| shard.ask(owner, WriteMarkers(items));
+    // Replicas may take for ever.
+    let deadline = shard.is_in_cluster().then(|| shard.sys.now().plus_ms(MARKER_WAIT_MS_MAX));
+    let ask = |owner, items| shard.ask(owner, WriteMarkers(items, deadline));
     let access = Access::of(shard, request);
     let allowed = if access.has_cluster(Operation::ALTER) { Ok(()) } else { access.cluster(Operation::CLUSTER_ACTION) };
     // The topics of all markers, one after the other.

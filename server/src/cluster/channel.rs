@@ -6,12 +6,14 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::Monotonic;
-use corelane_core::limits::CLIENT_FRAME_BYTES_MAX;
+use corelane_core::limits::{CLIENT_FRAME_BYTES_MAX, CONNECT_ATTEMPT_DELAY_MS};
 use corelane_core::protocol::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{EncodeError, Frame, Reader, Writer, next_frame};
 use corelane_core::protocol::{KafkaString, Message, Request};
@@ -55,6 +57,40 @@ pub(crate) async fn within<S: Sys, T>(
     }
 }
 
+/// Connects to the first address that answers. An address that drops packets would use up the caller's time, so the next one is
+/// tried beside it after a moment.
+async fn connect_to_any<S: Sys>(sys: &S, addresses: Vec<SocketAddr>) -> io::Result<S::Connection> {
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
+    let mut untried = addresses.into_iter();
+    let mut attempts = Vec::new();
+    loop {
+        attempts.extend(untried.next().map(|address| Box::pin(sys.connect(address))));
+        if attempts.is_empty() {
+            return Err(failure);
+        }
+        let first_to_end = std::future::poll_fn(|context| {
+            let ended =
+                attempts.iter_mut().enumerate().find_map(|(place, attempt)| match attempt.as_mut().poll(context) {
+                    Poll::Ready(result) => Some((place, result)),
+                    Poll::Pending => None,
+                });
+            ended.map_or(Poll::Pending, Poll::Ready)
+        });
+        let ended = match untried.len() {
+            0 => Either::First(first_to_end.await),
+            _ => first_of(first_to_end, sys.sleep_until(sys.now().plus_ms(CONNECT_ATTEMPT_DELAY_MS))).await,
+        };
+        match ended {
+            Either::First((_, Ok(connection))) => return Ok(connection),
+            Either::First((place, Err(error))) => {
+                drop(attempts.remove(place));
+                failure = error;
+            }
+            Either::Second(()) => {}
+        }
+    }
+}
+
 impl<S: Sys> Channel<S> {
     /// Connects to the first address of a host that answers, and is let in there.
     ///
@@ -67,28 +103,20 @@ impl<S: Sys> Channel<S> {
         client_id: KafkaString,
         access: &NodeAccess,
     ) -> io::Result<Self> {
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-        for address in sys.resolve(host.to_owned(), port).await? {
-            match sys.connect(address).await {
-                Ok(connection) => {
-                    let mut channel = Self {
-                        sys: sys.clone(),
-                        tls: access.begin_tls(sys, &connection, host).await?,
-                        connection,
-                        credentials: access.credentials.clone(),
-                        renewal_at: None,
-                        client_id,
-                        next_correlation_id: 0,
-                        received: BytesMut::new(),
-                        versions: BTreeMap::new(),
-                    };
-                    channel.log_in().await?;
-                    return Ok(channel);
-                }
-                Err(error) => failure = error,
-            }
-        }
-        Err(failure)
+        let connection = connect_to_any(sys, sys.resolve(host.to_owned(), port).await?).await?;
+        let mut channel = Self {
+            sys: sys.clone(),
+            tls: access.begin_tls(sys, &connection, host).await?,
+            connection,
+            credentials: access.credentials.clone(),
+            renewal_at: None,
+            client_id,
+            next_correlation_id: 0,
+            received: BytesMut::new(),
+            versions: BTreeMap::new(),
+        };
+        channel.log_in().await?;
+        Ok(channel)
     }
 
     /// Logs in, if the other side wants that.
@@ -208,5 +236,48 @@ impl<S: Sys> Channel<S> {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::sys::linux::ShardOptions;
+    use crate::sys::tokio::{TokioSys, run_shards};
+
+    fn listen() -> (TcpListener, SocketAddr) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        (listener, address)
+    }
+
+    #[test]
+    fn addresses_that_drop_packets_or_refuse_do_not_hide_the_one_that_answers() {
+        let ran = run_shards(&[0], ShardOptions::default(), |sys: TokioSys<()>| async move {
+            let (server, answering) = listen();
+            // The kernel drops the packets for a listener whose backlog is full.
+            let socket = tokio::net::TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+            let full = socket.listen(0).unwrap();
+            let silent = full.local_addr().unwrap();
+            let _queued = TcpStream::connect(silent).unwrap();
+            let (_, refusing) = listen();
+            let connected = within(&sys, 60_000, connect_to_any(&sys, vec![silent, refusing, silent, answering])).await;
+            let _connection = connected.unwrap();
+            server.set_nonblocking(true).unwrap();
+            within(&sys, 60_000, async {
+                while server.accept().is_err() {
+                    sys.sleep_until(sys.now().plus_ms(1)).await;
+                }
+                Ok(())
+            })
+            .await
+            .unwrap();
+            let refused = connect_to_any(&sys, vec![refusing, refusing]).await;
+            assert_eq!(refused.err().map(|error| error.kind()), Some(io::ErrorKind::ConnectionRefused));
+        });
+        ran.unwrap();
     }
 }

@@ -3,6 +3,9 @@
 //! Each kind of request has a connection of its own, so that a slow one delays no heartbeat. A request that got no answer, or
 //! met a controller that no longer leads, is sent again until its time is up. So each of them may be carried out twice: the
 //! epochs in them, or the controller's own state, make the second time harmless.
+//!
+//! A request's time includes its wait behind others, so none is sent long after its client has given up. A request in flight is
+//! given up when another controller takes over: one that has fallen silent closes no connection.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,7 +22,7 @@ use corelane_core::protocol::{ErrorCode, KafkaString, Request};
 use super::access::NodeAccess;
 use super::channel::{Channel, within};
 use crate::sys::Sys;
-use crate::task_sync::Mutex;
+use crate::task_sync::{Either, Mutex, Signal, first_of};
 
 /// The controller that leads, as the metadata log's answers say.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,11 +32,46 @@ pub(crate) struct ActiveController {
     pub(crate) port: u16,
 }
 
+/// What the copy of the metadata log has found out about the leader of the controllers.
+#[derive(Default)]
+pub(crate) struct QuorumLeader {
+    active: RefCell<Option<ActiveController>>,
+    /// Why the last attempt to follow the metadata log has failed.
+    pub(super) trouble: RefCell<Option<String>>,
+    /// Raised after each attempt.
+    updated: Signal,
+}
+
+impl QuorumLeader {
+    pub(super) fn set(&self, active: Option<ActiveController>) {
+        self.active.replace(active);
+        self.updated.raise();
+    }
+
+    pub(super) fn is_known(&self) -> bool {
+        self.active.borrow().is_some()
+    }
+
+    fn get(&self) -> io::Result<ActiveController> {
+        self.active.borrow().clone().ok_or_else(|| match &*self.trouble.borrow() {
+            Some(trouble) => io::Error::other(format!("no controller is known to lead: {trouble}")),
+            None => io::Error::other("no controller is known to lead"),
+        })
+    }
+
+    /// Resolves when another controller than this one leads.
+    async fn replaced(&self, asked: &ActiveController) {
+        while self.active.borrow().as_ref().is_none_or(|active| active == asked) {
+            self.updated.next().await;
+        }
+    }
+}
+
 /// One connection to the controller that leads, whoever that is.
 pub(crate) struct ControllerChannel<S: Sys> {
     sys: S,
     client_id: KafkaString,
-    leader: Rc<RefCell<Option<ActiveController>>>,
+    leader: Rc<QuorumLeader>,
     access: Rc<RefCell<NodeAccess>>,
     /// The connection, and where it leads to.
     open: RefCell<Option<(ActiveController, Channel<S>)>>,
@@ -42,12 +80,7 @@ pub(crate) struct ControllerChannel<S: Sys> {
 }
 
 impl<S: Sys> ControllerChannel<S> {
-    pub(crate) fn new(
-        sys: &S,
-        node: NodeId,
-        leader: &Rc<RefCell<Option<ActiveController>>>,
-        access: &Rc<RefCell<NodeAccess>>,
-    ) -> Self {
+    pub(crate) fn new(sys: &S, node: NodeId, leader: &Rc<QuorumLeader>, access: &Rc<RefCell<NodeAccess>>) -> Self {
         Self {
             sys: sys.clone(),
             client_id: node.to_string().into(),
@@ -58,7 +91,7 @@ impl<S: Sys> ControllerChannel<S> {
         }
     }
 
-    /// Asks the controller that leads, again and again for `patience_ms`. `error_of` finds the error code that the whole answer
+    /// Asks the controller that leads, again and again for `patience_ms` from now. `error_of` finds the error code that the whole answer
     /// has.
     ///
     /// # Errors
@@ -69,21 +102,18 @@ impl<S: Sys> ControllerChannel<S> {
         patience_ms: u64,
         error_of: impl Fn(&R::Response) -> ErrorCode,
     ) -> io::Result<R::Response> {
-        let _guard = self.mutex.lock().await;
         let deadline = self.sys.now().plus_ms(patience_ms);
+        let turn = first_of(self.mutex.lock(), self.sys.sleep_until(deadline)).await;
+        if matches!(turn, Either::Second(())) || self.sys.now() > deadline {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, "the controllers have not answered earlier requests"));
+        }
         let mut backoff_ms = CONTROLLER_BACKOFF_MS_MIN;
         loop {
             let left_ms = deadline.since_ns(self.sys.now()) / 1_000_000;
             // A heartbeat has little patience, and to begin TLS and log in may take longer. It would never get in.
             let begins_session = self.access.borrow().is_secured() && self.open.borrow().is_none();
             let least_ms = if begins_session { CONTROLLER_LOGIN_MS_MIN } else { 1 };
-            let failure = match within(
-                &self.sys,
-                left_ms.clamp(least_ms, CONTROLLER_ANSWER_MS_MAX),
-                self.try_once(request),
-            )
-            .await
-            {
+            let failure = match self.try_once(request, left_ms.clamp(least_ms, CONTROLLER_ANSWER_MS_MAX)).await {
                 Ok(response) if error_of(&response) == ErrorCode::NOT_CONTROLLER => {
                     io::Error::other("the controller no longer leads")
                 }
@@ -104,11 +134,20 @@ impl<S: Sys> ControllerChannel<S> {
         self.open.borrow().as_ref().map(|(_, channel)| channel.versions().clone())
     }
 
-    async fn try_once<R: Request>(&self, request: &R) -> io::Result<R::Response> {
-        let leader = self.leader.borrow().clone();
-        let leader = leader.ok_or_else(|| io::Error::other("no controller leads the cluster, or none is reachable"))?;
+    async fn try_once<R: Request>(&self, request: &R, timeout_ms: u64) -> io::Result<R::Response> {
+        let leader = self.leader.get()?;
+        let asked = within(&self.sys, timeout_ms, self.exchange(&leader, request));
+        let answered = match first_of(asked, self.leader.replaced(&leader)).await {
+            Either::First(answered) => answered,
+            Either::Second(()) => Err(io::Error::other("another controller leads now")),
+        };
+        let ActiveController { id, host, port } = leader;
+        answered.map_err(|error| io::Error::new(error.kind(), format!("controller {id} at {host}:{port}: {error}")))
+    }
+
+    async fn exchange<R: Request>(&self, leader: &ActiveController, request: &R) -> io::Result<R::Response> {
         // Taken out meanwhile: if the time is up in the middle, the connection is of no more use.
-        let known = self.open.take().filter(|(to, _)| *to == leader);
+        let known = self.open.take().filter(|(to, _)| to == leader);
         let mut channel = match known {
             Some((_, channel)) => channel,
             None => {
@@ -120,7 +159,61 @@ impl<S: Sys> ControllerChannel<S> {
             }
         };
         let response = channel.ask(request).await?;
-        *self.open.borrow_mut() = Some((leader, channel));
+        *self.open.borrow_mut() = Some((leader.clone(), channel));
         Ok(response)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use corelane_core::protocol::messages::EnvelopeRequest;
+
+    use super::*;
+    use crate::sys::linux::ShardOptions;
+    use crate::sys::tokio::{TokioSys, run_shards};
+
+    const HOUR_MS: u64 = 3_600_000;
+
+    fn channel(sys: &TokioSys<()>) -> ControllerChannel<TokioSys<()>> {
+        ControllerChannel::new(sys, NodeId(1), &Rc::default(), &Rc::default())
+    }
+
+    /// A controller that accepts connections and never answers.
+    fn silent(id: i32) -> (TcpListener, ActiveController) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        (listener, ActiveController { id: NodeId(id), host: "127.0.0.1".into(), port })
+    }
+
+    #[test]
+    fn the_wait_behind_other_requests_counts_as_the_time_of_a_request() {
+        let ran = run_shards(&[0], ShardOptions::default(), |sys: TokioSys<()>| async move {
+            let (channel, request) = (channel(&sys), EnvelopeRequest::default());
+            let ask = |patience_ms| channel.ask(&request, patience_ms, |response| response.error_code);
+            let Either::Second(behind) = first_of(ask(HOUR_MS), ask(10)).await else { panic!("nobody answers") };
+            assert_eq!(behind.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        });
+        ran.unwrap();
+    }
+
+    #[test]
+    fn a_request_to_a_silent_controller_is_given_up_when_another_leads() {
+        let ran = run_shards(&[0], ShardOptions::default(), |sys: TokioSys<()>| async move {
+            let (channel, request) = (channel(&sys), EnvelopeRequest::default());
+            let ((_first, former), (_second, next)) = (silent(100), silent(101));
+            channel.leader.set(Some(former.clone()));
+            let elect = async {
+                channel.leader.set(None);
+                sys.breathe().await;
+                channel.leader.set(Some(next));
+                std::future::pending::<()>().await;
+            };
+            let Either::First(tried) = first_of(channel.try_once(&request, HOUR_MS), elect).await else { panic!() };
+            let expected = format!("controller 100 at 127.0.0.1:{}: another controller leads now", former.port);
+            assert_eq!(tried.unwrap_err().to_string(), expected);
+        });
+        ran.unwrap();
     }
 }

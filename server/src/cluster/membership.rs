@@ -2,17 +2,17 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
-use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, NodeId, Offset, Uuid};
 use corelane_core::config::ClusterConfig;
-use corelane_core::limits::CONTROLLER_ANSWER_MS_MAX;
+use corelane_core::limits::{CONTROLLER_ANSWER_MS_MAX, METADATA_WARNINGS_MAX};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatResponse};
 
 use super::access::NodeAccess;
-use super::controllers::{ActiveController, ControllerChannel};
+use super::controllers::{ControllerChannel, QuorumLeader};
+use super::topic_creation::TopicCreations;
 use crate::storage::log_directories::LogDirectories;
 use crate::sys::Sys;
 use crate::task_sync::Signal;
@@ -20,7 +20,7 @@ use crate::task_sync::Signal;
 /// The cluster, as its broker's shard 0 knows it.
 pub(crate) struct Cluster<S: Sys> {
     pub(super) config: ClusterConfig,
-    pub(super) leader: Rc<RefCell<Option<ActiveController>>>,
+    pub(super) leader: Rc<QuorumLeader>,
     /// The certificates and the login for new connections to the controllers.
     pub(crate) access: Rc<RefCell<NodeAccess>>,
     /// Epoch of this broker's registration; −1 before there is one.
@@ -36,7 +36,11 @@ pub(crate) struct Cluster<S: Sys> {
     pub(super) requests: ControllerChannel<S>,
     /// For changes of in-sync replicas, which producers wait for.
     alter_partition: ControllerChannel<S>,
-    is_unreachable: Cell<bool>,
+    /// For blocks of producer ids, which new producers wait for.
+    pub(super) producer_ids: ControllerChannel<S>,
+    pub(super) creations: TopicCreations,
+    /// The reasons that were logged since the metadata log was last followed.
+    warned: RefCell<BTreeSet<String>>,
     fault: RefCell<Option<String>>,
     failed: Signal,
 }
@@ -53,7 +57,9 @@ impl<S: Sys> Cluster<S> {
             offline: RefCell::default(),
             requests: ControllerChannel::new(sys, node, &leader, &access),
             alter_partition: ControllerChannel::new(sys, node, &leader, &access),
-            is_unreachable: Cell::new(false),
+            producer_ids: ControllerChannel::new(sys, node, &leader, &access),
+            creations: TopicCreations::default(),
+            warned: RefCell::default(),
             fault: RefCell::default(),
             failed: Signal::default(),
             leader,
@@ -113,15 +119,18 @@ impl<S: Sys> Cluster<S> {
         }
     }
 
-    /// Says once that no controller answers.
-    pub(super) fn note_unreachable(&self, error: &io::Error) {
-        if !self.is_unreachable.replace(true) {
-            tracing::warn!(%error, "no controller can be reached; trying again");
+    /// Warns that the metadata log cannot be followed, once for each reason.
+    pub(super) fn note_not_followed(&self, what: &str, why: String) {
+        let mut warned = self.warned.borrow_mut();
+        if warned.len() < METADATA_WARNINGS_MAX && warned.insert(why.clone()) {
+            tracing::warn!(error = %why, "{what}; trying again");
         }
+        self.leader.trouble.replace(Some(why));
     }
 
-    pub(super) fn note_reachable(&self) {
-        if self.is_unreachable.replace(false) {
+    pub(super) fn note_followed(&self) {
+        if self.leader.trouble.take().is_some() {
+            self.warned.borrow_mut().clear();
             tracing::info!("the controllers can be reached");
         }
     }

@@ -6,11 +6,13 @@ use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use corelane_core::base::NodeId;
 use corelane_core::limits::{
-    CONTROLLER_BACKOFF_MS_MAX, CONTROLLER_BACKOFF_MS_MIN, METADATA_FETCH_TIMEOUT_MS, METADATA_FETCH_WAIT_MS,
+    CONTROLLER_BACKOFF_MS_MAX, CONTROLLER_BACKOFF_MS_MIN, LEADERLESS_WARNING_MS, METADATA_FETCH_TIMEOUT_MS,
+    METADATA_FETCH_WAIT_MS,
 };
 use corelane_core::metadata::{Followed, MetadataFollower, MetadataRequest};
-use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::{ApiKey, KafkaString};
 
 use super::access::{NodeAccess, RIGHTS};
 use super::channel::{Channel, within};
@@ -22,6 +24,9 @@ use crate::shard::{Shard, ShardSys};
 /// Where a connection leads to.
 type Address = (KafkaString, u16);
 
+const UNREACHABLE: &str = "no controller can be reached";
+const NOT_FOLLOWED: &str = "the metadata log of the cluster cannot be followed";
+
 /// Follows the log until the node stops, or until nothing can go on.
 pub(super) async fn follow<S: ShardSys>(
     shard: Rc<Shard<S>>,
@@ -29,7 +34,9 @@ pub(super) async fn follow<S: ShardSys>(
     mut follower: MetadataFollower,
     store: Rc<MetadataStore<S>>,
 ) {
-    let client_id: KafkaString = format!("raft-client-{}", shard.settings.config.node_id).into();
+    let node = shard.settings.config.node_id;
+    let client_id: KafkaString = format!("raft-client-{node}").into();
+    let mut leaderless_since = None;
     let mut channel: Option<(Address, Channel<S>)> = None;
     let mut next_bootstrap = 0;
     let mut backoff_ms = CONTROLLER_BACKOFF_MS_MIN;
@@ -42,34 +49,38 @@ pub(super) async fn follow<S: ShardSys>(
         };
         let followed = match open {
             Ok(mut open) => {
-                ask(&shard.sys, &mut open, &mut follower).await.inspect(|_| channel = Some((address, open)))
+                ask(&shard.sys, &mut open, &mut follower).await.inspect(|_| channel = Some((address.clone(), open)))
             }
             Err(error) => Err(error),
         };
-        let pauses = match followed {
-            Ok(Followed::Next) => false,
-            Ok(Followed::AskLeader(why)) => {
-                if let Some(why) = why {
-                    tracing::info!(%why, "metadata of the cluster: asking again");
+        // A controller refuses to be followed under its own id, but would register the broker.
+        if follower.leader().is_some_and(|(id, ..)| id == node) {
+            return cluster.fail(id_of_controller(node));
+        }
+        let warn = |what, why: &str| cluster.note_not_followed(what, format!("{}:{}: {why}", address.0, address.1));
+        let pauses = !matches!(followed, Ok(Followed::Next));
+        match followed {
+            Ok(Followed::Next) => {}
+            Ok(Followed::AskLeader(Some(why))) => warn(NOT_FOLLOWED, &why),
+            // That is normal at the start and during an election.
+            Ok(Followed::AskLeader(None)) => {
+                let now = shard.sys.now();
+                if leaderless_since.get_or_insert(now).plus_ms(LEADERLESS_WARNING_MS) <= now {
+                    warn(NOT_FOLLOWED, "this controller does not lead; a majority of the controllers must run");
                 }
-                // The one that was asked may be the one to ask again.
-                true
             }
             Ok(Followed::Refused(error)) => {
                 let why = format!("the controllers do not let this broker follow them ({}); {RIGHTS}", error.name());
-                cluster.note_unreachable(&io::Error::new(io::ErrorKind::PermissionDenied, why));
-                true
+                warn(NOT_FOLLOWED, &why);
             }
             Ok(Followed::Broken(why)) => return cluster.fail(why),
             Err(error) => {
-                cluster.note_unreachable(&error);
+                warn(UNREACHABLE, &error.to_string());
                 follower.forget_leader();
                 channel = None;
-                true
             }
-        };
-        *cluster.leader.borrow_mut() =
-            follower.leader().map(|(id, host, port)| ActiveController { id, host: host.clone(), port });
+        }
+        cluster.leader.set(follower.leader().map(|(id, host, port)| ActiveController { id, host: host.clone(), port }));
         if pauses {
             next_bootstrap += 1;
             shard.sys.sleep_until(shard.sys.now().plus_ms(backoff_ms)).await;
@@ -77,16 +88,28 @@ pub(super) async fn follow<S: ShardSys>(
             continue;
         }
         backoff_ms = CONTROLLER_BACKOFF_MS_MIN;
-        cluster.note_reachable();
+        leaderless_since = None;
+        cluster.note_followed();
         store.keep(&mut follower).await;
         // Nothing is shown before everything is known that the cluster knew when this broker came.
         if follower.is_caught_up() {
+            let is_start = cluster.published_end.get().0 == 0;
+            if is_start && follower.committed().1.iter().any(|voter| voter.id == node) {
+                return cluster.fail(id_of_controller(node));
+            }
             if let Some((image, delta)) = follower.publish() {
                 shard.publish(image, Arc::new(delta)).await;
             }
             cluster.note_published(follower.applied_end());
         }
     }
+}
+
+fn id_of_controller(node: NodeId) -> String {
+    format!(
+        "node.id={node} is the id of a controller of this cluster; give this broker an id that no other node has, and format \
+         its data directory again"
+    )
 }
 
 async fn connect<S: ShardSys>(
@@ -98,10 +121,15 @@ async fn connect<S: ShardSys>(
     let open = async {
         let mut channel = Channel::open(sys, host, *port, client_id.clone(), access).await?;
         channel.negotiate().await?;
+        if !channel.versions().contains_key(&(ApiKey::BrokerHeartbeat as i16)) {
+            return Err(io::Error::other(
+                "this is the listener of a broker, not of a controller; correct controller.quorum.bootstrap.servers or \
+                 controller.quorum.voters",
+            ));
+        }
         Ok(channel)
     };
-    let opened = within(sys, METADATA_FETCH_TIMEOUT_MS, open).await;
-    opened.map_err(|error| io::Error::new(error.kind(), format!("{host}:{port}: {error}")))
+    within(sys, METADATA_FETCH_TIMEOUT_MS, open).await
 }
 
 async fn ask<S: ShardSys>(sys: &S, channel: &mut Channel<S>, follower: &mut MetadataFollower) -> io::Result<Followed> {

@@ -1,6 +1,6 @@
 //! A broker among others: it registers with the controllers, follows their metadata log, and shows that it is alive.
 //!
-//! All of this runs on shard 0. A single node has none of it.
+//! All of this runs on shard 0, apart from the connections to other brokers. A single node has none of it.
 //!
 //! | state | this broker | the controllers |
 //! | --- | --- | --- |
@@ -23,7 +23,9 @@ mod heartbeats;
 pub(crate) mod membership;
 mod metadata_log;
 pub(crate) mod metadata_store;
+pub(crate) mod peer_queue;
 pub(crate) mod peers;
+mod topic_creation;
 
 use std::rc::Rc;
 

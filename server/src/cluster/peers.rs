@@ -1,77 +1,189 @@
 //! Requests to the other brokers of a cluster, apart from those that fetch replicas.
 //!
-//! Each shard has one connection to each broker that it asks, with one request on it at a time. A request that waits for its
-//! turn and its answer longer than [`PEER_ANSWER_MS_MAX`] fails, so what waits is bounded by what asks.
+//! A shard has separate connections for each broker and each kind of request, with one request in flight on each.
+//! [`peer_queue`](super::peer_queue) decides which requests are merged into one. A request fails if it is not sent within
+//! [`PEER_ANSWER_MS_MAX`], or not answered within as much again. It fails at once when the controllers fence its broker: one that
+//! has fallen silent closes no connection.
+//!
+//! Each queued request has a transaction or a producer's batch waiting for it, which bounds the queues.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::NodeId;
-use corelane_core::limits::PEER_ANSWER_MS_MAX;
+use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
+use corelane_core::limits::{PEER_ANSWER_MS_MAX, PEER_IDLE_MS_MAX};
+use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::{KafkaString, Request};
 
 use super::access::NodeAccess;
 use super::channel::{Channel, within};
+use super::peer_queue::{PeerQueue, Replicas};
+use crate::shard::{Shard, ShardSys};
 use crate::sys::Sys;
-use crate::task_sync::Mutex;
+use crate::task_sync::{Either, Signal, Slot, first_of};
 
 /// Host and port.
 pub(crate) type Address = (KafkaString, u16);
 
-/// The connections of one shard.
-pub(crate) struct Peers<S: Sys>(RefCell<BTreeMap<NodeId, Rc<Peer<S>>>>);
-
-struct Peer<S: Sys> {
-    mutex: Mutex,
-    open: RefCell<Option<(Address, Channel<S>)>>,
+/// A request of which several can be sent as one.
+pub(crate) trait Merge: Request + Default + 'static {
+    /// Adds the parts of another request, unless the response could not tell them from those that are here. An empty request
+    /// takes any.
+    fn merge(&mut self, other: &Self) -> bool;
 }
 
-impl<S: Sys> Default for Peers<S> {
+/// The response to a merged request, in which each sender finds its own part, or why there is none.
+pub(crate) type Answer<R> = Result<Rc<<R as Request>::Response>, String>;
+
+/// A request, and the slot for its answer.
+type Queued<R> = (R, Rc<Slot<Answer<R>>>);
+
+/// The connections of one shard for one kind of request.
+pub(crate) struct Peers<S: Sys, R: Merge>(RefCell<BTreeMap<NodeId, Rc<Peer<S, R>>>>);
+
+/// One registration of another broker.
+struct Peer<S: Sys, R: Merge> {
+    sys: S,
+    broker_epoch: BrokerEpoch,
+    address: Address,
+    client_id: KafkaString,
+    access: RefCell<NodeAccess>,
+    queue: RefCell<PeerQueue<Queued<R>>>,
+    /// A task is about to look at the queue.
+    is_dispatch_due: Cell<bool>,
+    /// Connections without a request, and since when. The last was used last.
+    idle: RefCell<Vec<(Monotonic, Channel<S>)>>,
+    /// The broker was fenced, or has registered anew.
+    is_gone: Cell<bool>,
+    /// One for each request in flight, raised when the broker is gone.
+    interrupts: RefCell<Vec<Rc<Signal>>>,
+}
+
+impl<S: Sys, R: Merge> Default for Peers<S, R> {
     fn default() -> Self {
         Self(RefCell::default())
     }
 }
 
-impl<S: Sys> Default for Peer<S> {
-    fn default() -> Self {
-        Self { mutex: Mutex::default(), open: RefCell::default() }
-    }
-}
-
-impl<S: Sys> Peers<S> {
-    /// Asks a broker at its address.
+impl<S: ShardSys, R: Merge> Peers<S, R> {
+    /// Asks a broker, whose answer waits for these replicas.
     ///
     /// # Errors
     /// It cannot be reached, does not serve the request, or gives no answer in time.
-    pub(crate) async fn ask<R: Request>(
-        &self,
-        sys: &S,
-        access: &NodeAccess,
-        client_id: &str,
-        id: NodeId,
-        address: Address,
-        request: &R,
-    ) -> io::Result<R::Response> {
-        let peer = Rc::clone(self.0.borrow_mut().entry(id).or_default());
-        let asked = async {
-            let _guard = peer.mutex.lock().await;
-            // Taken out meanwhile: if the time is up in the middle, the connection is of no more use.
-            let open = peer.open.take().filter(|(to, _)| *to == address);
-            let mut channel = match open {
-                Some((_, channel)) => channel,
-                None => {
-                    let client_id = KafkaString::copied(client_id);
-                    let mut channel = Channel::open(sys, &address.0, address.1, client_id, access).await?;
-                    channel.negotiate().await?;
-                    channel
-                }
-            };
-            let response = channel.ask(request).await?;
-            *peer.open.borrow_mut() = Some((address, channel));
-            Ok(response)
+    pub(crate) async fn ask(&self, shard: &Shard<S>, id: NodeId, replicas: Replicas, request: R) -> Answer<R> {
+        let peer = self.peer(shard, id).map_err(|error| error.to_string())?;
+        let answer = Rc::new(Slot::default());
+        peer.queue.borrow_mut().push(replicas, shard.sys.now(), (request, Rc::clone(&answer)));
+        peer.dispatch_soon();
+        answer.take().await
+    }
+
+    fn peer(&self, shard: &Shard<S>, id: NodeId) -> io::Result<Rc<Peer<S, R>>> {
+        let (address, catalog) = (shard.inter_broker_address(id)?, shard.catalog());
+        let mut peers = self.0.borrow_mut();
+        let peer = peers.entry(id).or_insert_with(|| {
+            Rc::new(Peer {
+                sys: shard.sys.clone(),
+                broker_epoch: catalog.image.broker(id).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch),
+                address,
+                client_id: format!("broker-{}", shard.settings.config.node_id).into(),
+                access: RefCell::new(catalog.access.brokers.clone()),
+                queue: RefCell::default(),
+                is_dispatch_due: Cell::new(false),
+                idle: RefCell::default(),
+                is_gone: Cell::new(false),
+                interrupts: RefCell::default(),
+            })
+        });
+        // Certificates may have been renewed.
+        peer.access.replace(catalog.access.brokers.clone());
+        Ok(Rc::clone(peer))
+    }
+
+    /// Gives up the connections and requests to brokers that are fenced, or have registered anew.
+    pub(crate) fn metadata_changed(&self, image: &MetadataImage) {
+        self.0.borrow_mut().retain(|id, peer| {
+            let stays = image.broker(*id).is_some_and(|it| !it.fenced && it.broker_epoch == peer.broker_epoch);
+            if !stays {
+                peer.is_gone.set(true);
+                peer.interrupts.borrow().iter().for_each(|interrupt| interrupt.raise());
+            }
+            stays
+        });
+    }
+}
+
+impl<S: Sys, R: Merge> Peer<S, R> {
+    /// Sends what may be sent, after the shard's other tasks have had their turn: a Produce asks about many partitions at once.
+    fn dispatch_soon(self: &Rc<Self>) {
+        if self.is_dispatch_due.replace(true) {
+            return;
+        }
+        let this = Rc::clone(self);
+        self.sys.spawn("requests to a broker", async move {
+            this.sys.breathe().await;
+            this.is_dispatch_due.set(false);
+            this.dispatch();
+        });
+    }
+
+    fn dispatch(self: &Rc<Self>) {
+        let overdue = self.queue.borrow_mut().take_overdue(self.sys.now());
+        for (_, answer) in overdue {
+            answer.fill(Err(self.failure("earlier requests are not answered")));
+        }
+        loop {
+            let mut merged = R::default();
+            let next = self.queue.borrow_mut().next_batch(|(request, _)| merged.merge(request));
+            let Some((replicas, batch)) = next else { return };
+            let this = Rc::clone(self);
+            self.sys.spawn("request to a broker", async move {
+                let answered = this.send(&merged).await.map(Rc::new).map_err(|error| this.failure(error));
+                this.queue.borrow_mut().finished(&replicas);
+                batch.into_iter().for_each(|(_, answer)| answer.fill(answered.clone()));
+                this.dispatch_soon();
+            });
+        }
+    }
+
+    async fn send(&self, request: &R) -> io::Result<R::Response> {
+        let gone = || io::Error::other("the broker is fenced, or has registered anew");
+        if self.is_gone.get() {
+            return Err(gone());
+        }
+        let interrupt = Rc::new(Signal::default());
+        self.interrupts.borrow_mut().push(Rc::clone(&interrupt));
+        let answered = first_of(within(&self.sys, PEER_ANSWER_MS_MAX, self.exchange(request)), interrupt.next()).await;
+        self.interrupts.borrow_mut().retain(|other| !Rc::ptr_eq(other, &interrupt));
+        match answered {
+            // The cause of a failure has probably broken the other connections too.
+            Either::First(answered) => answered.inspect_err(|_| self.idle.borrow_mut().clear()),
+            Either::Second(()) => Err(gone()),
+        }
+    }
+
+    /// A connection is kept only after an answer. Otherwise a late answer might come on it.
+    async fn exchange(&self, request: &R) -> io::Result<R::Response> {
+        let now = self.sys.now();
+        self.idle.borrow_mut().retain(|(since, _)| since.plus_ms(PEER_IDLE_MS_MAX) > now);
+        let idle = self.idle.borrow_mut().pop();
+        let mut channel = match idle {
+            Some((_, channel)) => channel,
+            None => {
+                let ((host, port), access) = (&self.address, self.access.borrow().clone());
+                let mut channel = Channel::open(&self.sys, host, *port, self.client_id.clone(), &access).await?;
+                channel.negotiate().await?;
+                channel
+            }
         };
-        within(sys, PEER_ANSWER_MS_MAX, asked).await
+        let response = channel.ask(request).await?;
+        self.idle.borrow_mut().push((self.sys.now(), channel));
+        Ok(response)
+    }
+
+    fn failure(&self, cause: impl std::fmt::Display) -> String {
+        format!("{}:{}: {cause}", self.address.0, self.address.1)
     }
 }

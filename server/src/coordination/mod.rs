@@ -30,7 +30,10 @@ use std::rc::{Rc, Weak};
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex, ProducerId};
 use corelane_core::coordinator::{Append, AppendId, Now, RequestId};
 use corelane_core::fetch_session::Wanted;
-use corelane_core::limits::{COORDINATOR_ANSWER_MS_MAX, COORDINATOR_LOAD_BYTES, RELOCATION_LOOK_MS, TASK_BUDGET_US};
+use corelane_core::limits::{
+    COORDINATOR_ANSWER_MS_MAX, COORDINATOR_LOAD_BYTES, COORDINATOR_LOOK_MS, RELOCATION_LOOK_MS, TASK_BUDGET_US,
+};
+use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::question::Question;
 use corelane_core::record::{Batch, ValidBatch};
@@ -40,7 +43,7 @@ use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::storage::append::Incoming;
 use crate::storage::read::{self, ReadItem};
-use crate::storage::{PartitionLog, State};
+use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::task_sync::{Either, Signal, Slot, first_of};
 
 /// What decides for one partition of an internal topic: the machine of its groups, or of its transactions.
@@ -129,7 +132,7 @@ pub(crate) enum Step<A, O> {
 
 /// What a coordinator does at the moment.
 enum Stage<M> {
-    /// Its log is being read.
+    /// Its log is being read, or cannot be read yet.
     Loading,
     /// It serves.
     Serving(Box<M>),
@@ -172,10 +175,11 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     }
 
     async fn run(self: Rc<Self>, settings: M::Settings) {
-        while self.shard.upgrade().is_some_and(|shard| !shard.catalog().start.is_in_place())
-            && matches!(*self.stage.borrow(), Stage::Loading)
-        {
-            self.sys.sleep_until(self.sys.now().plus_ms(RELOCATION_LOOK_MS)).await;
+        while let Some(pause_ms) = self.pause_before_load_ms() {
+            self.sys.sleep_until(self.sys.now().plus_ms(pause_ms)).await;
+            if !matches!(*self.stage.borrow(), Stage::Loading) {
+                return;
+            }
         }
         let loaded = self.load(settings).await;
         if !matches!(*self.stage.borrow(), Stage::Loading) {
@@ -199,6 +203,16 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             }
         }
         self.keep_time().await;
+    }
+
+    /// How long to wait before the next look, if the log cannot be read yet.
+    fn pause_before_load_ms(&self) -> Option<u64> {
+        let shard = self.shard.upgrade()?;
+        if !shard.catalog().start.is_in_place() {
+            return Some(RELOCATION_LOOK_MS);
+        }
+        // It reads up to the high watermark, and must find all that the last coordinator has promised.
+        shard.awaits_followers(self.log.key).then_some(COORDINATOR_LOOK_MS)
     }
 
     /// Reads the log from its start to the high watermark, also what comes there meanwhile: markers do.
@@ -262,7 +276,8 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
 
     /// A producer id that nobody has, if there is one at hand.
     fn fresh_id(&self) -> Option<ProducerId> {
-        self.shard.upgrade()?.producer_ids.take()
+        let shard = self.shard.upgrade()?;
+        shard.producer_ids.take(&shard)
     }
 
     /// Asks the coordinator, and resolves with its answer: for some requests after minutes.
@@ -426,6 +441,16 @@ impl<S: ShardSys, M: Machine<S>> Coordinators<S, M> {
     /// All of them.
     pub(crate) fn all(&self) -> Vec<Rc<Coordinator<S, M>>> {
         self.0.borrow().values().cloned().collect()
+    }
+
+    /// Whether each partition of `topic` that this shard leads has its coordinator. Requests see an election before the
+    /// partition's log has taken it over.
+    pub(crate) fn are_all_started(&self, shard: &Shard<S>, topic: &str) -> bool {
+        let catalog = shard.catalog();
+        let Some(topic) = catalog.topic_by_name(topic).filter(|_| shard.is_in_cluster()) else { return true };
+        let keys = topic.image.partitions().map(|(index, _)| PartitionKey { topic: topic.image.id, index });
+        let mut here = keys.filter(|key| shard.owner_of(*key) == shard.sys.shard());
+        here.all(|key| matches!(catalog.leadership(key), Leadership::Theirs(_)) || self.get(key.index).is_some())
     }
 
     /// Has a partition coordinate, unless it does.

@@ -9,10 +9,9 @@
 //! which it sends its batch again. Asking twice changes nothing.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::NodeId;
+use corelane_core::base::{NodeId, ProducerId};
 use corelane_core::coordinator::Claim;
 use corelane_core::limits::CLAIM_RETRY_MS;
 use corelane_core::protocol::messages::add_partitions_to_txn_request::{
@@ -22,24 +21,26 @@ use corelane_core::protocol::messages::write_txn_markers_request::{WritableTxnMa
 use corelane_core::protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
-use corelane_core::protocol::{ErrorCode, KafkaString, Request};
+use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::transaction::{Mark, TRANSACTION_TOPIC_NAME, TopicPartition, TransactionCoordinator};
 
 use super::Coordinator;
 use super::transactions::marked;
+use crate::cluster::peer_queue::Replicas;
+use crate::cluster::peers::Merge;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     /// Has another broker write the markers of partitions that it leads, and tells the machine of each.
-    pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, mark: Mark) {
+    pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: Mark) {
         let Some(shard) = self.shard.upgrade() else { return };
-        let answered = shard.ask_broker(leader, &markers_request(&mark)).await;
+        let answered = shard.marker_peers.ask(&shard, leader, replicas, markers_request(&mark)).await;
         let response = answered.unwrap_or_else(|error| {
             tracing::debug!(%leader, %error, "markers were not written; trying again");
-            WriteTxnMarkersResponse::default()
+            Rc::default()
         });
-        let results = marker_results(&response);
+        let results = marker_results(&response, mark.producer.id);
         self.note_marked(
             &mark.transactional_id,
             mark.partitions.into_iter().map(|partition| {
@@ -74,33 +75,42 @@ fn markers_request(mark: &Mark) -> WriteTxnMarkersRequest {
     }
 }
 
-/// The error codes of an answer, by topic and partition.
-fn marker_results(response: &WriteTxnMarkersResponse) -> BTreeMap<(&str, i32), ErrorCode> {
-    let topics = response.markers.iter().flat_map(|marker| &marker.topics);
+impl Merge for WriteTxnMarkersRequest {
+    /// The response names only the producer of each marker.
+    fn merge(&mut self, other: &Self) -> bool {
+        let is_here = |new: &WritableTxnMarker| self.markers.iter().any(|marker| marker.producer_id == new.producer_id);
+        let fits = !other.markers.iter().any(is_here);
+        if fits {
+            self.markers.extend_from_slice(&other.markers);
+        }
+        fits
+    }
+}
+
+/// The error codes for the markers of one producer, by topic and partition.
+fn marker_results(response: &WriteTxnMarkersResponse, producer: ProducerId) -> BTreeMap<(&str, i32), ErrorCode> {
+    let markers = response.markers.iter().filter(|marker| marker.producer_id == producer.0);
+    let topics = markers.flat_map(|marker| &marker.topics);
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |partition| (&*topic.name, partition)));
     partitions.map(|(name, partition)| ((name, partition.partition_index), partition.error_code)).collect()
 }
 
 impl<S: ShardSys> Shard<S> {
-    /// Asks another broker.
-    async fn ask_broker<R: Request>(&self, id: NodeId, request: &R) -> io::Result<R::Response> {
-        let address = self.inter_broker_address(id)?;
-        let client_id = format!("broker-{}", self.settings.config.node_id);
-        let access = self.catalog().access.brokers.clone();
-        self.peers.ask(&self.sys, &access, &client_id, id, address, request).await
-    }
-
-    /// The broker that leads a partition, if it is not this one.
-    pub(super) fn other_leader(&self, key: PartitionKey) -> Option<NodeId> {
+    /// The broker that leads a partition, if it is not this one, and the replicas that a write there waits for.
+    pub(super) fn other_leader(&self, key: PartitionKey) -> Option<(NodeId, Replicas)> {
         if !self.is_in_cluster() {
             return None;
         }
-        let leader = self.catalog().topic_by_id(key.topic)?.image.partition(key.index)?.leader?;
-        (leader != self.settings.config.node_id).then_some(leader)
+        let catalog = self.catalog();
+        let partition = catalog.topic_by_id(key.topic)?.image.partition(key.index)?;
+        let leader = partition.leader.filter(|leader| *leader != self.settings.config.node_id)?;
+        let mut replicas = partition.isr.to_vec();
+        replicas.sort_unstable();
+        Some((leader, replicas))
     }
 
-    /// The broker that coordinates a transactional id, if it is not this one.
-    pub(super) fn other_transaction_coordinator(&self, transactional_id: &str) -> Option<NodeId> {
+    /// The same for the partition that coordinates a transactional id.
+    pub(super) fn other_transaction_coordinator(&self, transactional_id: &str) -> Option<(NodeId, Replicas)> {
         let (index, _) = self.transaction_coordinator(transactional_id)?;
         let topic = self.catalog().topic_by_name(TRANSACTION_TOPIC_NAME)?.image.id;
         self.other_leader(PartitionKey { topic, index })
@@ -109,21 +119,23 @@ impl<S: ShardSys> Shard<S> {
     /// Asks another broker whether a partition takes part in a transaction, or has it take part.
     pub(super) async fn claim_elsewhere(
         &self,
-        coordinator: NodeId,
+        (coordinator, replicas): (NodeId, Replicas),
         claim: &Claim,
         partition: &TopicPartition,
     ) -> Result<(), ErrorCode> {
-        let request = claim_request(claim, partition);
+        // A verification is answered from memory. An addition is written to the coordinator's log first.
+        let replicas = if claim.adds { replicas } else { Replicas::new() };
         let patience_ms = if claim.adds { self.catalog().broker.claim_patience_ms() } else { 0 };
         let give_up = self.sys.now().plus_ms(patience_ms);
         loop {
-            let answered = self.ask_broker(coordinator, &request).await;
+            let answered =
+                self.claim_peers.ask(self, coordinator, replicas.clone(), claim_request(claim, partition)).await;
             let code = answered.as_ref().map_or_else(
                 |error| {
                     tracing::debug!(%coordinator, %error, "the coordinator of a transaction does not answer");
                     ErrorCode::COORDINATOR_NOT_AVAILABLE
                 },
-                claim_result,
+                |response| claim_result(response, claim, partition),
             );
             let retry_at = self.sys.now().plus_ms(CLAIM_RETRY_MS);
             match code {
@@ -150,12 +162,44 @@ fn claim_request(claim: &Claim, partition: &TopicPartition) -> AddPartitionsToTx
     }
 }
 
-/// The answer on the only partition that was asked about.
-fn claim_result(response: &AddPartitionsToTxnResponse) -> ErrorCode {
+impl Merge for AddPartitionsToTxnRequest {
+    /// A request may name each transactional id once, and each topic once under it.
+    fn merge(&mut self, other: &Self) -> bool {
+        let [new] = other.transactions.as_slice() else { unreachable!("a claim is about one transaction") };
+        let Some(known) = self.transactions.iter_mut().find(|it| it.transactional_id == new.transactional_id) else {
+            self.transactions.push(new.clone());
+            return true;
+        };
+        let question = |it: &AddPartitionsToTxnTransaction| (it.producer_id, it.producer_epoch, it.verify_only);
+        if question(known) != question(new) {
+            return false;
+        }
+        for topic in &new.topics {
+            match known.topics.iter_mut().find(|known| known.name == topic.name) {
+                Some(known) => {
+                    known.partitions.extend(&topic.partitions);
+                    known.partitions.sort_unstable();
+                    known.partitions.dedup();
+                }
+                None => known.topics.push(topic.clone()),
+            }
+        }
+        true
+    }
+}
+
+/// The part of a response that answers one claim.
+fn claim_result(response: &AddPartitionsToTxnResponse, claim: &Claim, partition: &TopicPartition) -> ErrorCode {
     if !response.error_code.is_none() {
         return response.error_code;
     }
-    let topics = response.results_by_transaction.iter().flat_map(|transaction| &transaction.topic_results);
+    let transactions =
+        response.results_by_transaction.iter().filter(|it| it.transactional_id == claim.transactional_id);
+    let topics = transactions.flat_map(|it| &it.topic_results).filter(|topic| topic.name == partition.topic);
     let mut partitions = topics.flat_map(|topic| &topic.results_by_partition);
-    partitions.next().map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |partition| partition.partition_error_code)
+    match partitions.find(|it| it.partition_index == partition.index.0).map(|it| it.partition_error_code) {
+        // The coordinator does not know another partition of the same request yet. The producer tries again.
+        Some(ErrorCode::OPERATION_NOT_ATTEMPTED) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        code => code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR),
+    }
 }

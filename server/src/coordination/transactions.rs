@@ -16,13 +16,14 @@ use corelane_core::transaction::{
 };
 
 use super::{Coordinator, Machine, Step};
+use crate::cluster::peer_queue::Replicas;
 use crate::metadata::catalog::Topic;
 use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::shard::calls::{Transaction, TransactionCall, WriteMarkers};
 use crate::storage::PartitionKey;
 use crate::storage::append::MarkerItem;
-use crate::task_sync::all_of;
+use crate::task_sync::{Either, all_of, first_of};
 
 impl<S: ShardSys> Machine<S> for TransactionCoordinator {
     const KIND: &'static str = "transactions";
@@ -113,7 +114,7 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
         let Mark { transactional_id, producer, committed, coordinator_epoch, version, partitions } = mark.clone();
         let catalog = shard.catalog();
         let mut gone = Vec::new();
-        let mut elsewhere: BTreeMap<NodeId, BTreeSet<TopicPartition>> = BTreeMap::new();
+        let mut elsewhere: BTreeMap<(NodeId, Replicas), BTreeSet<TopicPartition>> = BTreeMap::new();
         let mut by_owner: BTreeMap<ShardId, (Vec<TopicPartition>, Vec<MarkerItem>)> = BTreeMap::new();
         for partition in partitions {
             let topic = catalog.topic_by_name(&partition.topic).map(|topic| topic.image.id);
@@ -137,16 +138,16 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
             names.push(partition);
             items.push(item);
         }
-        // On their own, so that a broker that does not answer holds up no other.
-        for (leader, partitions) in elsewhere {
+        // On their own, so that a slow leader or follower holds up only its own partitions.
+        for ((leader, replicas), partitions) in elsewhere {
             let mark = Mark { partitions, ..mark.clone() };
-            self.sys.spawn("markers of another broker", Rc::clone(&self).mark_elsewhere(leader, mark));
+            self.sys.spawn("markers of another broker", Rc::clone(&self).mark_elsewhere(leader, replicas, mark));
         }
         let asked = by_owner.into_iter().map(|(owner, (names, items))| {
             let shard = Rc::clone(&shard);
             async move {
                 // Boxed: a shard that asks itself does so from within a call.
-                let results = Box::pin(shard.ask(owner, WriteMarkers(items))).await;
+                let results = Box::pin(shard.ask(owner, WriteMarkers(items, None))).await;
                 names.into_iter().zip(results).collect::<Vec<_>>()
             }
         });
@@ -169,25 +170,43 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
 
 /// What a shard does for transactions.
 impl<S: ShardSys> Shard<S> {
-    /// Ends transactions in partitions. Committed offsets count before this is answered.
-    pub(crate) async fn write_markers(&self, items: Vec<MarkerItem>) -> Vec<Result<(), ErrorCode>> {
-        let now = self.sys.wall();
+    /// Ends transactions in partitions. Committed offsets count before this is answered. A marker that is not on all replicas
+    /// by the deadline gets REQUEST_TIMED_OUT, and stays on its way.
+    pub(crate) async fn write_markers(
+        self: &Rc<Self>,
+        items: Vec<MarkerItem>,
+        deadline: Option<Monotonic>,
+    ) -> Vec<Result<(), ErrorCode>> {
         let written = items.into_iter().map(|item| {
-            let log = self.partitions.served(item.partition);
-            let appended = log.and_then(|log| match item.incoming(now) {
-                Ok(incoming) => Ok((log.append(incoming), log.topic == OFFSETS_TOPIC_NAME)),
-                Err(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
-            });
+            let mut written = Box::pin(self.write_marker(item));
             async move {
-                let (appended, is_of_groups) = appended?;
-                let appended = appended.await.map_err(|error| error.code)?;
-                if let Some(coordinator) = self.groups.get(item.partition.index).filter(|_| is_of_groups) {
-                    coordinator.transaction_ended(item.producer, item.marker.committed, appended.base_offset);
+                let Some(deadline) = deadline else { return written.await };
+                if let Either::First(result) = first_of(written.as_mut(), self.sys.sleep_until(deadline)).await {
+                    return result;
                 }
-                Ok(())
+                // The coordinator of groups must still hear of it.
+                self.sys.spawn("late marker", async move { written.await.unwrap_or_default() });
+                Err(ErrorCode::REQUEST_TIMED_OUT)
             }
         });
         all_of(written.collect()).await
+    }
+
+    /// The marker takes its place in the partition's queue with this call.
+    fn write_marker(self: &Rc<Self>, item: MarkerItem) -> impl Future<Output = Result<(), ErrorCode>> + use<S> {
+        let appended = self.partitions.served(item.partition).and_then(|log| match item.incoming(self.sys.wall()) {
+            Ok(incoming) => Ok((log.append(incoming), log.topic == OFFSETS_TOPIC_NAME)),
+            Err(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
+        });
+        let this = Rc::clone(self);
+        async move {
+            let (appended, is_of_groups) = appended?;
+            let appended = appended.await.map_err(|error| error.code)?;
+            if let Some(coordinator) = this.groups.get(item.partition.index).filter(|_| is_of_groups) {
+                coordinator.transaction_ended(item.producer, item.marker.committed, appended.base_offset);
+            }
+            Ok(())
+        }
     }
 
     /// Asks the coordinator of a transactional id, wherever it is.

@@ -186,8 +186,8 @@ calls! { <File>
     EpochEnds(Vec<EpochEndItem>) -> Vec<EpochEndResult>;
     /// Moves the starts of logs forward, on all replicas. For each item the first offset that is left.
     DeleteRecords(Vec<DeleteRecordsItem>) -> Vec<Result<Offset, ErrorCode>>;
-    /// Writes markers that end transactions. One result for each.
-    WriteMarkers(Vec<MarkerItem>) -> Vec<Result<(), ErrorCode>>;
+    /// Writes markers that end transactions. One result for each, by the deadline if there is one.
+    WriteMarkers(Vec<MarkerItem>, Option<Monotonic>) -> Vec<Result<(), ErrorCode>>;
     /// Lists the active producers of partitions; `None` for a partition that is not here.
     Producers(Vec<PartitionKey>) -> Vec<Option<Vec<ActiveProducer>>>;
 

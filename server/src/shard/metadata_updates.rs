@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use corelane_core::base::Offset;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
-use corelane_core::limits::{COORDINATOR_LOOK_MS, LOGS_AT_ONCE_MAX};
+use corelane_core::limits::LOGS_AT_ONCE_MAX;
 use corelane_core::log::PreviousRun;
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 use corelane_core::partition::Leadership;
@@ -86,6 +86,12 @@ impl<S: ShardSys> Shard<S> {
         *self.catalog.borrow_mut() = Arc::clone(&catalog);
         self.connection_limits_changed(&catalog);
         if self.is_in_cluster() {
+            self.marker_peers.metadata_changed(&metadata);
+            self.claim_peers.metadata_changed(&metadata);
+            if catalog.is_registered() && metadata.broker(self.settings.config.node_id).is_some_and(|it| !it.fenced) {
+                // New producers then get their ids even if the controllers go away.
+                self.producer_ids.fetch_ahead(self);
+            }
             // Requests see the new leaders first: they are refused here until the logs have followed.
             for part in roles.chunks(LOGS_AT_ONCE_MAX) {
                 all_of(part.iter().map(|(key, topic)| self.take_role(&catalog, *key, topic)).collect()).await;
@@ -189,7 +195,10 @@ impl<S: ShardSys> Shard<S> {
         match leadership {
             Leadership::Ours(_) => {
                 self.lead(&log, partition);
-                self.coordinate(&log, topic);
+                let is_led = matches!(log.machine.borrow().leadership(), Leadership::Ours(_));
+                if is_led && !self.stopping.get() {
+                    self.start_coordinators(&[(key, Arc::clone(topic))]);
+                }
             }
             Leadership::Theirs(epoch) => {
                 self.leading.resign(key);
@@ -216,30 +225,6 @@ impl<S: ShardSys> Shard<S> {
             let catalog = this.catalog();
             if let Some(topic) = catalog.topic_by_id(log.key.topic).filter(|_| !this.stopping.get()) {
                 this.take_role(&catalog, log.key, topic).await;
-            }
-        });
-    }
-
-    /// Has a partition that is led here coordinate, if it is of an internal topic and does not yet.
-    fn coordinate(self: &Rc<Self>, log: &Rc<PartitionLog<S>>, topic: &Arc<Topic>) {
-        let is_coordinating = match log.topic.as_str() {
-            OFFSETS_TOPIC_NAME => self.groups.get(log.key.index).is_some(),
-            TRANSACTION_TOPIC_NAME => self.transactions.get(log.key.index).is_some(),
-            _ => return,
-        };
-        if is_coordinating {
-            return;
-        }
-        // A coordinator reads up to the high watermark, and must find all that the last one has promised.
-        let (this, key, topic, epoch) =
-            (Rc::clone(self), log.key, Arc::clone(topic), log.machine.borrow().leader_epoch());
-        self.sys.spawn("coordinator waits", async move {
-            while this.awaits_followers(key) && !this.stopping.get() {
-                this.sys.sleep_until(this.sys.now().plus_ms(COORDINATOR_LOOK_MS)).await;
-            }
-            let leadership = this.partitions.get(key).map(|log| log.machine.borrow().leadership());
-            if leadership == Some(Leadership::Ours(epoch)) && !this.stopping.get() {
-                this.start_coordinators(&[(key, topic)]);
             }
         });
     }

@@ -20,6 +20,7 @@ use corelane_core::base::{PartitionIndex, ShardId};
 use corelane_core::coordinator::coordinator_partition;
 use corelane_core::fetch_session::SessionCache;
 use corelane_core::group::GroupCoordinator;
+use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, WriteTxnMarkersRequest};
 use corelane_core::telemetry::TelemetryClients;
 use corelane_core::transaction::TransactionCoordinator;
 
@@ -105,8 +106,10 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) controller: RefCell<Option<Rc<Controller<S>>>>,
     /// The other nodes, if this one is a broker of a cluster; on shard 0 only.
     pub(crate) cluster: RefCell<Option<Rc<Cluster<S>>>>,
-    /// Connections to the other brokers.
-    pub(crate) peers: Peers<S>,
+    /// Connections on which other brokers are asked to write markers.
+    pub(crate) marker_peers: Peers<S, WriteTxnMarkersRequest>,
+    /// Connections on which other brokers are asked whether partitions take part in transactions.
+    pub(crate) claim_peers: Peers<S, AddPartitionsToTxnRequest>,
     /// What this shard knows of the followers of its partitions.
     pub(crate) leading: Leading,
     /// The brokers that lead its other partitions.
@@ -160,7 +163,8 @@ impl<S: ShardSys> Shard<S> {
             transactions: Coordinators::default(),
             controller: RefCell::default(),
             cluster: RefCell::default(),
-            peers: Peers::default(),
+            marker_peers: Peers::default(),
+            claim_peers: Peers::default(),
             leading: Leading::default(),
             following: Following::default(),
             producer_ids: ProducerIds::default(),

@@ -1,51 +1,87 @@
-//! The producer ids that a shard may hand out to idempotent producers.
+//! The producer ids that a shard may hand out.
+//!
+//! A block is recorded in the metadata log before its first id leaves. The next one is fetched in the background before the
+//! current one is used up, so requests seldom wait for it.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use corelane_core::base::ProducerId;
+use corelane_core::base::{Monotonic, ProducerId};
+use corelane_core::limits::{CONTROLLER_WAIT_MS_MAX, PRODUCER_IDS_LOW};
 use corelane_core::metadata::ProducerIdBlock;
 
 use super::calls::AllocateProducerIds;
 use super::topology::CONTROLLER_SHARD;
 use super::{Shard, ShardSys};
-use crate::task_sync::Mutex;
+use crate::task_sync::{Either, Signal, first_of};
 
-/// A block of producer ids that belong to one shard.
+/// The blocks of producer ids that belong to one shard.
 #[derive(Default)]
 pub(crate) struct ProducerIds {
-    block: RefCell<ProducerIdBlock>,
-    /// One task at a time fetches the next block.
-    fetching: Mutex,
+    current: RefCell<ProducerIdBlock>,
+    next: RefCell<ProducerIdBlock>,
+    /// When the fetch in progress began.
+    fetching_since: Cell<Option<Monotonic>>,
+    /// Raised when a fetch has ended.
+    fetched: Signal,
 }
 
 impl ProducerIds {
-    /// The next id, if there is one at hand.
-    pub(crate) fn take(&self) -> Option<ProducerId> {
-        self.block.borrow_mut().take()
+    /// An id that nobody has, if there is one at hand.
+    pub(crate) fn take<S: ShardSys>(&self, shard: &Rc<Shard<S>>) -> Option<ProducerId> {
+        if self.current.borrow().is_empty() {
+            self.current.swap(&self.next);
+        }
+        let id = self.current.borrow_mut().take();
+        self.fetch_ahead(shard);
+        id
     }
 
-    /// Makes sure that an id is at hand, unless no block can be had. A block is recorded in the metadata log before its first
-    /// id leaves.
-    pub(crate) async fn fetch<S: ShardSys>(&self, shard: &Rc<Shard<S>>) {
-        if !self.block.borrow().is_empty() {
-            return;
-        }
-        // Two requests may find the block used up at once: the second waits here for the block that the first one fetches.
-        let _guard = self.fetching.lock().await;
-        if !self.block.borrow().is_empty() {
-            return;
-        }
-        // Boxed: shard 0 asks itself.
-        match Box::pin(shard.ask(CONTROLLER_SHARD, AllocateProducerIds)).await {
-            Ok(block) => *self.block.borrow_mut() = block,
-            Err(error) => tracing::error!(%error, "no block of producer ids"),
-        }
-    }
-
-    /// An id that nobody has.
+    /// The same after [`await_block`](Self::await_block).
     pub(crate) async fn next<S: ShardSys>(&self, shard: &Rc<Shard<S>>) -> Option<ProducerId> {
-        self.fetch(shard).await;
-        self.take()
+        self.await_block(shard).await;
+        self.take(shard)
     }
+
+    /// Waits until an id is at hand, or the fetch has failed. In a cluster the controllers may be away, so nobody waits for a
+    /// fetch that is older than [`CONTROLLER_WAIT_MS_MAX`].
+    pub(crate) async fn await_block<S: ShardSys>(&self, shard: &Rc<Shard<S>>) {
+        self.fetch_ahead(shard);
+        while let Some(since) = self.fetching_since.get().filter(|_| self.left() == 0) {
+            let deadline = since.plus_ms(CONTROLLER_WAIT_MS_MAX);
+            if !shard.is_in_cluster() {
+                self.fetched.next().await;
+            } else if shard.sys.now() >= deadline
+                || matches!(first_of(self.fetched.next(), shard.sys.sleep_until(deadline)).await, Either::Second(()))
+            {
+                return;
+            }
+        }
+    }
+
+    /// Begins to fetch the next block if few ids are left.
+    pub(crate) fn fetch_ahead<S: ShardSys>(&self, shard: &Rc<Shard<S>>) {
+        let is_low = self.left() <= PRODUCER_IDS_LOW && self.next.borrow().is_empty();
+        if !is_low || self.fetching_since.get().is_some() || shard.stopping.get() {
+            return;
+        }
+        self.fetching_since.set(Some(shard.sys.now()));
+        shard.sys.spawn("producer ids", fetch(Rc::clone(shard)));
+    }
+
+    fn left(&self) -> i64 {
+        self.current.borrow().left() + self.next.borrow().left()
+    }
+}
+
+async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>) {
+    // A coordinator may have started this in the middle of a step.
+    shard.sys.breathe().await;
+    let ids = &shard.producer_ids;
+    match shard.ask(CONTROLLER_SHARD, AllocateProducerIds).await {
+        Ok(block) => *ids.next.borrow_mut() = block,
+        Err(error) => tracing::warn!(%error, "no block of producer ids"),
+    }
+    ids.fetching_since.set(None);
+    ids.fetched.raise();
 }

@@ -93,7 +93,7 @@ impl<S: ShardSys> Serve<S> for DeleteRecords {
 
 impl<S: ShardSys> Serve<S> for WriteMarkers {
     async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<Result<(), ErrorCode>> {
-        shard.write_markers(self.0).await
+        shard.write_markers(self.0, self.1).await
     }
 }
 
@@ -118,6 +118,10 @@ impl<S: ShardSys> Serve<S> for ListGroups {
         let Self(context, asked) = self;
         let coordinators = shard.groups.all();
         let mut lists = Vec::with_capacity(coordinators.len());
+        if !shard.groups.are_all_started(shard, group::OFFSETS_TOPIC_NAME) {
+            lists
+                .push(ListGroupsResponse { error_code: ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, ..Default::default() });
+        }
         for coordinator in coordinators {
             let filters = group::ListGroups { states: asked.states_filter.clone(), types: asked.types_filter.clone() };
             lists.push(coordinator.ask_typed(&context, filters).await);
@@ -131,8 +135,11 @@ impl<S: ShardSys> Serve<S> for Transaction {
         let TransactionCall { partition, request } = *self.0;
         Box::new(match shard.transactions.get(partition) {
             Some(coordinator) => {
-                // The coordinator takes an id where it needs one, and cannot wait.
-                shard.producer_ids.fetch(shard).await;
+                // The coordinator cannot wait for an id. Other requests need one only when an epoch runs out, and are
+                // repeated then.
+                if matches!(request, transaction::Request::InitProducerId(_)) {
+                    shard.producer_ids.await_block(shard).await;
+                }
                 coordinator.ask(&(), request).await
             }
             None => request.refuse(ErrorCode::NOT_COORDINATOR),
@@ -142,6 +149,9 @@ impl<S: ShardSys> Serve<S> for Transaction {
 
 impl<S: ShardSys> Serve<S> for ListTransactions {
     async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Result<Vec<TransactionState>, ErrorCode> {
+        if !shard.transactions.are_all_started(shard, transaction::TRANSACTION_TOPIC_NAME) {
+            return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
         let mut listed = Vec::new();
         for coordinator in shard.transactions.all() {
             listed.extend(coordinator.ask_typed(&(), self.0.clone()).await?);

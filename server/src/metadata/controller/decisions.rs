@@ -39,7 +39,7 @@ pub(super) trait Change<S: ShardSys> {
 
     /// Has the controllers of the cluster make the change. What is missing here goes on to them as clients have asked for it,
     /// and never gets here.
-    async fn ask_controllers(&self, _: &Cluster<S>, _: &Shard<S>) -> Changed<Self::Outcome> {
+    async fn ask_controllers(&self, _: &Rc<Cluster<S>>, _: &Shard<S>) -> Changed<Self::Outcome> {
         Err("the controllers of the cluster decide on this".to_owned())
     }
 }
@@ -122,8 +122,8 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
         decided(metadata::auto_create_topics(image, &wanted, defaults, &validate, &mut || shard.random_bits()))
     }
 
-    async fn ask_controllers(&self, cluster: &Cluster<S>, shard: &Shard<S>) -> Changed<Self::Outcome> {
-        cluster.create_topics(shard, &self.0).await
+    async fn ask_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
+        Ok(cluster.create_topics(shard, &self.0).await)
     }
 }
 
@@ -148,11 +148,11 @@ impl<S: ShardSys> Change<S> for CreateInternalTopic {
         }
     }
 
-    async fn ask_controllers(&self, cluster: &Cluster<S>, shard: &Shard<S>) -> Changed<()> {
+    async fn ask_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<()> {
         if shard.catalog().topic_by_name(self.0).is_some() {
             return Ok(());
         }
-        let answers = cluster.create_topics(shard, &[self.0.to_owned()]).await?;
+        let answers = cluster.create_topics(shard, &[self.0.to_owned()]).await;
         match answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
             Some(refusal) => Err(refusal.message),
             None => Ok(()),
@@ -206,10 +206,6 @@ impl<S: ShardSys> Change<S> for AlterConfigs {
         let wanted: Vec<_> = wanted.collect();
         decided(metadata::alter_configs(image, &wanted, request.validate_only, &shard.catalog().broker))
     }
-
-    async fn ask_controllers(&self, cluster: &Cluster<S>, _: &Shard<S>) -> Changed<Self::Outcome> {
-        cluster.alter_configs(&self.0).await
-    }
 }
 
 impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
@@ -232,10 +228,6 @@ impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
         });
         let wanted: Vec<_> = wanted.collect();
         decided(metadata::alter_configs(image, &wanted, request.validate_only, &shard.catalog().broker))
-    }
-
-    async fn ask_controllers(&self, cluster: &Cluster<S>, _: &Shard<S>) -> Changed<Self::Outcome> {
-        cluster.incremental_alter_configs(&self.0).await
     }
 }
 
@@ -303,7 +295,7 @@ impl<S: ShardSys> Change<S> for AllocateProducerIds {
         }
     }
 
-    async fn ask_controllers(&self, cluster: &Cluster<S>, shard: &Shard<S>) -> Changed<ProducerIdBlock> {
+    async fn ask_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<ProducerIdBlock> {
         cluster.allocate_producer_ids(shard).await
     }
 }

@@ -1,0 +1,124 @@
+//! Has the controllers create topics that clients have named, and the topics of coordinators.
+//!
+//! The request goes on in the background. A client waits for it only briefly, because everything behind it on its connection
+//! waits too. It is then told that the topic is unknown, and asks again.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use corelane_core::base::Monotonic;
+use corelane_core::config::BrokerConfig;
+use corelane_core::limits::{CONTROLLER_WAIT_MS_MAX, FORWARDED_MS_MAX, TOPIC_CREATIONS_MAX};
+use corelane_core::metadata::{CreatedTopic, TopicAnswer, check_topic_name};
+use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use corelane_core::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use corelane_core::protocol::{ErrorCode, KafkaString, Refusal};
+
+use super::membership::Cluster;
+use crate::metadata::controller::internal_topics;
+use crate::shard::{Shard, ShardSys};
+use crate::task_sync::{Either, Slot, first_of};
+
+/// The topics that the controllers have not answered about, and until when clients wait for each.
+#[derive(Default)]
+pub(super) struct TopicCreations(RefCell<BTreeMap<String, Monotonic>>);
+
+impl TopicCreations {
+    /// Notes topics as asked for, and gives those that were not yet.
+    fn begin(&self, names: &[String], deadline: Monotonic) -> Vec<String> {
+        let mut pending = self.0.borrow_mut();
+        let new = names.iter().filter(|name| check_topic_name(name).is_ok() && !pending.contains_key(*name));
+        let new: Vec<String> = new.take(TOPIC_CREATIONS_MAX.saturating_sub(pending.len())).cloned().collect();
+        pending.extend(new.iter().map(|name| (name.clone(), deadline)));
+        new
+    }
+}
+
+impl<S: ShardSys> Cluster<S> {
+    /// Has topics created, and waits briefly until they are known here. Gives the answers that this call has got in time: none
+    /// about topics that another call has asked for.
+    pub(crate) async fn create_topics(
+        self: &Rc<Self>,
+        shard: &Shard<S>,
+        names: &[String],
+    ) -> Vec<TopicAnswer<CreatedTopic>> {
+        let deadline = shard.sys.now().plus_ms(CONTROLLER_WAIT_MS_MAX);
+        let new = self.creations.begin(names, deadline);
+        let deadline_of = |name| Some((name, *self.creations.0.borrow().get(name)?));
+        let mut awaited: BTreeMap<&String, Monotonic> = names.iter().filter_map(deadline_of).collect();
+        let answered = (!new.is_empty()).then(|| self.ask_for_topics(shard, new));
+        if !self.leader.is_known() {
+            return Vec::new();
+        }
+        let mut answers = Vec::new();
+        if let Some(answered) = answered
+            && let Either::First(found) = first_of(answered.take(), shard.sys.sleep_until(deadline)).await
+        {
+            answers = found;
+        }
+        for (name, _) in answers.iter().filter(|(_, outcome)| outcome.is_err()) {
+            awaited.remove(name);
+        }
+        for (name, deadline) in awaited {
+            while shard.catalog().topic_by_name(name).is_none() && shard.sys.now() < deadline {
+                first_of(self.published.next(), shard.sys.sleep_until(deadline)).await;
+            }
+        }
+        answers
+    }
+
+    fn ask_for_topics(
+        self: &Rc<Self>,
+        shard: &Shard<S>,
+        names: Vec<String>,
+    ) -> Rc<Slot<Vec<TopicAnswer<CreatedTopic>>>> {
+        let request = CreateTopicsRequest {
+            topics: names.iter().map(|name| creatable(&shard.settings.config, name)).collect(),
+            timeout_ms: i32::try_from(FORWARDED_MS_MAX).unwrap_or(i32::MAX),
+            validate_only: false,
+        };
+        let answered = Rc::new(Slot::default());
+        let (this, slot) = (Rc::clone(self), Rc::clone(&answered));
+        shard.sys.spawn("topic creation", async move {
+            // A controller that no longer leads says so about every topic.
+            let error_of = |it: &CreateTopicsResponse| it.topics.first().map_or(ErrorCode::NONE, |it| it.error_code);
+            let response = this.requests.ask(&request, FORWARDED_MS_MAX, error_of).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "topics could not be created");
+                CreateTopicsResponse::default()
+            });
+            for name in &names {
+                this.creations.0.borrow_mut().remove(name);
+            }
+            slot.fill(answers(response));
+        });
+        answered
+    }
+}
+
+fn creatable(config: &BrokerConfig, name: &str) -> CreatableTopic {
+    let defaults = (config.num_partitions, config.default_replication_factor, Vec::new());
+    let (num_partitions, replication_factor, configs) = internal_topics::of_cluster(config, name).unwrap_or(defaults);
+    let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfig {
+        name: KafkaString::copied(name),
+        value: Some(KafkaString::copied(value)),
+    });
+    let name = KafkaString::copied(name);
+    CreatableTopic { name, num_partitions, replication_factor, configs: configs.collect(), ..Default::default() }
+}
+
+fn answers(response: CreateTopicsResponse) -> Vec<TopicAnswer<CreatedTopic>> {
+    let answers = response.topics.into_iter().map(|topic| {
+        let outcome = match topic.error_code {
+            // Somebody else may have had it created in the meantime.
+            ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS => Ok(CreatedTopic {
+                id: topic.topic_id,
+                partition_count: topic.num_partitions,
+                replication_factor: topic.replication_factor,
+            }),
+            code => Err(Refusal::new(code, topic.error_message.as_deref().unwrap_or_default())),
+        };
+        (topic.name.to_string(), outcome)
+    });
+    answers.collect()
+}
