@@ -14,6 +14,8 @@ from harness.session import Session, begin_coordinating, until_ready
 from harness.topics import create_topic, opened
 from harness.waiting import until
 
+# The tests start brokers too often for Kafka. In `cluster/test_recovery.py` its follower copies the same messages.
+ASKS_KAFKA = False
 pytestmark = pytest.mark.in_turn
 
 EARLIEST, MAX_TIMESTAMP = -2, -3
@@ -79,8 +81,6 @@ def test_they_are_found_by_offset_and_by_time(brokers, broker_kind, clients):
         assert session.list_offset("t", 0).offset == MESSAGES // 2
         assert session.list_offset("t", FIRST_MS + MESSAGES).offset == -1
         assert session.list_offset("t", MAX_TIMESTAMP).timestamp == OLD[-1].timestamp
-        if broker.is_reference:
-            return
         # A client that knows only format 0 gets a wrapper of format 1 in its own format.
         wrapped = OLD[4 * RUN_MESSAGES : 4 * RUN_MESSAGES + 5]
         converted = decode(session.fetch_old("t", wrapped[0].offset, version=0, partition_max_bytes=400).records)
