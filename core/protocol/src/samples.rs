@@ -31,12 +31,69 @@ struct Crowd {
     length: usize,
     /// Lists so far.
     lists: usize,
+    /// Which of its elements is being drawn.
+    element: Option<usize>,
+    /// Without it, all texts are empty.
+    names: Option<Names>,
+    /// Texts so far, outside of the long list.
+    texts: usize,
+}
+
+/// The texts and numbers around a long list.
+#[derive(Clone, Debug)]
+pub struct Names {
+    /// The number of the text that is `long`, among those outside of the list.
+    pub number: usize,
+    /// That text.
+    pub long: KafkaString,
+    /// All other texts.
+    pub short: KafkaString,
+    /// The elements differ from each other, and other numbers are what clients usually send. Otherwise all numbers are 0.
+    pub is_varied: bool,
 }
 
 impl Source {
     /// The least values, but list `number` has `length` elements.
     pub fn of_crowd(number: usize, length: usize) -> Self {
-        Self { state: 0, crowd: Some(Crowd { number, length, lists: 0 }) }
+        Self { state: 0, crowd: Some(Crowd { number, length, lists: 0, element: None, names: None, texts: 0 }) }
+    }
+
+    /// The same with these texts, and with one element in every other list.
+    pub fn of_named_crowd(number: usize, length: usize, names: Names) -> Self {
+        let crowd = Self::of_crowd(number, length).crowd.map(|crowd| Crowd { names: Some(names), ..crowd });
+        Self { state: 0, crowd }
+    }
+
+    /// The number of texts that were drawn outside of the long list.
+    pub fn texts(&self) -> usize {
+        self.crowd.as_ref().map_or(0, |crowd| crowd.texts)
+    }
+
+    /// The next text, if [`Names`] say what it is.
+    fn name(&mut self) -> Option<KafkaString> {
+        let crowd = self.crowd.as_mut()?;
+        let names = crowd.names.as_ref()?;
+        Some(match crowd.element {
+            Some(element) if names.is_varied => format!("n{element}").into(),
+            Some(_) => names.short.clone(),
+            None => {
+                crowd.texts += 1;
+                if crowd.texts - 1 == names.number { names.long.clone() } else { names.short.clone() }
+            }
+        })
+    }
+
+    /// The next number of so many bytes, if [`Names`] want them varied.
+    fn varied(&self, bytes: usize) -> Option<u64> {
+        let crowd = self.crowd.as_ref().filter(|crowd| crowd.names.as_ref().is_some_and(|names| names.is_varied))?;
+        Some(match (bytes, crowd.element) {
+            // The code of topics among the types of resources.
+            (1, _) => 2,
+            // All are beyond the numbers that mean something, so that a longer list costs the same for each element.
+            (_, Some(element)) => 100_000 + element as u64,
+            // -1: no replica, no generation, no session, the default.
+            (_, None) => u64::MAX,
+        })
     }
 
     /// Whether the long list is in what was drawn.
@@ -85,6 +142,7 @@ impl Source {
 
     /// Up to three values.
     pub fn list<T: Sample>(&mut self, version: i16) -> Vec<T> {
+        let is_long = self.crowd.as_ref().is_some_and(|crowd| crowd.lists == crowd.number);
         let length = match &mut self.crowd {
             None => self.below(4),
             Some(crowd) => {
@@ -92,11 +150,26 @@ impl Source {
                 match (crowd.lists - 1).cmp(&crowd.number) {
                     Ordering::Less => 1,
                     Ordering::Equal => crowd.length,
-                    Ordering::Greater => 0,
+                    Ordering::Greater => usize::from(crowd.names.is_some()),
                 }
             }
         };
-        (0..length).map(|_| T::sample(self, version)).collect()
+        let draw = |element| {
+            if !is_long {
+                return T::sample(self, version);
+            }
+            self.set_element(Some(element));
+            let value = T::sample(self, version);
+            self.set_element(None);
+            value
+        };
+        (0..length).map(draw).collect()
+    }
+
+    fn set_element(&mut self, element: Option<usize>) {
+        if let Some(crowd) = &mut self.crowd {
+            crowd.element = element;
+        }
     }
 }
 
@@ -110,7 +183,7 @@ macro_rules! sample_numbers {
     ($($name:ty)*) => { $(
         impl Sample for $name {
             fn sample(source: &mut Source, _: i16) -> Self {
-                source.number() as $name
+                source.varied(size_of::<$name>()).unwrap_or_else(|| source.number()) as $name
             }
         }
     )* };
@@ -139,6 +212,9 @@ impl Sample for bool {
 
 impl Sample for Uuid {
     fn sample(source: &mut Source, _: i16) -> Self {
+        if let Some(number) = source.varied(size_of::<Self>()) {
+            return Self(u128::from(number).to_be_bytes());
+        }
         if source.one_in(4) {
             return Self::ZERO;
         }
@@ -149,6 +225,9 @@ impl Sample for Uuid {
 
 impl Sample for KafkaString {
     fn sample(source: &mut Source, _: i16) -> Self {
+        if let Some(name) = source.name() {
+            return name;
+        }
         let length = if source.one_in(20) { 200 } else { source.below(12) };
         let symbols = ['a', 'Z', '0', '.', '_', '-', 'é', '漢', '😀'];
         (0..length).map(|_| symbols[source.below(symbols.len())]).collect::<String>().into()

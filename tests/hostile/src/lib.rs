@@ -7,6 +7,7 @@
 pub mod allocation;
 pub mod everyday;
 pub mod fuzz;
+pub mod reasons;
 pub mod requests;
 pub mod targets;
 pub mod world;

@@ -13,7 +13,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::wire::{DecodeError, KafkaString, Reader, Writer};
 use corelane_core::protocol::{ApiKey, Message};
 use corelane_core::test_support::{Random, random_batch, random_message_set, random_options};
-use corelane_protocol::samples::{Codec, Source, codecs};
+use corelane_protocol::samples::{Codec, Names, Source, codecs};
 use corelane_server::SERVED;
 
 /// Every API and version whose body the broker reads.
@@ -70,6 +70,15 @@ pub fn crowded(key: ApiKey, version: i16, number: usize, bytes_max: usize) -> Op
     let (short, longer) = (body(0)?.len(), body(100)?.len());
     let element_bytes = (longer - short) / 100;
     body((bytes_max - short) / element_bytes)
+}
+
+/// The body of a request whose list `number` has `length` elements, and how many texts it has outside of that list; none if
+/// it has no such list.
+#[must_use]
+pub fn named_crowd(key: ApiKey, version: i16, number: usize, length: usize, names: Names) -> Option<(Bytes, usize)> {
+    let mut source = Source::of_named_crowd(number, length, names);
+    let body = (codec(key).sample)(&mut source, version);
+    source.was_crowded().then(|| (body, source.texts()))
 }
 
 /// The body of a request whose lists are all there and empty; none if it has no list.

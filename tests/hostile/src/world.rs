@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::future::Future;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
@@ -30,6 +30,8 @@ use corelane_simulation::network::{End, Network};
 const LIMIT_MS: u64 = 600 * 1000;
 /// How often the broker looks whether it is to stop.
 const LOOK_MS: u64 = 5;
+/// Of the broker in the simulated network.
+const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
 
 /// Runs a broker for the time of a story and stops it cleanly behind it.
 ///
@@ -49,11 +51,26 @@ pub fn with_broker_of<F: Future<Output = ()> + 'static>(
     answer_memory_bytes_max: usize,
     story: impl FnOnce(Clients) -> F,
 ) {
+    run(seed, shards, Settings { answer_memory_bytes_max, ..settings(&[]) }, story);
+}
+
+/// The same, with these settings beside the defaults. Its one listener is called `PLAINTEXT`, whatever its protocol.
+///
+/// # Panics
+/// As [`with_broker`].
+pub fn with_configured_broker<F: Future<Output = ()> + 'static>(
+    shards: u16,
+    configured: &[(&str, &str)],
+    story: impl FnOnce(Clients) -> F,
+) {
+    run(0, shards, settings(configured), story);
+}
+
+fn run<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, settings: Settings, story: impl FnOnce(Clients) -> F) {
     let simulation = Simulation::new(seed);
     let machine = simulation.machine("node");
     machine.make_directory("/data");
-    let address = SocketAddr::from(([127, 0, 0, 1], 9092));
-    let settings = Arc::new(Settings { answer_memory_bytes_max, ..settings(address) });
+    let settings = Arc::new(settings);
     let stopping = Rc::new(Cell::new(false));
     let stop_asked = Rc::clone(&stopping);
     let process = machine.start(shards, move |sys| {
@@ -70,7 +87,7 @@ pub fn with_broker_of<F: Future<Output = ()> + 'static>(
             assert!(!leads || ended.is_ok(), "the node ended: {ended:?}");
         }
     });
-    let story = story(Clients { network: simulation.network.clone(), address });
+    let story = story(Clients { network: simulation.network.clone(), address: ADDRESS });
     let told = simulation.run(LIMIT_MS, async move {
         story.await;
         stopping.set(true);
@@ -81,14 +98,15 @@ pub fn with_broker_of<F: Future<Output = ()> + 'static>(
     }
 }
 
-fn settings(address: SocketAddr) -> Settings {
-    let listeners = Setting::built_in("listeners", &format!("PLAINTEXT://{address}"));
-    let (config, _notices) = BrokerConfig::from_settings(&[listeners]).expect("is a configuration");
+fn settings(configured: &[(&str, &str)]) -> Settings {
+    let mut all = vec![Setting::built_in("listeners", &format!("PLAINTEXT://{ADDRESS}"))];
+    all.extend(configured.iter().map(|(name, value)| Setting::built_in(name, value)));
+    let (config, _notices) = BrokerConfig::from_settings(&all).expect("is a configuration");
     Settings {
         config,
         data_directory: PathBuf::from("/data/corelane"),
         log_directories: vec![PathBuf::from("/data/corelane")],
-        addresses: vec![vec![address]],
+        addresses: vec![vec![ADDRESS]],
         tls: TlsListeners::default(),
         access: ClusterAccess::default(),
         token_keys: TokenKeys::default(),

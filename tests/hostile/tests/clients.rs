@@ -14,8 +14,9 @@ use corelane_core::record::{BatchBuilder, BatchOptions};
 use corelane_core::test_support::Random;
 use corelane_hostile::allocation::Mark;
 use corelane_hostile::everyday::{FETCH_VERSION, PRODUCE_VERSION, WALL_MS, create, fetch, produce};
-use corelane_hostile::requests;
 use corelane_hostile::world::{Clients, Raw, frame, frame_of, with_broker, with_broker_of};
+use corelane_hostile::{reasons, requests};
+use corelane_server::SERVED;
 
 /// Time in which the broker closes a connection that it will not serve.
 const CLOSE_MS: u64 = 1_000;
@@ -275,9 +276,27 @@ fn an_unknown_key_closes_the_connection() {
     }
 }
 
+/// The requests are well-formed, and the log says why each connection is closed.
 #[test]
 fn a_known_key_that_is_not_served_closes_the_connection() {
-    is_refused(&frame_of(ApiKey::AlterClientQuotas as i16, 1, 1, 1, b"\0\x05PLAIN"));
+    let is_served = |key: &ApiKey| SERVED.iter().any(|(served, _)| served == key);
+    let keys: Vec<ApiKey> = (0..=i16::MAX).filter_map(ApiKey::from_i16).filter(|key| !is_served(key)).collect();
+    assert!(keys.contains(&ApiKey::BrokerRegistration), "only controllers serve it");
+    let expected: Vec<String> =
+        keys.iter().map(|key| format!("{} ({}) is not served", key.name(), *key as i16)).collect();
+    let reasons = reasons::of_closes(|| {
+        with_broker(0, 1, |clients| async move {
+            for key in keys {
+                let version = *key.versions().end();
+                let body = requests::sample(key, version, &mut Random::new(0));
+                let raw = clients.raw().await;
+                raw.send(frame_of(key as i16, version, 1, key.request_header_version(version), &body)).await;
+                refused(&raw).await;
+            }
+            clients.sleep_ms(CLOSE_MS).await;
+        });
+    });
+    assert_eq!(reasons, expected);
 }
 
 #[test]
