@@ -12,6 +12,7 @@ from harness.waiting import until
 
 ASKS_KAFKA = False
 KAFKA, ONE_SHARD, TWO_SHARDS = 1, 2, 3
+TOPIC_RESOURCE, EARLIEST = 2, -2
 FAR = 3_000_000_000
 CLEAN_STOP = ".kafka_cleanshutdown"
 
@@ -98,6 +99,31 @@ def test_a_refused_log_is_handed_over_alone(cluster):
     cluster.await_isr("refused", ONE_SHARD, TWO_SHARDS)
     for topic in ["healthy", "refused"]:
         cluster.delete_topic(topic)
+
+
+def test_tiered_topics_are_neither_led_nor_followed(cluster):
+    """One is created so, and one becomes tiered while it is in use."""
+    tiered = {"name": "remote.storage.enable", "value": "true"}
+    assignments = [{"index": 0, "broker_ids": [ONE_SHARD, TWO_SHARDS]}]
+    born = {"name": "born-tiered", "assignments": assignments, "configs": [tiered]}
+    assert cluster.change("CreateTopics", 7, topics=[born]).topics[0].error == 0
+    cluster.create_topic("made-tiered", [TWO_SHARDS, ONE_SHARD])
+    with Session(cluster.brokers[TWO_SHARDS].address) as session:
+        assert session.produce("made-tiered", small(b"kept")).error == 0
+    stored = cluster.await_equal_logs("made-tiered")
+    made = {"type": TOPIC_RESOURCE, "name": "made-tiered", "configs": [tiered | {"operation": 0}]}
+    assert cluster.change("IncrementalAlterConfigs", 1, resources=[made]).results[0].error == 0
+    try:
+        for number in (ONE_SHARD, TWO_SHARDS):
+            with Session(cluster.brokers[number].address) as session:
+                for topic in ("born-tiered", "made-tiered"):
+                    assert session.produce(topic, small(b"refused"), acks=1).error != 0
+                    assert session.list_offset(topic, EARLIEST).error != 0
+            assert "remote.storage.enable" in cluster.brokers[number].log_path.read_text()
+            assert cluster.log(number, "made-tiered") == stored
+    finally:
+        for topic in ("born-tiered", "made-tiered"):
+            cluster.delete_topic(topic)
 
 
 def test_a_start_that_reaches_no_controller_keeps_the_clean_stop(cluster):

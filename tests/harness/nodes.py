@@ -31,6 +31,8 @@ CONTROLLER_SETTINGS = {
     "broker.session.timeout.ms": SESSION_SECONDS * 1_000,
     # Tests say themselves when a preferred leader takes over.
     "auto.leader.rebalance.enable": "false",
+    # Topics can be marked as tiered. No broker has a remote store.
+    "remote.log.storage.system.enable": "true",
     # ACLs can be created, and everybody may do everything.
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
