@@ -3,9 +3,9 @@
 import pytest
 from test_acls import DESCRIBE, GROUP, PREFIXED, READ, TOPIC, Secured, acl
 
-from harness.cluster import until
 from harness.session import Session, until_ready
 from harness.topics import create_topic
+from harness.waiting import until
 
 pytestmark = pytest.mark.in_turn
 

@@ -11,8 +11,8 @@ from test_oauth import start
 from test_tls import TlsBroker, key_store
 
 from harness.broker import Corelane, free_port
-from harness.cluster import until
 from harness.connection import Connection
+from harness.waiting import until
 from security.certificates import KEYS, PASSWORD, Authority, Identity, run, self_signed
 from security.providers import KeyServer, Provider
 
