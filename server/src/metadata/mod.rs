@@ -29,10 +29,8 @@ pub(crate) fn warn_of_ignored_settings(before: &MetadataImage, after: &MetadataI
         let Some(overrides) = after.topic_config(topic) else { continue };
         let known = before.topic_config(topic);
         for (name, value) in overrides.iter() {
-            if known.and_then(|known| known.get(name)) != Some(value)
-                && let Err(why) = validate_topic_config(name, value)
-            {
-                tracing::warn!(topic, "this broker does not apply a setting of a topic: {why}");
+            if known.and_then(|known| known.get(name)) != Some(value) && validate_topic_config(name, value).is_err() {
+                tracing::warn!(topic, "the topic's setting {name} has no effect on this broker");
             }
         }
     }

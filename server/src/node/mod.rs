@@ -348,7 +348,8 @@ async fn close<S: ShardSys>(shard: &Rc<Shard<S>>, membership: &Membership<S>) ->
     let missing = shard.catalog().held_partitions().saturating_sub(marks.len());
     if missing > 0 {
         // Nobody has recovered them since the crash before, and a clean stop would say that there is no need to.
-        return Err(io::Error::other(format!("{missing} logs could not be opened; the next start will recover them")));
+        let message = format!("logs that could not be opened: {missing}; the next start checks all logs again");
+        return Err(io::Error::other(message));
     }
     let broker_epoch = match membership {
         Membership::Alone(controller) => {

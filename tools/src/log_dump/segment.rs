@@ -208,7 +208,7 @@ pub(super) fn dump(path: &Path, base: Option<Offset>, options: &DumpOptions, jso
     }
     out.flush()?;
     damage.map_or(Ok(()), |failure| {
-        Err(failure.remedy("A broker that starts after a crash cuts a log off where it stops being whole; look at a copy before it does."))
+        Err(failure.remedy("A start cuts off what a crash has torn, and refuses a log with other damage; look at a copy before you repair it."))
     })
 }
 
