@@ -96,6 +96,27 @@ def test_damage_that_no_crash_explains_is_refused(brokers, broker_kind, ending, 
         assert session.produce("t", batch()).base_offset == 3
 
 
+def test_a_log_that_was_cut_by_hand_forgets_the_batches_that_are_gone(brokers, broker_kind):
+    """The producer snapshot of the last stop still has them."""
+    broker = brokers.create(broker_kind).start()
+    create_topic(broker, "t")
+    with Session(broker.address) as session:
+        producer, epoch = session.producer_id()
+        batches = [
+            Batch([(None, b"x")], producer_id=producer, producer_epoch=epoch, base_sequence=sequence).encode()
+            for sequence in range(2)
+        ]
+        for one in batches:
+            assert session.produce("t", one).error == 0
+    broker.stop()
+    segment = broker.directory / "t-0" / SEGMENT
+    segment.write_bytes(segment.read_bytes()[: len(batches[0])])
+    broker.start()
+    with Session(broker.address) as session:
+        assert session.produce("t", batches[1], acks=1).base_offset == 1
+        assert session.end_offset("t") == 2
+
+
 def test_a_refused_segment_gets_no_indexes_that_the_next_start_would_trust(brokers, broker_kind):
     broker = with_records(brokers, broker_kind)
     broker.stop()

@@ -93,6 +93,22 @@ pub(super) async fn recover<S: Sys>(
     settings: &LogSettings,
     scope: CrashScope,
 ) -> io::Result<RecoveredLog<S>> {
+    loop {
+        let log = recover_once(sys, directory, settings, scope).await?;
+        // A producer snapshot beyond the end knows of batches and markers that are gone, as after a cut by hand. It has been
+        // removed now, so the next round begins at an earlier one.
+        if log.recovered.producers.known_to() <= log.recovered.log_end {
+            return Ok(log);
+        }
+    }
+}
+
+async fn recover_once<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    settings: &LogSettings,
+    scope: CrashScope,
+) -> io::Result<RecoveredLog<S>> {
     let mut listing = list(sys, directory).await?;
     let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
     let (plan, producers) = plan(sys, directory, scope.previous, scope.recovery_point, &mut listing).await?;
