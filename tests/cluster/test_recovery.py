@@ -126,6 +126,20 @@ def test_tiered_topics_are_neither_led_nor_followed(cluster):
             cluster.delete_topic(topic)
 
 
+def test_a_refused_log_gives_way_to_an_eligible_leader_replica(cluster):
+    cluster.create_topic("eligible", [ONE_SHARD, TWO_SHARDS], min_insync_replicas=2)
+    for number in [ONE_SHARD, TWO_SHARDS]:
+        cluster.brokers[number].stop()
+    refused = cluster.brokers[ONE_SHARD].directory / "eligible-0"
+    (refused / "partition.metadata").write_text("damaged")
+    # The first one to return is elected, and is then the only replica in sync.
+    for number in [ONE_SHARD, TWO_SHARDS]:
+        cluster.start_broker(number)
+    cluster.await_leader("eligible", TWO_SHARDS)
+    cluster.delete_topic("eligible")
+    shutil.rmtree(refused)
+
+
 def test_a_start_that_reaches_no_controller_keeps_the_clean_stop(cluster):
     broker = cluster.brokers[ONE_SHARD]
     broker.stop()

@@ -11,9 +11,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use corelane_core::base::{PartitionIndex, TopicId, Uuid};
+use corelane_core::base::{NodeId, PartitionIndex, TopicId, Uuid};
 use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_ANSWER_MS_MAX};
-use corelane_core::metadata::{MetadataImage, directory};
+use corelane_core::metadata::{MetadataImage, Partition, directory};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::AssignReplicasToDirsRequest;
 use corelane_core::protocol::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
@@ -68,8 +68,8 @@ async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
         let partition = topic.partition(marks.index)?;
         let replica = partition.replicas.iter().position(|replica| *replica == node)?;
         let directory = match marks.availability {
-            Availability::Refused if partition.isr.len() > 1 && partition.isr.contains(&node) => directory::LOST,
-            // The last replica in sync must stay electable: its repaired log is the only one that has all records.
+            Availability::Refused if partition.isr.contains(&node) && has_successor(partition, node) => directory::LOST,
+            // The last replica that may lead must stay electable: its repaired log is the only one that has all records.
             Availability::Refused => return None,
             Availability::Open | Availability::Failed => catalog.start.directories.0.get(marks.directory)?.id,
         };
@@ -79,6 +79,13 @@ async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
         misplaced.entry(directory).or_default().entry(topic).or_default().push(index);
     }
     misplaced
+}
+
+/// Whether the controllers can elect another replica than `node` without a loss of committed records.
+fn has_successor(partition: &Partition, node: NodeId) -> bool {
+    let may_lead = |id| partition.isr.contains(id) || partition.eligible_leader_replicas.contains(id);
+    let mut replicas = partition.replicas.iter().zip(&partition.directories);
+    replicas.any(|(id, place)| *id != node && *place != directory::LOST && may_lead(id))
 }
 
 fn request<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, misplaced: Misplaced) -> AssignReplicasToDirsRequest {
