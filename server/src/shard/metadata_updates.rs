@@ -469,12 +469,15 @@ impl<S: ShardSys> Shard<S> {
         let _guard = self.publishing.lock().await;
         let logs = self.partitions.all();
         self.open_files.close_unneeded();
+        // A log that is fenced or refused must not keep the others from being synced.
+        let mut all_closed = Ok(());
         for part in logs.chunks(LOGS_AT_ONCE_MAX) {
             let closed = all_of(part.iter().map(|log| log.close()).collect()).await;
             for (log, result) in part.iter().zip(closed) {
-                result.map_err(|error| format!("{}: {error}", log.name))?;
+                all_closed = all_closed.and(result.map_err(|error| format!("{}: {error}", log.name)));
             }
         }
+        all_closed?;
         // A refused log is as the last run left it. If that was a clean stop, the next start has nothing to recover there.
         let catalog = self.catalog();
         let is_clean = |marks: &PartitionMarks| match marks.availability {
