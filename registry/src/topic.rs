@@ -165,7 +165,7 @@ impl Topic<'_> {
         }
         self.check("Read", partition.error_code)?;
         let mut batches = Vec::new();
-        for batch in Batches::new(partition.records.unwrap_or_default()) {
+        for batch in Batches::readable(partition.records.unwrap_or_default()) {
             match batch {
                 Ok(batch) if batch.is_crc_valid() => batches.push(batch),
                 Err(BatchError::Incomplete { .. }) => break,

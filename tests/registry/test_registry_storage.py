@@ -13,6 +13,8 @@ import pytest
 from confluent_kafka import Producer
 
 from harness.broker import Corelane, free_port
+from harness.message_set import Message, encode
+from harness.old_logs import replace_segments
 from harness.topics import create_topic
 from harness.waiting import until
 from harness.web import Registry, avro, registry_for
@@ -105,6 +107,17 @@ def test_an_existing_topic_is_taken_over(behind, topic, capfd):
         assert registry.error("POST /subjects/grouped/versions", avro(), saying="compatibilityGroup") == 42205
     log = capfd.readouterr().err
     assert all(reason in log for reason in ["contexts are not supported", "its id 21", "not understood"]), log
+
+
+def test_a_topic_with_messages_of_an_old_format_is_taken_over(brokers):
+    broker = brokers.create("corelane-2").start()
+    create_topic(broker, "_schemas", cleanup_policy="compact")
+    broker.stop()
+    key, value = (json.dumps(part).encode() for part in stored("old", 1, 21, avro("Old")))
+    replace_segments(broker.directory / "_schemas-0", {0: encode(Message(key, value))})
+    with registry_for(broker.start().address, "_schemas") as registry:
+        assert registry.call("GET /subjects") == ["old"]
+        assert registry.register("new", avro("New")) == 22
 
 
 def test_a_topic_of_many_fetches_is_loaded_by_concurrent_requests(behind, topic):
