@@ -106,7 +106,7 @@ impl Environment {
         let mut read = Self {
             cluster_id: CLUSTER_IDS.iter().find(|name| is_set(name)).map(|name| variables[*name].trim().to_owned()),
             is_bitnami: variables.keys().any(bitnami),
-            has_bitnami_tls: variables.keys().any(|name| name.starts_with(BITNAMI_TLS_PREFIX)),
+            has_bitnami_tls: variables.keys().any(|name| is_bitnami_tls(name)),
             ..Self::default()
         };
         let mut errors = Vec::new();
@@ -188,6 +188,11 @@ fn has_tls_listener(settings: &[Setting]) -> bool {
         let protocol = mapped.map_or(listener.name.as_str(), |(_, protocol)| protocol.trim());
         SecurityProtocol::parse(protocol).is_some_and(SecurityProtocol::has_tls)
     })
+}
+
+/// The prefix alone does not tell: Kubernetes makes such variables for a service that is called kafka-tls.
+fn is_bitnami_tls(variable: &str) -> bool {
+    matches!(variable, "KAFKA_TLS_TYPE" | "KAFKA_TLS_TRUSTSTORE_FILE") || client_auth_setting(variable).is_some()
 }
 
 /// The setting that `KAFKA_TLS_CLIENT_AUTH` or `KAFKA_TLS_<LISTENER>_CLIENT_AUTH` of Bitnami's image stands for.
@@ -426,6 +431,7 @@ mod tests {
         assert_eq!(demands(&LISTENERS, vec![Setting::built_in("num.partitions", "2")]), "none none", "beside a file");
         let apache = ("KAFKA_LISTENERS", "SSL://localhost:1");
         assert_eq!(demands(&[apache], vec![]), "none");
+        assert_eq!(demands(&[apache, ("KAFKA_TLS_SERVICE_HOST", "10.0.0.1")], vec![]), "none");
         assert_eq!(demands(&[apache, ("KAFKA_TLS_TYPE", "PEM")], vec![]), "required");
         let (_, notices) = configure(&[("KAFKA_CFG_LISTENERS", "PLAINTEXT://localhost:1")], vec![]).unwrap();
         assert_eq!(notices, [], "the default is not mentioned where no listener has TLS");
