@@ -7,11 +7,17 @@
 //!
 //! The sessions of a shard are bounded in number and in bytes. A session with very many partitions in error is
 //! not kept either: a client needs no rights to open one.
+//!
+//! A request of a few bytes takes memory for every partition of its session while it waits. So a session has each partition
+//! once, and a large session serves one request at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use crate::base::{LeaderEpoch, Monotonic, Offset};
-use crate::limits::{FETCH_SESSION_ENTRY_BYTES, FETCH_SESSION_ERRORS_MAX, FETCH_SESSIONS_BYTES_MAX};
+use crate::limits::{
+    FETCH_SESSION_ENTRY_BYTES, FETCH_SESSION_ERRORS_MAX, FETCH_SESSION_SHARED_ENTRIES_MAX, FETCH_SESSIONS_BYTES_MAX,
+};
 use crate::protocol::ErrorCode;
 
 /// A session is evicted in favour of any newcomer once it was unused for this long, as in Kafka.
@@ -64,6 +70,8 @@ struct Session<K> {
     used: Monotonic,
     /// In serving order: what was just served goes to the end, so that all partitions get their turn.
     entries: Vec<Entry<K>>,
+    /// Each request that is being served holds a clone.
+    usage: Arc<()>,
 }
 
 /// A session on its way to another shard.
@@ -94,6 +102,7 @@ pub struct SessionFetch<K> {
     /// Partitions to read, in order.
     pub wanted: Vec<(K, Wanted)>,
     kind: Kind,
+    _usage: Option<Arc<()>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,10 +172,12 @@ impl<K: Ord + Clone> SessionCache<K> {
                 self.sessions.remove(&id);
             }
             let kind = if epoch == 0 { Kind::Full { by_id } } else { Kind::Sessionless };
-            return Ok(SessionFetch { wanted, kind });
+            return Ok(SessionFetch { wanted, kind, _usage: None });
         }
         let session = self.sessions.get_mut(&id).ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
-        if session.next_epoch != epoch {
+        // A client learns from the response whether its epoch was taken, so it has no reason to send the next one before.
+        let is_busy = session.entries.len() > FETCH_SESSION_SHARED_ENTRIES_MAX && Arc::strong_count(&session.usage) > 1;
+        if session.next_epoch != epoch || is_busy {
             return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
         }
         if session.by_id != by_id {
@@ -181,20 +192,14 @@ impl<K: Ord + Clone> SessionCache<K> {
             session.entries.retain(|entry| !forgotten.contains(&entry.key));
         }
         if !wanted.is_empty() {
-            let places: BTreeMap<K, usize> =
-                session.entries.iter().enumerate().map(|(place, entry)| (entry.key.clone(), place)).collect();
-            for (key, wanted) in wanted {
-                match places.get(&key).and_then(|place| session.entries.get_mut(*place)) {
-                    Some(entry) => entry.wanted = wanted,
-                    None => session.entries.push(Entry { key, wanted, told: None }),
-                }
-            }
+            session.put(wanted);
         }
         if session.entries.is_empty() {
             self.sessions.remove(&id);
-            return Ok(SessionFetch { wanted: Vec::new(), kind: Kind::Sessionless });
+            return Ok(SessionFetch { wanted: Vec::new(), kind: Kind::Sessionless, _usage: None });
         }
         let wanted = session.entries.iter().map(|entry| (entry.key.clone(), entry.wanted)).collect();
+        let usage = Some(Arc::clone(&session.usage));
         if session.entries.len() != entries_before {
             session.entries.shrink_to_fit();
             if self.entries() > self.entries_max {
@@ -203,7 +208,7 @@ impl<K: Ord + Clone> SessionCache<K> {
                 return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
             }
         }
-        Ok(SessionFetch { wanted, kind: Kind::Incremental { id } })
+        Ok(SessionFetch { wanted, kind: Kind::Incremental { id }, _usage: usage })
     }
 
     /// Ends a session, as if it were evicted.
@@ -263,16 +268,14 @@ impl<K: Ord + Clone> SessionCache<K> {
                     id = id.checked_add(1).unwrap_or(1);
                 }
                 let told: BTreeMap<&K, &Outcome> = told.iter().map(|(key, told)| (key, told)).collect();
-                let entries = fetch
-                    .wanted
-                    .iter()
-                    .map(|(key, wanted)| Entry {
-                        key: key.clone(),
-                        wanted: *wanted,
-                        told: told.get(key).and_then(|told| Told::by(told)),
-                    })
-                    .collect();
-                self.sessions.insert(id, Session { next_epoch: 1, by_id, created: now, used: now, entries });
+                let (entries, usage) = (Vec::new(), Arc::default());
+                let mut session = Session { next_epoch: 1, by_id, created: now, used: now, entries, usage };
+                session.put(fetch.wanted.iter().cloned());
+                session.entries.shrink_to_fit();
+                for entry in &mut session.entries {
+                    entry.told = told.get(&entry.key).and_then(|told| Told::by(told));
+                }
+                self.sessions.insert(id, session);
                 (id, mentioned)
             }
             Kind::Incremental { id } => {
@@ -324,6 +327,19 @@ impl<K: Ord + Clone> SessionCache<K> {
 }
 
 impl<K: Ord + Clone> Session<K> {
+    /// Adds partitions, or changes what is wanted of them. If one is named again, the last mention counts, as in Kafka.
+    fn put(&mut self, wanted: impl IntoIterator<Item = (K, Wanted)>) {
+        let mut places: BTreeMap<K, usize> =
+            self.entries.iter().enumerate().map(|(place, entry)| (entry.key.clone(), place)).collect();
+        for (key, wanted) in wanted {
+            let place = *places.entry(key.clone()).or_insert(self.entries.len());
+            match self.entries.get_mut(place) {
+                Some(entry) => entry.wanted = wanted,
+                None => self.entries.push(Entry { key, wanted, told: None }),
+            }
+        }
+    }
+
     /// Keeps what was told, and puts the partitions that brought records behind the others.
     fn remember(&mut self, told: &[(K, Outcome)]) {
         let told: BTreeMap<&K, &Outcome> = told.iter().map(|(key, told)| (key, told)).collect();
@@ -579,6 +595,26 @@ mod tests {
         assert_eq!(serve(&mut cache, of_range(0, 0, 0..60), false, 0), Ok(2));
         assert_eq!(serve(&mut cache, of_range(0, 0, 0..100), false, EVICTION_MS + 1), Ok(1), "both are idle");
         assert_eq!((cache.len(), cache.entries()), (1, 100));
+    }
+
+    #[test]
+    fn a_session_has_each_partition_once() {
+        let mut cache = SessionCache::new(10);
+        let repeated =
+            |id, epoch, key| SessionRequest { wanted: vec![(key, wanted(0)); 100], ..of_range(id, epoch, 0..0) };
+        assert_eq!(serve(&mut cache, repeated(0, 0, 7), false, 0), Ok(1));
+        assert_eq!(serve(&mut cache, repeated(1, 1, 8), false, 0), Ok(1));
+        assert_eq!(cache.entries(), 2);
+    }
+
+    #[test]
+    fn a_large_session_serves_one_request_at_a_time() {
+        let mut cache = SessionCache::new(10);
+        assert_eq!(serve(&mut cache, of_range(0, 0, 0..FETCH_SESSION_SHARED_ENTRIES_MAX + 1), false, 0), Ok(1));
+        let waiting = cache.begin(of_range(1, 1, 0..0), Monotonic(0)).unwrap();
+        assert_eq!(serve(&mut cache, of_range(1, 2, 0..0), false, 0), Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
+        drop(waiting);
+        assert_eq!(serve(&mut cache, of_range(1, 2, 0..0), false, 0), Ok(1));
     }
 
     #[test]

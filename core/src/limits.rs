@@ -304,6 +304,9 @@ pub const FETCH_SESSION_ENTRY_BYTES: usize = 384;
 /// have all of them answered again.
 pub const FETCH_SESSION_ERRORS_MAX: usize = SERVED_BYTES_FREE / SERVED_PART_BYTES;
 
+/// Partitions of a fetch session that may serve several requests at once. No budget knows what these requests take.
+pub const FETCH_SESSION_SHARED_ENTRIES_MAX: usize = SERVED_BYTES_FREE / SERVED_PART_BYTES;
+
 /// Bytes of a large request that must have come before it gets room for all of it.
 pub const FRAME_PART_BYTES: usize = 1024 * 1024;
 
