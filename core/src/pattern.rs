@@ -2,7 +2,7 @@
 
 mod cost;
 
-use regex::{Regex, RegexBuilder, escape};
+use regex::{RegexSet, RegexSetBuilder, escape};
 
 use crate::limits::{REQUEST_PATTERN_BYTES_MAX, REQUEST_PATTERN_COMPILED_BYTES_MAX};
 
@@ -10,7 +10,7 @@ use crate::limits::{REQUEST_PATTERN_BYTES_MAX, REQUEST_PATTERN_COMPILED_BYTES_MA
 ///
 /// # Errors
 /// What is wrong with it.
-pub fn whole_match(pattern: &str, bytes_max: usize) -> Result<Regex, regex::Error> {
+pub fn whole_match(pattern: &str, bytes_max: usize) -> Result<RegexSet, regex::Error> {
     anchored(&without_quotes(pattern), bytes_max)
 }
 
@@ -18,7 +18,7 @@ pub fn whole_match(pattern: &str, bytes_max: usize) -> Result<Regex, regex::Erro
 ///
 /// # Errors
 /// What is wrong with it, in a few words that do not repeat it.
-pub fn of_request(pattern: &str) -> Result<Regex, String> {
+pub fn of_request(pattern: &str) -> Result<RegexSet, String> {
     if pattern.len() > REQUEST_PATTERN_BYTES_MAX {
         return Err(format!("it is longer than {REQUEST_PATTERN_BYTES_MAX} bytes; use a shorter one"));
     }
@@ -31,8 +31,10 @@ pub fn of_request(pattern: &str) -> Result<Regex, String> {
     })
 }
 
-fn anchored(pattern: &str, bytes_max: usize) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(bytes_max).build()
+/// A set does not capture groups. A `Regex` takes memory for each group in each of its states when it matches, which is
+/// hundreds of MiB for a pattern of 4 KiB.
+fn anchored(pattern: &str, bytes_max: usize) -> Result<RegexSet, regex::Error> {
+    RegexSetBuilder::new([format!("^(?:{pattern})$")]).size_limit(bytes_max).build()
 }
 
 /// In RE2, `\d`, `\s` and `\w` match only ASCII. The engine here would make large classes of Unicode of them.
@@ -108,6 +110,7 @@ mod tests {
             (r".{1,249}", "ä", ""),
             (r"\S+\s\W\D", "a -x", "a -1"),
             (r"(?i)[^_].*\pL", "aä", "_a"),
+            (r"(?i)[\W_]+a[\w.]+[\s\S]", "-Ab.c", "bAb.c"),
             (r"\pL+-\pL+-\pN", "ä-b-1", "ä-b-c"),
             (r"\\d\Q\d\E", r"\d\d", r"\11"),
             (&many_topics, "orders-region-199", "orders-region-200"),
@@ -120,6 +123,8 @@ mod tests {
     #[test]
     fn costly_and_wrong_patterns_of_requests_are_refused_with_the_reason() {
         let folded = |class: &str| format!("(?i){}", class.repeat(100));
+        let range = |first| [first, u32::from('-'), first + 255].into_iter().filter_map(char::from_u32);
+        let small_ranges: String = (0..200).flat_map(|number| range(256 * number + 256)).collect();
         for (pattern, reason) in [
             (r"\W".repeat(16_000), "longer than 4096 bytes"),
             (r"\pL".repeat(1_000), "more than 32 large classes"),
@@ -129,6 +134,7 @@ mod tests {
             (folded("[a[:^digit:]]"), "more than 2 large classes"),
             (r"(?i:[a[b[c[d\pL]]]])".to_owned(), "more than 2 large classes"),
             (r"(?i:[\pL--a--b--c])".to_owned(), "more than 2 large classes"),
+            (format!("(?i){}{small_ranges}{}", "[a".repeat(100), "]".repeat(100)), "more than 2 large classes"),
             ("((a{100}){100}){100}".to_owned(), "too large when it is compiled"),
             ("a)|(b".to_owned(), "unopened group"),
             (r"\p{Nothing}".to_owned(), "Unicode property not found"),

@@ -81,6 +81,17 @@ def test_indentation_does_not_blow_up_the_page_of_a_schema(web):
     assert response.status == 200 and len(text) < len(page) < 3 * len(text)
 
 
+def test_the_groups_of_a_pattern_in_a_schema_take_little_memory(web):
+    def closed(keyword, name):
+        schema = {"type": "object", keyword: {name: {"type": "string"}}, "additionalProperties": False}
+        return {"schemaType": "JSON", "schema": json.dumps(schema)}
+
+    web.registry.register("groups", closed("properties", "b"))
+    before, grouped = peak_bytes(web.broker), closed("patternProperties", "()" * 2_000 + "(?:a{1000}){10}|b")
+    assert web.registry.call("POST /compatibility/subjects/groups/versions/latest", grouped)["is_compatible"]
+    assert peak_bytes(web.broker) - before < 100 * MIB
+
+
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
     with running("corelane-1", tmp_path_factory.mktemp("secured")) as site:

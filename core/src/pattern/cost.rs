@@ -11,15 +11,17 @@ use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, Flag, Flags, 
 use crate::limits::{REQUEST_PATTERN_CLASSES_MAX, REQUEST_PATTERN_FOLDED_CLASSES_MAX};
 
 /// A range of more characters is a large class.
-const SMALL_RANGE_CHARS_MAX: u32 = 256;
+const SMALL_RANGE_CHARS_MAX: usize = 256;
+
+/// What folding the case of a large class may visit.
+const ALL_CHARS: usize = char::MAX as usize + 1;
 
 /// Checks the syntax of a pattern, and that it has few large classes.
 pub(super) fn check(pattern: &str) -> Result<(), String> {
     let tree = Parser::new().parse(pattern).map_err(|error| error.kind().to_string())?;
-    let Ok(Classes { large, nested, ignores_case }) = ast::visit(&tree, Classes::default());
-    let (count, count_max, remedy) = if ignores_case && large > 0 {
-        // Each class around a large one folds it again.
-        (large + nested, REQUEST_PATTERN_FOLDED_CLASSES_MAX, "use fewer, or do not ignore case")
+    let Ok(Classes { large, folded_chars, ignores_case, .. }) = ast::visit(&tree, Classes::default());
+    let (count, count_max, remedy) = if ignores_case {
+        (folded_chars / ALL_CHARS, REQUEST_PATTERN_FOLDED_CLASSES_MAX, "use fewer, or do not ignore case")
     } else {
         (large, REQUEST_PATTERN_CLASSES_MAX, "use fewer")
     };
@@ -33,13 +35,20 @@ pub(super) fn check(pattern: &str) -> Result<(), String> {
 #[derive(Default)]
 struct Classes {
     large: usize,
-    /// Classes inside of others, and operations on classes.
-    nested: usize,
+    /// Characters that are visited if case is ignored.
+    folded_chars: usize,
+    /// Inner classes and operations on classes around the item that is visited. Each of them folds it again.
+    depth: usize,
     /// Some part of the pattern ignores case.
     ignores_case: bool,
 }
 
 impl Classes {
+    fn note_class(&mut self, chars: usize) {
+        self.large += usize::from(chars > SMALL_RANGE_CHARS_MAX);
+        self.folded_chars += chars * (self.depth + 1);
+    }
+
     fn note_flags(&mut self, flags: &Flags) {
         self.ignores_case |= flags.flag_state(Flag::CaseInsensitive) == Some(true);
     }
@@ -55,7 +64,7 @@ impl Visitor for Classes {
 
     fn visit_pre(&mut self, tree: &Ast) -> Result<(), Infallible> {
         match tree {
-            Ast::ClassUnicode(_) | Ast::ClassPerl(_) => self.large += 1,
+            Ast::ClassUnicode(_) | Ast::ClassPerl(_) => self.note_class(ALL_CHARS),
             Ast::Flags(set) => self.note_flags(&set.flags),
             Ast::Group(group) => group.flags().into_iter().for_each(|flags| self.note_flags(flags)),
             _ => {}
@@ -64,20 +73,30 @@ impl Visitor for Classes {
     }
 
     fn visit_class_set_item_pre(&mut self, item: &ClassSetItem) -> Result<(), Infallible> {
-        self.nested += usize::from(matches!(item, ClassSetItem::Bracketed(_)));
         // The outermost class is negated after its case is folded, so only inner negations cost much.
-        self.large += usize::from(match item {
-            ClassSetItem::Unicode(_) | ClassSetItem::Perl(_) => true,
-            ClassSetItem::Ascii(class) => class.negated,
-            ClassSetItem::Bracketed(class) => class.negated,
-            ClassSetItem::Range(range) => u32::from(range.end.c).abs_diff(range.start.c.into()) > SMALL_RANGE_CHARS_MAX,
-            ClassSetItem::Empty(_) | ClassSetItem::Literal(_) | ClassSetItem::Union(_) => false,
+        self.note_class(match item {
+            ClassSetItem::Unicode(_) | ClassSetItem::Perl(_) => ALL_CHARS,
+            ClassSetItem::Ascii(class) if class.negated => ALL_CHARS,
+            ClassSetItem::Bracketed(class) if class.negated => ALL_CHARS,
+            ClassSetItem::Range(range) => (range.end.c as usize).abs_diff(range.start.c as usize),
+            _ => 0,
         });
+        self.depth += usize::from(matches!(item, ClassSetItem::Bracketed(_)));
+        Ok(())
+    }
+
+    fn visit_class_set_item_post(&mut self, item: &ClassSetItem) -> Result<(), Infallible> {
+        self.depth -= usize::from(matches!(item, ClassSetItem::Bracketed(_)));
         Ok(())
     }
 
     fn visit_class_set_binary_op_pre(&mut self, _: &ClassSetBinaryOp) -> Result<(), Infallible> {
-        self.nested += 1;
+        self.depth += 1;
+        Ok(())
+    }
+
+    fn visit_class_set_binary_op_post(&mut self, _: &ClassSetBinaryOp) -> Result<(), Infallible> {
+        self.depth -= 1;
         Ok(())
     }
 }

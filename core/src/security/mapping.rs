@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules`: turns the subject of a client's certificate into the name under which it acts.
 
-use regex::{Captures, Regex, RegexBuilder};
+use regex::{Captures, Regex, RegexBuilder, RegexSet};
 
 use crate::limits::MAPPING_RULE_BYTES_MAX;
 use crate::pattern::whole_match;
@@ -17,7 +17,7 @@ enum Rule {
         /// Matches anywhere in the subject.
         pattern: Regex,
         /// Matches the whole subject.
-        whole: Regex,
+        whole: RegexSet,
         replacement: Vec<Part>,
         case: Case,
     },

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use regex::Regex;
+use regex::RegexSet;
 
 use crate::base::Uuid;
 use crate::config::list_elements;
@@ -90,7 +90,7 @@ pub struct Subscription {
     metrics: BTreeSet<String>,
     interval_ms: i32,
     /// All of them have to match.
-    clients: Vec<(Label, Regex)>,
+    clients: Vec<(Label, RegexSet)>,
 }
 
 impl Subscription {
@@ -129,7 +129,7 @@ fn interval_ms(text: &str) -> Result<i32, Refusal> {
 }
 
 /// `label=pattern`, where the pattern has to match the whole text.
-fn pattern(text: &str) -> Result<(Label, Regex), Refusal> {
+fn pattern(text: &str) -> Result<(Label, RegexSet), Refusal> {
     let parse = || {
         let (label, pattern) = text.split_once('=')?;
         let pattern = Some(pattern.trim()).filter(|pattern| !pattern.is_empty() && !pattern.contains('='))?;

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use regex::{Regex, RegexBuilder};
+use regex::{RegexSet, RegexSetBuilder};
 
 use crate::error::{Result, bail, ensure};
 use crate::limits::{Budget, COMPILED_PATTERN_BYTES_MAX, PATTERN_BYTES_MAX};
@@ -16,7 +16,7 @@ const CASE_FOLDING_STEPS: usize = 2_000;
 #[derive(Default)]
 pub(super) struct Patterns {
     /// Each with an upper bound of its size, on which the cost of matching depends.
-    compiled: HashMap<String, (Regex, usize)>,
+    compiled: HashMap<String, (RegexSet, usize)>,
 }
 
 impl Patterns {
@@ -30,7 +30,7 @@ impl Patterns {
     }
 }
 
-fn compile(pattern: &str, budget: &mut Budget) -> Result<(Regex, usize)> {
+fn compile(pattern: &str, budget: &mut Budget) -> Result<(RegexSet, usize)> {
     ensure!(pattern.len() <= PATTERN_BYTES_MAX, "a pattern exceeds the limit of {PATTERN_BYTES_MAX} bytes");
     // With a flag such as (?i), folding the case of a large class takes milliseconds.
     if pattern.split("(?").skip(1).any(|group| group.starts_with(char::is_alphabetic)) {
@@ -39,7 +39,8 @@ fn compile(pattern: &str, budget: &mut Budget) -> Result<(Regex, usize)> {
     let translated = with_ascii_classes(pattern);
     for bytes in [SMALL_BYTES, COMPILED_PATTERN_BYTES_MAX] {
         budget.spend_bytes(bytes)?;
-        if let Ok(regex) = RegexBuilder::new(&translated).size_limit(bytes).nest_limit(32).build() {
+        // A set does not capture groups. A `Regex` would take memory for each group in each of its states.
+        if let Ok(regex) = RegexSetBuilder::new([&translated]).size_limit(bytes).nest_limit(32).build() {
             return Ok((regex, bytes));
         }
     }

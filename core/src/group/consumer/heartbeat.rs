@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use regex::Regex;
+use regex::RegexSet;
 
 use super::assignor::{Assignor, Partitions};
 use super::member::{Member, Told};
@@ -13,7 +13,7 @@ use crate::coordinator::{RequestId, is_too_long};
 use crate::group::message::{Answer, Request, RequestContext, beginning, detached_text};
 use crate::group::settings::GroupSettings;
 use crate::group::turn::Turn;
-use crate::limits::{CLIENT_NAME_BYTES_MAX, GROUP_MEMBERS_MAX};
+use crate::limits::{CLIENT_NAME_BYTES_MAX, GROUP_MEMBERS_MAX, GROUP_PATTERNS_MAX};
 use crate::pattern;
 use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
@@ -181,9 +181,16 @@ impl ConsumerGroup {
     }
 
     /// The pattern that a request brings, if nobody has subscribed to it yet.
-    fn new_pattern(&self, asked: &ConsumerGroupHeartbeatRequest) -> Result<Option<Regex>, Refusal> {
+    fn new_pattern(&self, asked: &ConsumerGroupHeartbeatRequest) -> Result<Option<RegexSet>, Refusal> {
         match &asked.subscribed_topic_regex {
             Some(text) if !text.is_empty() && !self.patterns.contains_key(text) => {
+                if self.patterns.len() >= GROUP_PATTERNS_MAX {
+                    let message = format!(
+                        "The members of the group subscribe to {GROUP_PATTERNS_MAX} different patterns already; use one of \
+                         these, or another group."
+                    );
+                    return Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
+                }
                 pattern::of_request(text).map(Some).map_err(|why| {
                     let text = beginning(text, QUOTED_PATTERN_BYTES_MAX);
                     let message = format!("SubscribedTopicRegex {text} is not a valid regular expression: {why}");
@@ -279,7 +286,7 @@ impl ConsumerGroup {
         id: &KafkaString,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
-        regex: Option<Regex>,
+        regex: Option<RegexSet>,
     ) {
         let Some(member) = self.members.get(id) else { return };
         let mut told = member.told.clone();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regex::Regex;
+use regex::RegexSet;
 
 use super::visibility::{Viewer, Visibility};
 use super::{ConsumerGroup, Member, RecordKey};
@@ -40,7 +40,7 @@ impl Pattern {
 
 impl ConsumerGroup {
     /// What a pattern matches now. Rights come first, so a client without any has nothing matched.
-    fn evaluated(&self, turn: &Turn<'_>, text: &KafkaString, regex: &Regex, viewer: Option<Viewer>) -> Pattern {
+    fn evaluated(&self, turn: &Turn<'_>, text: &KafkaString, regex: &RegexSet, viewer: Option<Viewer>) -> Pattern {
         let visibility = Visibility::of(turn, viewer.as_ref(), || self.known_topics(turn, text));
         let matched = turn.metadata.topics().filter(|topic| visibility.shows(topic) && regex.is_match(&topic.name));
         let topics = matched.map(|topic| KafkaString::copied(&topic.name)).collect();
@@ -48,7 +48,13 @@ impl ConsumerGroup {
     }
 
     /// A member subscribes to a pattern, which nobody may have done before.
-    pub(super) fn add_pattern(&mut self, turn: &Turn<'_>, text: &KafkaString, regex: &Regex, viewer: Option<Viewer>) {
+    pub(super) fn add_pattern(
+        &mut self,
+        turn: &Turn<'_>,
+        text: &KafkaString,
+        regex: &RegexSet,
+        viewer: Option<Viewer>,
+    ) {
         if !self.patterns.contains_key(text) {
             self.put_pattern(text.clone(), Some(self.evaluated(turn, text, regex, viewer)));
             self.unwritten.insert(RecordKey::Pattern(text.clone()));

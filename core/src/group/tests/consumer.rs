@@ -337,6 +337,19 @@ fn patterns_are_those_of_re2() {
 }
 
 #[test]
+fn a_group_has_a_bounded_number_of_different_patterns() {
+    let mut broker = Broker::new();
+    for number in 0..crate::limits::GROUP_PATTERNS_MAX {
+        let joined = broker.beat_now(matching(&format!("m{number}"), &format!("t{number}.*")));
+        assert_eq!(joined.error_code, ErrorCode::NONE);
+    }
+    assert_eq!(broker.beat_now(matching("late", "other.*")).error_code, ErrorCode::GROUP_MAX_SIZE_REACHED);
+    assert_eq!(broker.beat_now(matching("same", "t0.*")).error_code, ErrorCode::NONE);
+    broker.beat_now(beating("m1", -1));
+    assert_eq!(broker.beat_now(matching("late", "other.*")).error_code, ErrorCode::NONE);
+}
+
+#[test]
 fn each_revocation_has_its_own_time() {
     let mut broker = Broker::new();
     broker.topics(&[(1, 6)]);
