@@ -259,7 +259,8 @@ def offsets_and_records(t, broker, name):
 def cluster(t, broker, name):
     t("kafka-cluster", "cluster-id")
     t("kafka-cluster", "list-endpoints")
-    t("kafka-features", "describe", shape=[(r"Epoch: \d+", "Epoch: EPOCH")])
+    # Kafka 4.3 has no name for the highest level.
+    t("kafka-features", "describe", shape=[(r"Epoch: \d+", "Epoch: EPOCH"), ("UNKNOWN 33", "4.4-IV2")])
     shape = [(r"HighWatermark: .*", "HighWatermark: OFFSET"), (r"\b\d{13}\b", "TIME"), (r"(?m)^(1\s+\S{22}\s+)\d+", r"\1OFFSET")]
     t("kafka-metadata-quorum", "describe", "--status", shape=shape)
     t("kafka-metadata-quorum", "describe", "--replication", shape=shape)

@@ -10,7 +10,7 @@ pub(crate) async fn update_features(version: i16, link: &mut Link) {
     for (feature, level, refused) in [
         ("metadata.version", 30, false),
         ("metadata.version", 29, true),
-        ("metadata.version", 31, true),
+        ("metadata.version", 34, true),
         ("no.such.feature", 1, true),
         ("no.such.feature", 0, false),
         ("metadata.version", -1, true),

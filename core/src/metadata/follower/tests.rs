@@ -158,7 +158,7 @@ fn a_snapshot_replaces_everything() {
 #[test]
 fn a_cluster_of_another_version_is_refused_by_name() {
     let mut follower = begun();
-    let raised = records(3, 1, &[MetadataRecord::feature_level(METADATA_VERSION, 31)]);
+    let raised = records(3, 1, &[MetadataRecord::feature_level(METADATA_VERSION, 34)]);
     let Followed::Broken(why) = follower.fetched(answer(sent(raised, 4), 1)) else { panic!("it is not understood") };
-    assert!(why.contains("metadata.version is 31"), "{why}");
+    assert!(why.contains("metadata.version is 34"), "{why}");
 }
