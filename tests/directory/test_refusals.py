@@ -1,5 +1,6 @@
 """A start cuts only what a crash can have torn. A log that it cannot use stays as it is, and offline alone."""
 
+import shutil
 import socket
 from pathlib import Path
 
@@ -175,6 +176,11 @@ def test_a_partition_of_a_tiered_topic_is_not_opened(brokers, broker_kind):
     broker.stop()
     assert files(broker.directory / "t-0") == before
     assert any(REFUSED in line and "remote.storage.enable=true" in line for line in broker.log_path.open())
+    # Without files, as on a broker that never had the topic, it does not keep a stop from being clean.
+    shutil.rmtree(broker.directory / "t-0")
+    broker.start().kill()
+    broker.start().stop()
+    assert (broker.directory / ".kafka_cleanshutdown").exists()
 
 
 def test_a_start_trims_the_leader_epochs_to_the_start_of_the_log(brokers, broker_kind):

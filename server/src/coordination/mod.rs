@@ -450,7 +450,11 @@ impl<S: ShardSys, M: Machine<S>> Coordinators<S, M> {
         let Some(topic) = catalog.topic_by_name(topic).filter(|_| shard.is_in_cluster()) else { return true };
         let keys = topic.image.partitions().map(|(index, _)| PartitionKey { topic: topic.image.id, index });
         let mut here = keys.filter(|key| shard.owner_of(*key) == shard.sys.shard());
-        here.all(|key| matches!(catalog.leadership(key), Leadership::Theirs(_)) || self.get(key.index).is_some())
+        // A log that is offline never gets a coordinator. As in Kafka, it does not keep the others from being listed.
+        let is_offline = |key| shard.partitions.served(key).is_err_and(|error| error == ErrorCode::KAFKA_STORAGE_ERROR);
+        here.all(|key| {
+            matches!(catalog.leadership(key), Leadership::Theirs(_)) || self.get(key.index).is_some() || is_offline(key)
+        })
     }
 
     /// Has a partition coordinate, unless it does.

@@ -8,6 +8,7 @@ use corelane_core::base::Offset;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
 use corelane_core::log::PreviousRun;
+use corelane_core::log::names::PartitionDirectory;
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -478,15 +479,29 @@ impl<S: ShardSys> Shard<S> {
             }
         }
         all_closed?;
-        // A refused log is as the last run left it. If that was a clean stop, the next start has nothing to recover there.
         let catalog = self.catalog();
-        let is_clean = |marks: &PartitionMarks| match marks.availability {
-            Availability::Open => true,
-            Availability::Failed => false,
-            Availability::Refused => {
-                catalog.start.directories.0[marks.directory].checkpoints.previous == PreviousRun::Stopped
+        let mut clean = Vec::new();
+        for marks in self.partitions.marks(&catalog) {
+            if !self.needs_recovery(&catalog, &marks).await {
+                clean.push(marks);
             }
-        };
-        Ok(self.partitions.marks(&catalog).into_iter().filter(is_clean).collect())
+        }
+        Ok(clean)
+    }
+
+    /// Whether a log must be recovered by the next start, although all open logs are closed.
+    async fn needs_recovery(&self, catalog: &Catalog, marks: &PartitionMarks) -> bool {
+        let directory = &catalog.start.directories.0[marks.directory];
+        match marks.availability {
+            Availability::Open => false,
+            Availability::Failed => true,
+            // A refused log is as the last run left it.
+            Availability::Refused if directory.checkpoints.previous == PreviousRun::Stopped => false,
+            // A topic that was tiered from its beginning has no files here.
+            Availability::Refused => {
+                let path = directory.path.join(PartitionDirectory::live(&marks.topic, marks.index).name());
+                !self.sys.list(path).await.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+            }
+        }
     }
 }
