@@ -165,6 +165,12 @@ impl Machine {
         process
     }
 
+    /// Its name in the trace.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.0.name
+    }
+
     /// Where it is in the network.
     #[must_use]
     pub fn address(&self) -> IpAddr {
@@ -178,6 +184,12 @@ impl Machine {
         for process in self.0.processes.borrow().iter() {
             process.0.groups.iter().for_each(|group| self.0.executor.pause(*group, ms));
         }
+    }
+
+    /// Whether a process runs on it.
+    #[must_use]
+    pub fn runs_process(&self) -> bool {
+        !self.0.processes.borrow().is_empty()
     }
 
     /// Puts an empty disk in the place of the old one. No process may run.

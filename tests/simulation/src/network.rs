@@ -9,6 +9,7 @@
 
 mod connection;
 mod links;
+mod requests;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -26,6 +27,7 @@ use crate::executor::{Executor, Group};
 use crate::random::Random;
 use connection::{Connection, Parcel, Pipe};
 use links::Links;
+use requests::Requests;
 
 /// What both socket buffers of one direction hold together.
 const PIPE_BYTES_MAX: usize = 256 * 1024;
@@ -87,6 +89,7 @@ struct State {
     listeners: BTreeMap<SocketAddr, Backlog>,
     connections: BTreeMap<Id, Connection>,
     links: Links,
+    requests: Requests,
     next_id: Id,
     next_port: u16,
     random: Random,
@@ -108,6 +111,7 @@ impl Network {
                 listeners: BTreeMap::new(),
                 connections: BTreeMap::new(),
                 links: Links::default(),
+                requests: Requests::default(),
                 next_id: 0,
                 next_port: 40_000,
                 random,
@@ -298,6 +302,7 @@ impl Network {
     /// # Panics
     /// If a send is begun while another is not complete: their bytes would mix.
     pub async fn send(&self, end: End, slices: Vec<Bytes>) -> io::Result<()> {
+        self.inspect(&end, &slices);
         let total: usize = slices.iter().map(Bytes::len).sum();
         let mut slices: VecDeque<Bytes> = slices.into_iter().filter(|slice| !slice.is_empty()).collect();
         self.send_from(end, total, move |most| {
@@ -478,6 +483,7 @@ impl Network {
     pub fn heal_all(&self) {
         self.executor.trace(format_args!("all links are healed"));
         self.state.borrow_mut().links.heal_all();
+        self.state.borrow_mut().requests.end_delays();
         self.deliver_late();
     }
 

@@ -7,6 +7,8 @@ use crate::chosen::seeds;
 
 /// Seeds of the default tier.
 const SEEDS: u64 = 6;
+/// Those of busy clusters.
+const BUSY_SEEDS: u64 = 3;
 
 pub(crate) fn assert_good(outcome: &Outcome) {
     let told: Vec<&str> = outcome.failures.values().flat_map(|failure| failure.lines().take(2)).collect();
@@ -39,6 +41,13 @@ fn brokers_without_faults() {
 #[test]
 fn brokers_with_faults_drawn_from_seeds() {
     assert_good(&run_all(&seeds(SEEDS).map(|seed| ClusterCase::drawn(seed, Software::Corelane)).collect::<Vec<_>>()));
+}
+
+#[test]
+fn busy_brokers_with_faults_drawn_from_seeds() {
+    let outcome = run_all(&seeds(BUSY_SEEDS).map(ClusterCase::drawn_busy).collect::<Vec<_>>());
+    assert_good(&outcome);
+    assert!(outcome.committed > 0 && outcome.deletions > 0, "the clients got nothing done: {outcome:?}");
 }
 
 /// The followers of a leader are gone, so that its last batches are not acknowledged, and it is restarted. Their producer

@@ -7,15 +7,17 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use corelane_core::metadata::MetadataImage;
-use corelane_core::protocol::ErrorCode;
+use corelane_core::metadata::{MetadataImage, Partition as PartitionImage};
 use corelane_core::protocol::messages::{
-    CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest, create_topics_request,
+    CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest, create_topics_request, fetch_response,
     metadata_request, metadata_response, produce_request,
 };
+use corelane_core::protocol::{ErrorCode, Request};
 use corelane_core::record::{BatchBuilder, BatchOptions};
 
+use super::logs::{self, Cleanup};
 use super::told::Told;
+use super::{broker_of, node_id};
 use crate::client::Link;
 use crate::controller::Controller;
 use crate::executor::Executor;
@@ -27,16 +29,16 @@ use crate::signal::Signal;
 use crate::workload::TopicPlan;
 
 const METADATA_VERSION: i16 = 12;
-const PRODUCE_VERSION: i16 = 9;
+pub(super) const PRODUCE_VERSION: i16 = 9;
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 const CREATE_TOPICS_VERSION: i16 = 7;
 
 /// Wait for an answer before the client turns to somebody else.
-const ANSWER_MS: u64 = 12_000;
+pub(super) const ANSWER_MS: u64 = 12_000;
 /// What a produce request allows the broker.
 const PRODUCE_TIMEOUT_MS: i32 = 10_000;
 /// Wait after an answer that says «not now».
-const RETRY_MS: u64 = 100;
+pub(super) const RETRY_MS: u64 = 100;
 /// Batches of an idempotent producer that are not answered.
 const IN_FLIGHT_MAX: usize = 5;
 const RECORDS_MAX: u64 = 4;
@@ -60,6 +62,10 @@ pub(super) struct Clients {
     pub(super) running: Rc<Cell<usize>>,
     /// Records that were acknowledged.
     pub(super) acknowledged: Rc<Cell<usize>>,
+    /// Deletions of records that were acknowledged.
+    pub(super) deletions: Rc<Cell<usize>>,
+    /// Records that were sent in batches of their own.
+    pub(super) single_records: Rc<Cell<u64>>,
 }
 
 struct Batch {
@@ -77,12 +83,52 @@ enum Answer {
 }
 
 impl Clients {
-    fn executor(&self) -> &Executor {
+    pub(super) fn executor(&self) -> &Executor {
         self.network.executor()
     }
 
     fn now(&self) -> Monotonic {
         self.executor().now()
+    }
+
+    /// Something is wrong.
+    pub(super) fn violation(&self, what: String) {
+        self.told.borrow_mut().violation(what);
+    }
+
+    /// A partition as the controllers know it.
+    pub(super) fn state_of(&self, (topic, index): Partition) -> Option<PartitionImage> {
+        self.controller.image().topic(topic)?.partition(PartitionIndex(index)).cloned()
+    }
+
+    /// The broker that leads a partition, as the controllers know it.
+    pub(super) fn leader(&self, partition: Partition) -> Option<usize> {
+        self.state_of(partition)?.leader.map(broker_of)
+    }
+
+    /// The replica of a partition with the lowest id.
+    pub(super) fn first_replica(&self, partition: Partition) -> usize {
+        self.state_of(partition).and_then(|is| is.replicas.iter().copied().min()).map_or(0, broker_of)
+    }
+
+    /// A connection to a broker, if it listens.
+    pub(super) fn connect(&self, broker: usize) -> Option<Link> {
+        Some(Link::over(&self.network, self.network.connect(self.brokers[broker]).ok()?))
+    }
+
+    /// Asks a broker once, over a new connection; `None` if there is no answer in time.
+    pub(super) async fn ask<R: Request>(&self, broker: usize, version: i16, request: &R) -> Option<R::Response> {
+        self.executor().within(ANSWER_MS, self.connect(broker)?.call(version, request)).await?.ok()
+    }
+
+    /// The same for the leader of a partition.
+    pub(super) async fn ask_leader<R: Request>(
+        &self,
+        partition: Partition,
+        version: i16,
+        request: &R,
+    ) -> Option<R::Response> {
+        self.ask(self.leader(partition)?, version, request).await
     }
 
     /// Reviews what is promised at every change of the metadata. Never returns.
@@ -120,29 +166,44 @@ impl Clients {
     pub(super) async fn create(&self, random: &mut Random, plan: &TopicPlan, replicas: i16) {
         let flush = (plan.durability == Durability::Strict).then_some(("flush.messages", "1"));
         let configs = plan.configs.iter().copied().chain(flush).chain([("min.insync.replicas", "2")]);
-        let config = |(name, value): (&'static str, &'static str)| create_topics_request::CreatableTopicConfig {
-            name: name.into(),
-            value: Some(value.into()),
+        let topic = create_topics_request::CreatableTopic {
+            name: plan.name.into(),
+            num_partitions: plan.partitions,
+            replication_factor: replicas,
+            configs: configs.map(config).collect(),
+            ..Default::default()
         };
-        let request = CreateTopicsRequest {
-            topics: vec![create_topics_request::CreatableTopic {
-                name: plan.name.into(),
-                num_partitions: plan.partitions,
-                replication_factor: replicas,
-                configs: configs.map(config).collect(),
-                ..Default::default()
-            }],
-            timeout_ms: 10_000,
-            validate_only: false,
+        self.create_at(topic, || self.creates_topics_at(random)).await;
+        self.told.borrow_mut().created(plan.name, plan.durability);
+    }
+
+    /// Makes a topic with these replicas for each partition.
+    pub(super) async fn create_on(&self, name: &str, replicas: &[&[usize]], configs: &[(&'static str, &'static str)]) {
+        let assignment =
+            |(partition_index, brokers): (i32, &&[usize])| create_topics_request::CreatableReplicaAssignment {
+                partition_index,
+                broker_ids: brokers.iter().map(|broker| node_id(*broker).0).collect(),
+            };
+        let topic = create_topics_request::CreatableTopic {
+            name: name.to_owned().into(),
+            num_partitions: -1,
+            replication_factor: -1,
+            assignments: (0..).zip(replicas).map(assignment).collect(),
+            configs: configs.iter().copied().map(config).collect(),
         };
+        self.create_at(topic, || self.controller.active_address()).await;
+    }
+
+    /// Asks for a topic until it exists.
+    async fn create_at(&self, topic: create_topics_request::CreatableTopic, mut address: impl FnMut() -> SocketAddr) {
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
         loop {
-            let address = self.creates_topics_at(random);
-            if let Ok(end) = self.network.connect(address) {
+            if let Ok(end) = self.network.connect(address()) {
                 let mut link = Link::over(&self.network, end);
                 let answer = self.executor().within(ANSWER_MS, link.call(CREATE_TOPICS_VERSION, &request)).await;
                 let code = answer.and_then(Result::ok).map(|response| response.topics[0].error_code);
                 if matches!(code, Some(ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS)) {
-                    return self.told.borrow_mut().created(plan.name, plan.durability);
+                    return;
                 }
             }
             self.executor().sleep_ms(RETRY_MS).await;
@@ -201,7 +262,7 @@ impl Clients {
                 let in_flight_max = if is_known { IN_FLIGHT_MAX } else { 1 };
                 let room = unanswered.len() < in_flight_max;
                 if let Some(batch) = room.then(|| unsent.pop_front()).flatten() {
-                    let request = request(partition, &batch);
+                    let request = produce_request(partition, batch.bytes.clone());
                     unanswered.push_back((batch, self.now()));
                     let sent = self.executor().within(ANSWER_MS, link.send(PRODUCE_VERSION, &request)).await;
                     if !matches!(sent, Some(Ok(()))) {
@@ -223,7 +284,7 @@ impl Clients {
                 match judge(part.error_code, part.base_offset.0) {
                     Answer::Written(offset) => {
                         let (batch, asked_at) = unanswered.pop_front().expect("was in flight");
-                        self.note_written(partition, &batch, offset, asked_at);
+                        self.note_written(partition, &batch.values, offset, asked_at);
                         is_known = true;
                     }
                     // A deposed leader lacks what its successors took. Real clients do not even ask it (KIP-320).
@@ -243,18 +304,18 @@ impl Clients {
         }
     }
 
-    fn note_written(&self, partition: Partition, batch: &Batch, base_offset: i64, asked_at: Monotonic) {
-        self.executor()
-            .trace(format_args!("{partition:?}: acknowledged {} records at {base_offset}", batch.values.len()));
+    /// A batch was acknowledged with acks=all, in answer to a request from some time.
+    pub(super) fn note_written(&self, partition: Partition, values: &[Bytes], base_offset: i64, asked_at: Monotonic) {
+        self.executor().trace(format_args!("{partition:?}: acknowledged {} records at {base_offset}", values.len()));
         let image = self.controller.image();
         let mut told = self.told.borrow_mut();
-        told.acknowledged(partition, &batch.values, asked_at, &image);
+        told.acknowledged(partition, values, asked_at, &image);
         if base_offset >= 0 {
-            for (offset, value) in (base_offset..).zip(&batch.values) {
+            for (offset, value) in (base_offset..).zip(values) {
                 told.told(partition, offset, value.clone(), asked_at, &image);
             }
         }
-        self.acknowledged.set(self.acknowledged.get() + batch.values.len());
+        self.acknowledged.set(self.acknowledged.get() + values.len());
     }
 
     async fn producer_id(&self, random: &mut Random) -> (i64, i16) {
@@ -282,12 +343,12 @@ impl Clients {
         sequence: &mut i32,
     ) -> Batch {
         let count = random.between(1, RECORDS_MAX);
-        let mut builder = BatchBuilder::new(BatchOptions {
+        let options = BatchOptions {
             producer_id: ProducerId(id),
             producer_epoch: ProducerEpoch(epoch),
             base_sequence: Sequence(*sequence),
             ..BatchOptions::default()
-        });
+        };
         let value = |record: u64| {
             let len = usize::try_from(random.below(VALUE_BYTES_MAX)).expect("is small");
             Bytes::from(format!(
@@ -297,11 +358,34 @@ impl Clients {
             ))
         };
         let values: Vec<Bytes> = (0..count).map(value).collect();
-        let timestamp = Timestamp(1_750_000_000_000) + i64::try_from(self.now().0 / 1_000_000).unwrap_or(0);
-        values.iter().for_each(|value| builder.append(timestamp, None, Some(value), &[]));
         *sequence += i32::try_from(count).expect("is small");
         self.told.borrow_mut().sent(partition, name, &values);
-        Batch { values, bytes: builder.build().expect("is small").bytes().clone() }
+        Batch { bytes: self.encode(partition, &values, options), values }
+    }
+
+    /// A new value with so many bytes of padding, and a batch that holds only it. It has no order among the others.
+    pub(super) fn single_record(
+        &self,
+        partition: Partition,
+        name: &str,
+        bytes: usize,
+        options: BatchOptions,
+    ) -> (Bytes, Bytes) {
+        let name = format!("{name} #{}", self.single_records.replace(self.single_records.get() + 1));
+        let values = [Bytes::from(format!("{name}  {}", "x".repeat(bytes)))];
+        self.told.borrow_mut().sent(partition, &name, &values);
+        (values[0].clone(), self.encode(partition, &values, options))
+    }
+
+    fn encode(&self, (topic, _): Partition, values: &[Bytes], options: BatchOptions) -> Bytes {
+        let has_keys = Cleanup::of(&self.controller.image(), topic) == Cleanup::Compact;
+        let timestamp = Timestamp(1_750_000_000_000) + i64::try_from(self.now().0 / 1_000_000).unwrap_or(0);
+        let mut builder = BatchBuilder::new(options);
+        for value in values {
+            let key = logs::key_of(value).to_be_bytes();
+            builder.append(timestamp, has_keys.then_some(&key[..]), Some(value), &[]);
+        }
+        builder.build().expect("is small").bytes().clone()
     }
 
     /// The high watermark of a partition, as its leader tells consumers that wait at an offset.
@@ -322,26 +406,21 @@ impl Clients {
                     let fetched = fetch(&mut link, partition, offset, FETCH_WAIT_MS);
                     let Some(Ok(part)) = self.executor().within(ANSWER_MS, fetched).await else { break };
                     if !part.error_code.is_none() {
-                        // After a loss the partition may be shorter. Otherwise it is a replica that lags.
-                        if part.error_code == ErrorCode::OFFSET_OUT_OF_RANGE
-                            && self.told.borrow().may_have_lost(partition)
-                        {
-                            offset = 0;
+                        // After a loss the partition may be shorter. Otherwise the records are deleted, or the replica lags.
+                        if part.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
+                            let told = self.told.borrow();
+                            offset = told.deleted_below(partition).max(if told.may_have_lost(partition) {
+                                0
+                            } else {
+                                offset
+                            });
                         }
                         break;
                     }
-                    let image = self.controller.image();
-                    let mut told = self.told.borrow_mut();
-                    told.saw_high_watermark(partition, part.high_watermark.0, asked_at, &image);
-                    match values(&part, offset) {
-                        Ok(values) => {
-                            for value in values {
-                                told.shown(partition, offset, value, asked_at, &image);
-                                offset += 1;
-                            }
-                        }
+                    match self.note_shown(partition, &part, offset, asked_at) {
+                        Ok(next) => offset = next,
                         Err(fault) => {
-                            told.violation(format!("{partition:?} from {offset}: {fault}"));
+                            self.violation(format!("{partition:?} from {offset}: {fault}"));
                             break;
                         }
                     }
@@ -350,6 +429,37 @@ impl Clients {
             self.executor().sleep_ms(RETRY_MS).await;
         }
     }
+
+    /// Remembers the answer to a fetch from an offset. Returns the next offset, or what is wrong with the answer.
+    fn note_shown(
+        &self,
+        partition: Partition,
+        part: &fetch_response::PartitionData,
+        from: i64,
+        asked_at: Monotonic,
+    ) -> Result<i64, String> {
+        let (image, mut told) = (self.controller.image(), self.told.borrow_mut());
+        told.saw_high_watermark(partition, part.high_watermark.0, asked_at, &image);
+        let cleanup = Cleanup::of(&image, partition.0);
+        // Retention also removes the first segments of a compacted log once the cleaner has emptied them.
+        let may_start_later = cleanup == Cleanup::Compact || told.may_have_lost(partition);
+        if part.log_start_offset.0 > told.deleted_below(partition) && !may_start_later {
+            return Err(format!("the log starts at {}, and nobody has asked for that", part.log_start_offset));
+        }
+        let log = logs::parse(part.records.clone().unwrap_or_default());
+        let records: Vec<(i64, Bytes)> = match cleanup {
+            Cleanup::Delete => (from..).zip(values(part, from)?).collect(),
+            Cleanup::Compact => logs::records(&log).filter(|(offset, _)| *offset >= from).collect(),
+        };
+        for (offset, value) in records {
+            told.shown(partition, offset, value, asked_at, &image);
+        }
+        Ok(from.max(logs::end(&log)))
+    }
+}
+
+fn config((name, value): (&'static str, &'static str)) -> create_topics_request::CreatableTopicConfig {
+    create_topics_request::CreatableTopicConfig { name: name.into(), value: Some(value.into()) }
 }
 
 fn judge(code: ErrorCode, base_offset: i64) -> Answer {
@@ -362,14 +472,15 @@ fn judge(code: ErrorCode, base_offset: i64) -> Answer {
     }
 }
 
-fn request((topic, index): Partition, batch: &Batch) -> ProduceRequest {
+/// A request with acks=all.
+pub(super) fn produce_request((topic, index): Partition, records: Bytes) -> ProduceRequest {
     ProduceRequest {
         transactional_id: None,
         acks: -1,
         timeout_ms: PRODUCE_TIMEOUT_MS,
         topic_data: vec![produce_request::TopicProduceData {
             name: topic.into(),
-            partition_data: vec![produce_request::PartitionProduceData { index, records: Some(batch.bytes.clone()) }],
+            partition_data: vec![produce_request::PartitionProduceData { index, records: Some(records) }],
             ..Default::default()
         }],
     }

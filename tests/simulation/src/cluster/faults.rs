@@ -2,10 +2,11 @@
 
 use std::net::IpAddr;
 
-use super::nodes::Node;
-use crate::controller::{Conduct, Controller};
+use corelane_core::protocol::ApiKey;
+
+use super::Cluster;
+use crate::controller::Conduct;
 use crate::disk::{AfterCut, Crash, Faults};
-use crate::network::Network;
 use crate::random::Random;
 
 /// Something that happens. Brokers and controllers are named by their place, from 0.
@@ -50,6 +51,27 @@ pub enum Fault {
         broker: usize,
         /// Time from its end to the next start.
         down_ms: u64,
+    },
+    /// The same, and topics are created during the last steps of its start.
+    RestartAmongNewTopics {
+        /// Which broker.
+        broker: usize,
+        /// Time from its end to the next start.
+        down_ms: u64,
+    },
+    /// A second process with the id of a broker runs on another machine. The controllers do not register it.
+    SecondProcess {
+        /// Which broker.
+        broker: usize,
+        /// For how long; it would give up after a minute.
+        ms: u64,
+    },
+    /// The answers of transaction coordinators to other brokers are late for a time, and their markers are not.
+    DelayVerifications {
+        /// How late.
+        delay_ms: u64,
+        /// For how long.
+        ms: u64,
     },
     /// A process gets no CPU for a time.
     Pause {
@@ -124,41 +146,35 @@ pub enum Fault {
 /// A fault, and the time that passes before it.
 pub type Planned = (u64, Fault);
 
-/// Where faults strike.
-pub(super) struct Scene<'a> {
-    pub(super) network: &'a Network,
-    pub(super) nodes: &'a [Node],
-    pub(super) controller: &'a Controller,
-}
-
-impl Scene<'_> {
+impl Cluster {
     fn address(&self, broker: usize) -> IpAddr {
         self.nodes[broker].machine().address()
     }
 
     fn controllers(&self) -> Vec<IpAddr> {
-        self.controller.machines().iter().map(|machine| machine.address()).collect()
+        self.clients.controller.machines().iter().map(|machine| machine.address()).collect()
     }
 
     /// Runs something after a time.
     fn later(&self, ms: u64, act: impl FnOnce() + 'static) {
-        self.network.executor().after(crate::executor::Group::TEST, ms * 1_000_000, act);
+        self.executor().after(crate::executor::Group::TEST, ms * 1_000_000, act);
     }
 
     fn cut_for(&self, broker: usize, others: Vec<IpAddr>, ms: u64) {
-        let (network, address) = (self.network.clone(), self.address(broker));
+        let (network, address) = (self.clients.network.clone(), self.address(broker));
         others.iter().for_each(|other| network.cut(address, *other));
         self.later(ms, move || others.iter().for_each(|other| network.heal(address, *other)));
     }
 
     /// Has a fault happen. What cannot happen now, as to a broker that is down, does not.
     pub(super) fn strike(&self, fault: Fault) {
-        self.network.executor().trace(format_args!("fault: {fault:?}"));
+        self.executor().trace(format_args!("fault: {fault:?}"));
         match fault {
             Fault::Kill { broker, .. }
             | Fault::LosePower { broker, .. }
             | Fault::LoseDisk { broker, .. }
             | Fault::Restart { broker, .. }
+            | Fault::RestartAmongNewTopics { broker, .. }
             | Fault::Pause { broker, .. }
                 if !self.nodes[broker].runs() => {}
             Fault::Kill { broker, down_ms } => self.nodes[broker].crash(Crash::Kill, down_ms),
@@ -167,6 +183,25 @@ impl Scene<'_> {
             Fault::LosePower { broker, down_ms } => self.nodes[broker].crash(Crash::PowerLoss, down_ms),
             Fault::LoseDisk { broker, down_ms } => self.nodes[broker].lose_disk(down_ms),
             Fault::Restart { broker, down_ms } => self.nodes[broker].restart(down_ms),
+            Fault::RestartAmongNewTopics { broker, down_ms } => {
+                let cluster = self.clone();
+                self.executor().spawn_client("new topics", async move {
+                    cluster.restart_among_new_topics(broker, down_ms).await;
+                });
+            }
+            Fault::SecondProcess { .. } if self.spare.runs_process() => {}
+            Fault::SecondProcess { broker, ms } => {
+                self.start_second_process(broker);
+                let cluster = self.clone();
+                self.later(ms, move || cluster.end_second_process());
+            }
+            Fault::DelayVerifications { delay_ms, ms } => {
+                for broker in 0..self.nodes.len() {
+                    let (network, address) = (self.clients.network.clone(), self.address(broker));
+                    network.delay_answers(address, ApiKey::AddPartitionsToTxn, delay_ms);
+                    self.later(ms, move || network.delay_answers(address, ApiKey::AddPartitionsToTxn, 0));
+                }
+            }
             Fault::Pause { broker, ms } => self.nodes[broker].machine().pause(ms),
             Fault::FillDisk { broker, ms } => {
                 let machine = self.nodes[broker].machine().clone();
@@ -174,7 +209,7 @@ impl Scene<'_> {
                 self.later(ms, move || machine.free_disk());
             }
             Fault::Cut { brokers: (one, other), one_way, ms } => {
-                let (network, one, other) = (self.network.clone(), self.address(one), self.address(other));
+                let (network, one, other) = (self.clients.network.clone(), self.address(one), self.address(other));
                 if one_way {
                     network.cut_one_way(one, other);
                 } else {
@@ -188,18 +223,20 @@ impl Scene<'_> {
             }
             Fault::CutFromControllers { broker, ms } => self.cut_for(broker, self.controllers(), ms),
             Fault::Delay { brokers: (one, other), delay_ms, ms } => {
-                let (network, one, other) = (self.network.clone(), self.address(one), self.address(other));
+                let (network, one, other) = (self.clients.network.clone(), self.address(one), self.address(other));
                 network.delay(one, other, delay_ms);
                 self.later(ms, move || network.heal(one, other));
             }
-            Fault::ChangeController { controller, forgets } => self.controller.change_leader(controller, forgets),
+            Fault::ChangeController { controller, forgets } => {
+                self.clients.controller.change_leader(controller, forgets)
+            }
             Fault::TroubleControllers { answer_ms_max, lost_answers_per_mille, commit_ms_max, ms } => {
-                self.controller.behave(Conduct { answer_ms_max, lost_answers_per_mille, commit_ms_max });
-                let controller = self.controller.clone();
+                self.clients.controller.behave(Conduct { answer_ms_max, lost_answers_per_mille, commit_ms_max });
+                let controller = self.clients.controller.clone();
                 self.later(ms, move || controller.behave(Conduct::default()));
             }
-            Fault::TakeSnapshot => self.controller.take_snapshot(),
-            Fault::PreferFirstReplicas => self.controller.prefer_first_replicas(),
+            Fault::TakeSnapshot => self.clients.controller.take_snapshot(),
+            Fault::PreferFirstReplicas => self.clients.controller.prefer_first_replicas(),
         }
     }
 }

@@ -1,23 +1,47 @@
 //! The logs of all replicas, as they lie on the brokers' disks.
 //!
 //! At any time, two logs that have a batch of the same leader epoch at the same offset have the same batch there: an
-//! epoch has one leader, and replicas copy. In the end, all replicas are equal.
+//! epoch has one leader, and replicas copy. In the end, all replicas are equal. Each replica deletes and compacts at
+//! its own pace, so only the records that must be left are compared.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use corelane_core::base::PartitionIndex;
 use corelane_core::log::OffsetCheckpoint;
-use corelane_core::record::Batches;
+use corelane_core::metadata::MetadataImage;
+use corelane_core::record::{Batch, Batches, EndMarker};
 
+use super::nodes::DIRECTORY;
 use crate::machine::Machine;
-use crate::promises::Partition;
 
 /// Uncompressed bytes that a batch may open to.
 const OPENED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
+/// Keys of a compacted topic: more than a producer has records in flight, so that it never repeats a superseded one.
+const KEYS: u64 = 32;
+
 /// The log of one replica: each batch by its base offset, with its leader epoch.
 pub(super) type ReplicaLog = BTreeMap<i64, (i32, Bytes)>;
+
+/// Topic and index. Unlike those of clients, the name may be made at run time.
+type Partition<'a> = (&'a str, i32);
+
+/// Whether the records of a topic stay as they were written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Cleanup {
+    /// They do, until they are deleted.
+    Delete,
+    /// A record may go once there is a later one with its key.
+    Compact,
+}
+
+impl Cleanup {
+    pub(super) fn of(image: &MetadataImage, topic: &str) -> Self {
+        let policy = image.topic_config(topic).and_then(|overrides| overrides.get("cleanup.policy"));
+        if policy.is_some_and(|policy| policy.contains("compact")) { Self::Compact } else { Self::Delete }
+    }
+}
 
 /// Reads the segments of a partition; empty if there are none.
 pub(super) fn read(machine: &Machine, partition: Partition) -> ReplicaLog {
@@ -34,7 +58,7 @@ pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &Rep
 
 /// Where the device lacks a batch below the recovery point. A start after a loss of power would not check that batch.
 pub(super) fn recovery_point_ahead(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
-    let text = machine.synced_file("/data/corelane/recovery-point-offset-checkpoint")?;
+    let text = machine.synced_file(format!("{DIRECTORY}/recovery-point-offset-checkpoint"))?;
     let points = OffsetCheckpoint::parse(std::str::from_utf8(&text).ok()?).ok()?;
     let point = points.offsets.get(&(partition.0.to_owned(), PartitionIndex(partition.1)))?.0;
     let synced = read_by(machine, partition, |path| machine.synced_file(path));
@@ -43,57 +67,127 @@ pub(super) fn recovery_point_ahead(machine: &Machine, partition: Partition, log:
 }
 
 fn read_by(machine: &Machine, (topic, index): Partition, file: impl Fn(String) -> Option<Bytes>) -> ReplicaLog {
-    let directory = format!("/data/corelane/{topic}-{index}");
+    let directory = format!("{DIRECTORY}/{topic}-{index}");
     let mut log = ReplicaLog::new();
     for name in machine.names(&directory).into_iter().filter(|name| name.ends_with(".log")) {
-        let segment = file(format!("{directory}/{name}")).unwrap_or_default();
-        // Behind the last batch may be blocks without data, or half a batch that is being written.
-        for batch in Batches::new(segment).map_while(Result::ok).take_while(|batch| batch.is_crc_valid()) {
-            let header = batch.header();
-            log.insert(header.base_offset().0, (header.leader_epoch().0, batch.bytes().clone()));
-        }
+        log.extend(parse(file(format!("{directory}/{name}")).unwrap_or_default()));
     }
     log
 }
 
+/// The batches of a segment or of an answer. Behind the last one may be blocks without data, or half a batch.
+pub(super) fn parse(bytes: Bytes) -> ReplicaLog {
+    let batches = Batches::new(bytes).map_while(Result::ok).take_while(|batch| batch.is_crc_valid());
+    let entry =
+        |batch: Batch| (batch.header().base_offset().0, (batch.header().leader_epoch().0, batch.bytes().clone()));
+    batches.map(entry).collect()
+}
+
 /// Where two logs contradict each other.
-pub(super) fn contradiction(one: &ReplicaLog, other: &ReplicaLog) -> Option<String> {
+pub(super) fn contradiction(one: &ReplicaLog, other: &ReplicaLog, cleanup: Cleanup) -> Option<String> {
     one.iter().find_map(|(offset, (epoch, bytes))| {
-        let (other_epoch, other_bytes) = other.get(offset)?;
-        (epoch == other_epoch && bytes != other_bytes)
+        let (_, other_bytes) = other.get(offset).filter(|(other_epoch, _)| other_epoch == epoch)?;
+        let have_other_values = || {
+            let others: BTreeMap<i64, Bytes> = records_of(other_bytes).into_iter().collect();
+            records_of(bytes).iter().any(|(at, value)| others.get(at).is_some_and(|other| other != value))
+        };
+        (bytes != other_bytes && (cleanup == Cleanup::Delete || have_other_values()))
             .then(|| format!("two batches of leader epoch {epoch} at offset {offset}"))
     })
 }
 
-/// Where two logs differ.
-pub(super) fn difference(one: &ReplicaLog, other: &ReplicaLog) -> Option<String> {
-    let offsets = one.keys().chain(other.keys()).find(|offset| one.get(offset) != other.get(offset));
-    offsets.map(|offset| {
-        let epoch =
-            |log: &ReplicaLog| log.get(offset).map_or("nothing".to_owned(), |(epoch, _)| format!("epoch {epoch}"));
-        format!("at offset {offset} one has {}, the other {}", epoch(one), epoch(other))
-    })
+/// Where two logs differ, from an offset on.
+pub(super) fn difference(one: &ReplicaLog, other: &ReplicaLog, from: i64, cleanup: Cleanup) -> Option<String> {
+    if cleanup == Cleanup::Compact {
+        let (one, other) = (last_of_each_key(one, from), last_of_each_key(other, from));
+        let key = one.keys().chain(other.keys()).find(|key| one.get(*key) != other.get(*key))?;
+        let offset = |last: &BTreeMap<_, (i64, Bytes)>| last.get(key).map(|(offset, _)| *offset);
+        return Some(format!(
+            "the last record of key {key:?} is at {:?} in one, at {:?} in the other",
+            offset(&one),
+            offset(&other)
+        ));
+    }
+    let reaches = |(_, (_, bytes)): &(&i64, &(i32, Bytes))| batch_of(bytes).header().last_offset().0 >= from;
+    let (offset, _) =
+        one.iter().chain(other).filter(reaches).find(|(offset, _)| one.get(offset) != other.get(offset))?;
+    let epoch = |log: &ReplicaLog| log.get(offset).map_or("nothing".to_owned(), |(epoch, _)| format!("epoch {epoch}"));
+    Some(format!("at offset {offset} one has {}, the other {}", epoch(one), epoch(other)))
+}
+
+/// The key that clients give a record of a compacted topic. It follows from the value, so that checks can tell it too.
+pub(super) fn key_of(value: &[u8]) -> u64 {
+    let digits = value.iter().skip_while(|byte| **byte != b'#').skip(1).take_while(|byte| byte.is_ascii_digit());
+    digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0')) % KEYS
+}
+
+fn last_of_each_key(log: &ReplicaLog, from: i64) -> BTreeMap<u64, (i64, Bytes)> {
+    records(log)
+        .filter(|(offset, _)| *offset >= from)
+        .map(|(offset, value)| (key_of(&value), (offset, value)))
+        .collect()
+}
+
+/// Offset and value of each record that is not a control record.
+pub(super) fn records(log: &ReplicaLog) -> impl Iterator<Item = (i64, Bytes)> {
+    log.values().flat_map(|(_, bytes)| records_of(bytes))
+}
+
+fn records_of(bytes: &Bytes) -> Vec<(i64, Bytes)> {
+    let batch = batch_of(bytes);
+    let header = batch.header();
+    let Some(opened) = batch.open(OPENED_BYTES_MAX).ok().filter(|_| !header.attributes().is_control()) else {
+        return Vec::new();
+    };
+    let records = batch.records(&opened).map_while(Result::ok);
+    let base = header.base_offset().0;
+    records
+        .filter_map(|record| Some((base + i64::from(record.offset_delta), Bytes::copy_from_slice(record.value?))))
+        .collect()
+}
+
+fn batch_of(bytes: &Bytes) -> Batch {
+    Batch::split_from(&mut bytes.clone()).expect("was read as a batch")
+}
+
+/// The offset behind the last batch.
+pub(super) fn end(log: &ReplicaLog) -> i64 {
+    log.values().next_back().map_or(0, |(_, bytes)| batch_of(bytes).header().last_offset().0 + 1)
 }
 
 /// The value of each record, from offset 0 on; `None` for a control record, and where a record is missing.
 pub(super) fn values(log: &ReplicaLog) -> Vec<Option<Bytes>> {
-    let mut values = Vec::new();
-    for (_, bytes) in log.values() {
-        for batch in Batches::new(bytes.clone()).map_while(Result::ok) {
-            let base = usize::try_from(batch.header().base_offset().0).unwrap_or(0);
-            let end = usize::try_from(batch.header().last_offset().plus(1).0).unwrap_or(0);
-            values.resize(end.max(values.len()), None);
-            let Ok(opened) = batch.open(OPENED_BYTES_MAX) else { continue };
-            if batch.header().attributes().is_control() {
-                continue;
-            }
-            for record in batch.records(&opened).map_while(Result::ok) {
-                let place = base + usize::try_from(record.offset_delta).unwrap_or(0);
-                if let Some(value) = values.get_mut(place) {
-                    *value = record.value.map(Bytes::copy_from_slice);
-                }
-            }
+    let mut found: BTreeMap<i64, Bytes> = records(log).collect();
+    (0..end(log)).map(|offset| found.remove(&offset)).collect()
+}
+
+/// Where a batch stands behind the marker of its own transaction. Clients of clusters take a new epoch for each transaction.
+pub(super) fn batch_behind_its_marker(log: &ReplicaLog) -> Option<String> {
+    let mut markers = BTreeMap::new();
+    for (offset, (_, bytes)) in log {
+        let batch = batch_of(bytes);
+        let header = batch.header();
+        let transaction = (header.producer_id(), header.producer_epoch());
+        if header.attributes().is_control() {
+            markers.insert(transaction, offset);
+        } else if let Some(marker) = markers.get(&transaction) {
+            return Some(format!("the batch at offset {offset} is behind the marker of its transaction at {marker}"));
         }
     }
-    values
+    None
+}
+
+/// The value of each transactional record, and whether the next marker of its producer commits it; `None` without a marker.
+pub(super) fn transactions(log: &ReplicaLog) -> BTreeMap<Bytes, Option<bool>> {
+    let (mut next_markers, mut found) = (BTreeMap::new(), BTreeMap::new());
+    for (_, bytes) in log.values().rev() {
+        let batch = batch_of(bytes);
+        let (attributes, producer) = (batch.header().attributes(), batch.header().producer_id());
+        if attributes.is_control() {
+            next_markers.extend(EndMarker::parse(&batch.payload()).map(|marker| (producer, marker.committed)));
+        } else if attributes.is_transactional() {
+            found.extend(records_of(bytes).into_iter().map(|(_, value)| (value, next_markers.get(&producer).copied())));
+        }
+    }
+    found
 }

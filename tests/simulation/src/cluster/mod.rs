@@ -6,53 +6,64 @@
 //! | nothing that was acknowledged with acks=all, or shown to a consumer, is lost | `told` says when that may happen |
 //! | order is kept, and an idempotent producer has written nothing twice | `told` |
 //! | no consumer has seen a higher high watermark than there is | `told` |
-//! | replicas are equal, byte for byte | `logs` |
+//! | each transaction has ended as its producer was told, and none is open | `told` |
+//! | the leader does not serve records that a client was told are deleted | `deletions` |
+//! | replicas are equal, byte for byte; compacted ones have the same last record of each key | `logs` |
 //! | each leader epoch had one leader: where two logs have a batch of one epoch at one offset, it is the same one, at any time | `logs` |
 //! | a batch that a follower has replaced is gone from its device too | `logs` |
-//! | every replica is in sync again within minutes | |
+//! | every replica is in sync again within minutes, and no broker has put one aside as stray | `checks` |
+//! | a process that is not registered has not acted as a broker | `starts` |
 //! | no broker has asked the controller for what it must not | `controller` |
 
+mod checks;
 mod clients;
+mod deletions;
 pub mod faults;
 mod logs;
 mod nodes;
+mod script;
+mod starts;
 pub mod told;
+pub mod transactions;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use bytes::Bytes;
-use corelane_core::base::{Monotonic, PartitionIndex};
+use corelane_core::base::NodeId;
 use corelane_core::metadata::MetadataImage;
 
 use crate::controller::{Conduct, Controller};
-use crate::executor::Stuck;
-use crate::machine::Simulation;
+use crate::executor::{Executor, Stuck};
+use crate::machine::{Machine, Simulation};
 use crate::promises::{Durability, Partition};
 use crate::random::Random;
 use crate::signal::Signal;
 use crate::workload::TopicPlan;
+use checks::Left;
 use clients::Clients;
-use faults::{Fault, Planned, Scene};
+use faults::{Fault, Planned};
 pub use nodes::Software;
 use nodes::{Common, Node};
+pub use script::Script;
 use told::Told;
+use transactions::TRANSACTION_TOPIC;
 
 const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
 /// Virtual time that a case may take.
 const LIMIT_MS: u64 = 30 * 60_000;
 /// Time for the cluster to begin.
 const START_MS: u64 = 60_000;
-/// Time for everything to be in sync once all faults are over.
-const RECOVERY_MS: u64 = 5 * 60_000;
-/// Between two looks at the replicas.
-const LOOK_MS: u64 = 500;
+/// The topic that transactions write to.
+const TRANSACTED_TOPIC: &str = "transacted";
+/// Violations of one kind that a report spells out. They differ only in their numbers.
+const ALIKE_SHOWN_MAX: usize = 2;
 /// Violations that a report spells out.
-const VIOLATIONS_SHOWN_MAX: usize = 10;
+const VIOLATIONS_SHOWN_MAX: usize = 20;
 
 /// All that decides a course of events.
 #[derive(Clone, Debug)]
@@ -69,6 +80,10 @@ pub struct ClusterCase {
     pub shards: u16,
     /// Topics, which need two replicas in sync.
     pub topics: Vec<TopicPlan>,
+    /// Whether a client deletes the oldest records of these topics now and then.
+    pub deletes_records: bool,
+    /// Whether a client commits and aborts transactions, in a topic of its own.
+    pub has_transactions: bool,
     /// Further settings of the brokers.
     pub settings: Vec<(&'static str, &'static str)>,
     /// What goes wrong.
@@ -83,6 +98,10 @@ pub struct Report {
     pub violations: Vec<String>,
     /// Records that were acknowledged.
     pub acknowledged: usize,
+    /// Records that were committed in transactions.
+    pub committed: usize,
+    /// Deletions of records that were acknowledged.
+    pub deletions: usize,
     /// Partitions that may have lost records by the rules.
     pub may_have_lost: usize,
     /// Hash and number of the trace's lines.
@@ -92,7 +111,13 @@ pub struct Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for violation in self.violations.iter().take(VIOLATIONS_SHOWN_MAX) {
+        let mut kinds: BTreeMap<String, usize> = BTreeMap::new();
+        let is_shown = |violation: &&String| {
+            let count = kinds.entry(violation.replace(|letter: char| letter.is_ascii_digit(), "")).or_default();
+            *count += 1;
+            *count <= ALIKE_SHOWN_MAX
+        };
+        for violation in self.violations.iter().filter(is_shown).take(VIOLATIONS_SHOWN_MAX) {
             writeln!(f, "{violation}")?;
         }
         write!(f, "{} violations; trace (hash {:016x}):{}", self.violations.len(), self.trace.0, self.tail)
@@ -113,6 +138,8 @@ impl ClusterCase {
             shards: 1,
             // The toy syncs nothing.
             topics: if software == Software::Corelane { vec![plain, strict] } else { vec![plain] },
+            deletes_records: false,
+            has_transactions: false,
             settings: Vec::new(),
             faults: Vec::new(),
             rest_ms: 20_000,
@@ -141,15 +168,59 @@ impl ClusterCase {
         case
     }
 
+    /// A case with the faults of [`drawn`](Self::drawn) and with more going on: deletions of records, compaction,
+    /// transactions whose verification is late, a start among new topics, and a second process with a broker's id.
+    #[must_use]
+    pub fn drawn_busy(seed: u64) -> Self {
+        let mut case = Self::drawn(seed, Software::Corelane);
+        let mut random = Random::new(seed, "plan of the busy cluster");
+        let rolling = vec![("internal.segment.bytes", "16384")];
+        let compacting = [("cleanup.policy", "compact,delete"), ("min.cleanable.dirty.ratio", "0.1")];
+        let configs = [&rolling[..], &compacting].concat();
+        case.topics = vec![
+            TopicPlan { name: "plain", partitions: 2, durability: Durability::Plain, configs: rolling },
+            // A loss of power may take records of a plain topic in a way that looks like compaction.
+            TopicPlan { name: "compacted", partitions: 1, durability: Durability::Strict, configs },
+        ];
+        (case.deletes_records, case.has_transactions) = (true, true);
+        case.settings = vec![
+            ("log.cleaner.backoff.ms", "1000"),
+            ("log.cleaner.dedupe.buffer.size", "1048576"),
+            // Slow passes are in progress at most elections.
+            ("log.cleaner.io.max.bytes.per.second", ["5000", "50000"][random.index(2)]),
+        ];
+        let (restarted, doubled) = (random.index(case.brokers), random.index(case.brokers));
+        for fault in [
+            Fault::RestartAmongNewTopics { broker: restarted, down_ms: random.below(5000) },
+            Fault::SecondProcess { broker: doubled, ms: random.between(1000, 50_000) },
+            Fault::DelayVerifications { delay_ms: random.between(5, 1000), ms: random.between(5000, 50_000) },
+        ] {
+            let place = random.index(case.faults.len());
+            case.faults.insert(place, (random.below(3000), fault));
+        }
+        case
+    }
+
     /// Runs it.
     #[must_use]
     pub fn run(&self) -> Report {
+        self.run_script(async |_| {})
+    }
+
+    /// Runs it, with a script between the start of the clients and the first fault.
+    #[must_use]
+    pub fn run_script(&self, script: impl AsyncFnOnce(Script) + 'static) -> Report {
         let simulation = Simulation::new(self.seed);
         let cluster = Cluster::new(&simulation, self);
-        let course = simulation.run(LIMIT_MS, cluster.clone().course(self.clone()));
+        let script = Box::pin(script(Script(cluster.clone())));
+        let course = simulation.run(LIMIT_MS, cluster.clone().course(self.clone(), script));
+        cluster.check_second_processes();
         let mut violations = match course {
-            Ok(left) => cluster.clients.told.borrow().check(&left),
-            Err(Stuck { reason, waiting, .. }) => vec![reason, format!("waiting: {}", waiting.join(", "))],
+            Ok(left) => cluster.clients.told.borrow().check(&left, &cluster.clients.controller.image()),
+            Err(Stuck { reason, waiting, .. }) => {
+                [cluster.clients.told.borrow().violations(), &[reason, format!("waiting: {}", waiting.join(", "))]]
+                    .concat()
+            }
         };
         violations.extend(cluster.clients.controller.faults());
         violations.dedup();
@@ -159,6 +230,8 @@ impl ClusterCase {
         Report {
             violations,
             acknowledged: cluster.clients.acknowledged.get(),
+            committed: cluster.clients.told.borrow().committed(),
+            deletions: cluster.clients.deletions.get(),
             may_have_lost: may_have_lost.count(),
             trace: simulation.executor.trace_hash(),
             tail: simulation.executor.trace_tail(),
@@ -170,9 +243,22 @@ impl ClusterCase {
     }
 }
 
+/// The node id of the broker at a place.
+fn node_id(broker: usize) -> NodeId {
+    NodeId(i32::try_from(broker + 1).expect("brokers are few"))
+}
+
+/// The place of the broker with a node id.
+fn broker_of(id: NodeId) -> usize {
+    usize::try_from(id.0 - 1).expect("ids of brokers begin at 1")
+}
+
 #[derive(Clone)]
 struct Cluster {
     nodes: Vec<Node>,
+    /// The machine for a second process with the id of a broker.
+    spare: Machine,
+    common: Rc<Common>,
     clients: Clients,
 }
 
@@ -181,6 +267,7 @@ impl Cluster {
         let controller = Controller::start(simulation, CLUSTER_ID, case.controllers);
         let told = Rc::new(RefCell::new(Told::default()));
         let common = Common {
+            seed: case.seed,
             cluster_id: CLUSTER_ID.to_owned(),
             software: case.software,
             shards: case.shards,
@@ -188,23 +275,31 @@ impl Cluster {
             controller: controller.clone(),
             told: Rc::clone(&told),
         };
-        let ids = 1..=i32::try_from(case.brokers).expect("are few");
-        let nodes: Vec<Node> = ids.map(|id| Node::new(simulation, id, &common)).collect();
+        let node = |id| Node::on(simulation.machine(&format!("broker {id}")), id, &common);
+        let nodes: Vec<Node> = (0..case.brokers).map(node_id).map(node).collect();
+        let spare = simulation.machine("spare");
+        controller.refuse_registrations_from(spare.address());
         let clients = Clients {
             network: simulation.network.clone(),
             brokers: nodes.iter().map(Node::address).collect(),
             controller,
             told,
             finish: Signal::default(),
-            running: Rc::new(Cell::new(case.partitions().len())),
+            running: Rc::new(Cell::new(case.partitions().len() + usize::from(case.has_transactions))),
             acknowledged: Rc::default(),
+            deletions: Rc::default(),
+            single_records: Rc::default(),
         };
-        Self { nodes, clients }
+        Self { nodes, spare, common: Rc::new(common), clients }
+    }
+
+    fn executor(&self) -> &Executor {
+        self.clients.executor()
     }
 
     /// Runs the case, and returns the values of each partition in the end.
-    async fn course(self, case: ClusterCase) -> BTreeMap<Partition, Vec<Option<Bytes>>> {
-        let (clients, executor) = (&self.clients, self.clients.network.executor().clone());
+    async fn course(self, case: ClusterCase, script: Pin<Box<dyn Future<Output = ()>>>) -> Left {
+        let (clients, executor) = (&self.clients, self.executor());
         for node in &self.nodes {
             executor.spawn_client("broker", node.clone().run());
         }
@@ -215,10 +310,41 @@ impl Cluster {
             clients.told.borrow_mut().violation("not every broker has joined the cluster".to_owned());
             return BTreeMap::new();
         }
-        let mut random = Random::new(case.seed, "clients");
+        self.start_clients(&case).await;
+        script.await;
+        for (wait_ms, fault) in &case.faults {
+            executor.sleep_ms(*wait_ms).await;
+            self.compare_logs();
+            self.strike(*fault);
+        }
+        executor.sleep_ms(case.rest_ms).await;
+        clients.network.heal_all();
+        clients.controller.behave(Conduct::default());
+        self.end_second_process();
+        self.nodes.iter().for_each(Node::let_start);
+        clients.finish.raise();
+        let left = self.recover().await;
+        if self.nodes.iter().any(|node| node.machine().awaits_cut()) {
+            clients.violation("the plan waits for a cut, and no log was cut".to_owned());
+        }
+        left
+    }
+
+    /// Makes the topics of a case, and starts its clients.
+    async fn start_clients(&self, case: &ClusterCase) {
+        let (clients, executor) = (&self.clients, self.executor());
+        let (mut random, replicas) = (Random::new(case.seed, "clients"), i16::try_from(case.brokers).expect("are few"));
         for topic in &case.topics {
-            let replicas = i16::try_from(count).expect("are few");
             clients.create(&mut random, topic, replicas).await;
+        }
+        if case.has_transactions {
+            // Two partitions have different leaders, so one of them has to ask another broker.
+            for (name, partitions) in [(TRANSACTION_TOPIC, 1), (TRANSACTED_TOPIC, 2)] {
+                let topic = TopicPlan { name, partitions, durability: Durability::Plain, configs: Vec::new() };
+                clients.create(&mut random, &topic, replicas).await;
+            }
+            let partitions = vec![(TRANSACTED_TOPIC, 0), (TRANSACTED_TOPIC, 1)];
+            executor.spawn_client("transactions", clients.clone().keep_transacting(random, "t", partitions));
         }
         for (number, partition) in case.partitions().into_iter().enumerate() {
             let random = |part: &str| Random::new(case.seed, &format!("{part} {number}"));
@@ -226,101 +352,9 @@ impl Cluster {
             executor.spawn_client(format!("producer {number}"), producing);
             let consuming = clients.clone().consume(random("consumer"), partition);
             executor.spawn_client(format!("consumer {number}"), consuming);
-        }
-        let scene = Scene { network: &clients.network, nodes: &self.nodes, controller: &clients.controller };
-        for (wait_ms, fault) in &case.faults {
-            executor.sleep_ms(*wait_ms).await;
-            self.compare_logs(&case);
-            scene.strike(*fault);
-        }
-        executor.sleep_ms(case.rest_ms).await;
-        clients.network.heal_all();
-        clients.controller.behave(Conduct::default());
-        clients.finish.raise();
-        let left = self.recover(&case).await;
-        if self.nodes.iter().any(|node| node.machine().awaits_cut()) {
-            clients.told.borrow_mut().violation("the plan waits for a cut, and no log was cut".to_owned());
-        }
-        left
-    }
-
-    /// Waits until all is in sync and every producer has its answers.
-    async fn recover(&self, case: &ClusterCase) -> BTreeMap<Partition, Vec<Option<Bytes>>> {
-        let executor = self.clients.network.executor();
-        let give_up = executor.now().plus_ms(RECOVERY_MS);
-        loop {
-            let missing = self.missing(case);
-            self.compare_logs(case);
-            if missing.is_none() || executor.now() >= give_up {
-                let log = |partition: &Partition| logs::values(&logs::read(self.nodes[0].machine(), *partition));
-                let left: BTreeMap<_, _> = case.partitions().into_iter().map(|it| (it, log(&it))).collect();
-                let missing = match missing {
-                    Some(missing) => Some(missing),
-                    None => self.hidden(&left, give_up).await,
-                };
-                if let Some(missing) = missing {
-                    self.clients.told.borrow_mut().violation(format!("after the last fault: {missing}"));
-                }
-                return left;
-            }
-            executor.sleep_ms(LOOK_MS).await;
-        }
-    }
-
-    /// What consumers cannot read, though every replica has it.
-    async fn hidden(&self, left: &BTreeMap<Partition, Vec<Option<Bytes>>>, give_up: Monotonic) -> Option<String> {
-        let (executor, mut random) = (self.clients.network.executor(), Random::new(0, "last reader"));
-        for (partition, values) in left {
-            let end = i64::try_from(values.len()).unwrap_or(i64::MAX);
-            loop {
-                let seen = self.clients.high_watermark(&mut random, *partition, end).await;
-                if seen == Some(end) {
-                    break;
-                }
-                if executor.now() >= give_up {
-                    return Some(format!("{partition:?} ends at {end}, and consumers are told of {seen:?}"));
-                }
-                executor.sleep_ms(LOOK_MS).await;
-            }
-        }
-        None
-    }
-
-    /// What is not yet as it must be in the end.
-    fn missing(&self, case: &ClusterCase) -> Option<String> {
-        if self.clients.running.get() > 0 {
-            return Some(format!("{} producers have no answer", self.clients.running.get()));
-        }
-        let image = self.clients.controller.image();
-        case.partitions().into_iter().find_map(|(name, index)| {
-            let is = image.topic(name)?.partition(PartitionIndex(index))?;
-            if is.leader.is_none() || is.isr.len() < is.replicas.len() {
-                return Some(format!("{name}-{index} has the leader {:?} and the ISR {:?}", is.leader, is.isr));
-            }
-            let first = logs::read(self.nodes[0].machine(), (name, index));
-            self.nodes[1..].iter().find_map(|node| {
-                let difference = logs::difference(&first, &logs::read(node.machine(), (name, index)))?;
-                Some(format!("the replicas of {name}-{index} differ: {difference}"))
-            })
-        })
-    }
-
-    /// Checks that each leader epoch has had one leader so far, that no device holds a batch which its replica has replaced,
-    /// and that no recovery point is ahead of its device.
-    fn compare_logs(&self, case: &ClusterCase) {
-        for partition in case.partitions() {
-            let logs: Vec<_> = self.nodes.iter().map(|node| logs::read(node.machine(), partition)).collect();
-            for (at, one) in logs.iter().enumerate() {
-                let machine = self.nodes[at].machine();
-                let stale = logs::stale_on_device(machine, partition, one);
-                if let Some(what) = stale.or_else(|| logs::recovery_point_ahead(machine, partition, one)) {
-                    self.clients.told.borrow_mut().violation(format!("{partition:?} on broker {}: {what}", at + 1));
-                }
-                for other in &logs[at + 1..] {
-                    if let Some(what) = logs::contradiction(one, other) {
-                        self.clients.told.borrow_mut().violation(format!("{partition:?}: {what}"));
-                    }
-                }
+            if case.deletes_records {
+                let deleting = clients.clone().keep_deleting(random("deleter"), partition);
+                executor.spawn_client(format!("deleter {number}"), deleting);
             }
         }
     }
@@ -331,6 +365,10 @@ impl Cluster {
 pub struct Outcome {
     /// Records that were acknowledged, of all cases together.
     pub acknowledged: usize,
+    /// Records that were committed in transactions.
+    pub committed: usize,
+    /// Deletions of records that were acknowledged.
+    pub deletions: usize,
     /// Partitions that may have lost records by the rules.
     pub may_have_lost: usize,
     /// The seeds with violations, and what is to be said of each.
@@ -349,6 +387,8 @@ pub fn run_all(cases: &[ClusterCase]) -> Outcome {
             let report = case.run();
             let mut outcome = outcome.lock().expect("no panic while it is held");
             outcome.acknowledged += report.acknowledged;
+            outcome.committed += report.committed;
+            outcome.deletions += report.deletions;
             outcome.may_have_lost += report.may_have_lost;
             if !report.violations.is_empty() {
                 outcome.failures.insert(case.seed, format!("{case:?}:\n{report}"));

@@ -14,14 +14,15 @@ use corelane_server::sys::Sys as _;
 use super::told::{Loss, Told};
 use crate::controller::{Controller, LISTENER};
 use crate::disk::Crash;
-use crate::machine::{Ended, Machine, Process, Simulation};
+use crate::machine::{Ended, Machine, Process};
 use crate::random::Random;
 use crate::signal::Signal;
 use crate::toy::{self, Mistake, ToySettings};
 use crate::{broker, case};
 
 const PORT: u16 = 9092;
-const DIRECTORY: &str = "/data/corelane";
+/// The data directory of each broker.
+pub(super) const DIRECTORY: &str = "/data/corelane";
 /// Least time from an end with an error to the next start.
 const AFTER_FAILURE_MS: u64 = 1000;
 
@@ -50,6 +51,8 @@ struct Inner {
     random: RefCell<Random>,
     /// Has the running process stop.
     stop: RefCell<Signal>,
+    /// No process is started while this is not raised.
+    may_start: Signal,
     /// Time from the next end to the start after it.
     down_ms: Cell<u64>,
     /// The disk is replaced before the next start.
@@ -64,6 +67,7 @@ struct Inner {
 
 /// What all brokers of a cluster have in common.
 pub(super) struct Common {
+    pub(super) seed: u64,
     pub(super) cluster_id: String,
     pub(super) software: Software,
     pub(super) shards: u16,
@@ -73,18 +77,20 @@ pub(super) struct Common {
 }
 
 impl Node {
-    /// A broker on a new machine with a formatted directory.
-    pub(super) fn new(simulation: &Simulation, id: i32, common: &Common) -> Self {
+    /// A broker on a machine with an empty disk, whose directory it formats.
+    pub(super) fn on(machine: Machine, id: NodeId, common: &Common) -> Self {
+        let random = RefCell::new(Random::new(common.seed, machine.name()));
         let node = Self(Rc::new(Inner {
-            id: NodeId(id),
-            machine: simulation.machine(&format!("broker {id}")),
+            id,
+            machine,
             cluster_id: common.cluster_id.clone(),
             software: common.software,
             shards: if common.software == Software::Corelane { common.shards } else { 1 },
             settings: common.settings.clone(),
             controller: common.controller.clone(),
             told: Rc::clone(&common.told),
-            random: RefCell::new(Random::new(simulation.seed(), &format!("broker {id}"))),
+            random,
+            may_start: Signal::default(),
             stop: RefCell::default(),
             down_ms: Cell::new(0),
             gets_empty_disk: Cell::new(false),
@@ -93,6 +99,7 @@ impl Node {
             runs: Cell::new(false),
         }));
         node.format();
+        node.let_start();
         node
     }
 
@@ -117,6 +124,7 @@ impl Node {
     /// Starts the broker, and again after every end.
     pub(super) async fn run(self) {
         loop {
+            self.0.may_start.wait().await;
             self.0.stop.replace(Signal::default());
             self.0.ready.replace(Signal::default());
             let process = self.start();
@@ -148,7 +156,8 @@ impl Node {
         }
     }
 
-    fn start(&self) -> Process {
+    /// Starts one process.
+    pub(super) fn start(&self) -> Process {
         let stop = self.0.stop.borrow().clone();
         if let Software::Toy(mistake) = self.0.software {
             let settings = ToySettings {
@@ -200,6 +209,20 @@ impl Node {
 
     pub(super) fn runs(&self) -> bool {
         self.0.runs.get()
+    }
+
+    /// Whether the last process has got as far as serving clients.
+    pub(super) fn is_ready(&self) -> bool {
+        self.0.ready.borrow().is_raised()
+    }
+
+    /// Starts no further process until [`let_start`](Self::let_start).
+    pub(super) fn keep_down(&self) {
+        self.0.may_start.lower();
+    }
+
+    pub(super) fn let_start(&self) {
+        self.0.may_start.raise();
     }
 
     /// Ends the process without warning, and starts it after a time.

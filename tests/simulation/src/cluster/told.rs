@@ -4,6 +4,8 @@
 //! partition of which no replica is left that has everything: all that were in sync or eligible have stopped without
 //! warning since, and one of them has lost what it had (a plain topic with the power, a strict one with the disk). Kafka
 //! cannot tell a kill from a loss of power, so both count as a stop.
+//!
+//! A record may also go once a client has asked to delete it, or once a compacted topic has a later one with its key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +13,8 @@ use bytes::Bytes;
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
 use corelane_core::metadata::{MetadataImage, Partition as PartitionImage};
 
+use super::logs::{Cleanup, key_of};
+use super::transactions::TRANSACTION_TOPIC;
 use crate::promises::{Durability, Partition};
 
 /// What a broker has lost by a stop.
@@ -22,6 +26,17 @@ pub enum Loss {
     PageCache,
     /// Everything.
     Disk,
+}
+
+/// What a producer knows about the end of a transaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It has not asked for a commit.
+    Aborted,
+    /// It has asked for a commit, and was not told that it succeeded.
+    InDoubt,
+    /// It was told so.
+    Committed,
 }
 
 /// What is not promised of a partition any more.
@@ -44,6 +59,12 @@ pub struct Told {
     sent: BTreeMap<Partition, BTreeMap<String, Vec<Bytes>>>,
     /// Without a known offset.
     acknowledged: BTreeSet<(Partition, Bytes)>,
+    /// Offset of the last record that was acknowledged.
+    last_acknowledged: BTreeMap<Partition, i64>,
+    /// Highest offset below which a client has asked to delete the records.
+    deleted_below: BTreeMap<Partition, i64>,
+    /// Of each record that was sent in a transaction.
+    outcomes: BTreeMap<(Partition, Bytes), Outcome>,
     void: BTreeMap<Partition, Void>,
     /// Brokers that stopped without warning, in which registration, and what was lost.
     stopped: BTreeMap<NodeId, (BrokerEpoch, Loss)>,
@@ -58,7 +79,75 @@ impl Told {
 
     /// Something is wrong.
     pub fn violation(&mut self, what: String) {
-        self.violations.push(what);
+        if !self.violations.contains(&what) {
+            self.violations.push(what);
+        }
+    }
+
+    /// The violations that were noted so far.
+    #[must_use]
+    pub fn violations(&self) -> &[String] {
+        &self.violations
+    }
+
+    /// The partitions of the topics that were made.
+    #[must_use]
+    pub fn partitions(&self, image: &MetadataImage) -> Vec<Partition> {
+        let of_topic = |name: &'static str| {
+            let count = image.topic(name).map_or(0, |topic| topic.partition_count());
+            (0..).take(count).map(move |index| (name, index))
+        };
+        self.topics.keys().copied().flat_map(of_topic).collect()
+    }
+
+    /// A client is about to ask that the records below an offset be deleted.
+    pub fn may_delete(&mut self, partition: Partition, before: i64) {
+        self.deleted_below.insert(partition, before.max(self.deleted_below(partition)));
+    }
+
+    /// The offset below which records may have been deleted.
+    #[must_use]
+    pub fn deleted_below(&self, partition: (&str, i32)) -> i64 {
+        self.deleted_below.iter().find(|(of, _)| **of == partition).map_or(0, |(_, before)| *before)
+    }
+
+    /// Offset of the last record that was acknowledged; 0 before the first.
+    #[must_use]
+    pub fn last_acknowledged(&self, partition: Partition) -> i64 {
+        self.last_acknowledged.get(&partition).copied().unwrap_or(0)
+    }
+
+    /// A producer knows this much about the transaction of a record.
+    pub fn expect(&mut self, partition: Partition, value: Bytes, outcome: Outcome) {
+        self.outcomes.insert((partition, value), outcome);
+    }
+
+    /// Number of the records whose producer was told that they are committed.
+    #[must_use]
+    pub fn committed(&self) -> usize {
+        self.outcomes.values().filter(|outcome| **outcome == Outcome::Committed).count()
+    }
+
+    /// Whether the transactions in a partition must be right: neither it nor a coordinator may have lost records.
+    #[must_use]
+    pub fn keeps_transactions(&self, partition: Partition) -> bool {
+        !self.void.keys().any(|lost| *lost == partition || lost.0 == TRANSACTION_TOPIC)
+    }
+
+    /// Checks how the transactions of a partition have ended, given whether each record is committed; `None` if it is open.
+    pub fn check_transactions(&mut self, partition: Partition, found: &BTreeMap<Bytes, Option<bool>>) {
+        if !self.keeps_transactions(partition) {
+            return;
+        }
+        for ((_, value), outcome) in self.outcomes.iter().filter(|((of, _), _)| *of == partition) {
+            let wrong = match (outcome, found.get(value)) {
+                (_, Some(None)) => "has no marker behind it, so readers of committed records stop there",
+                (Outcome::Aborted, Some(Some(true))) => "was aborted, and is read as committed",
+                (Outcome::Committed, Some(Some(false)) | None) => "was committed, and is not read",
+                _ => continue,
+            };
+            self.violations.push(format!("{partition:?}: {} {wrong}", text(value)));
+        }
     }
 
     /// A producer is about to send these values.
@@ -78,12 +167,24 @@ impl Told {
         image: &MetadataImage,
     ) {
         if !self.may_have_lost(partition) {
-            self.told(partition, offset, value, asked_at, image);
+            self.remember(partition, offset, value, asked_at, image);
         }
     }
 
     /// A record was acknowledged, in answer to a request from some time.
     pub fn told(
+        &mut self,
+        partition: Partition,
+        offset: i64,
+        value: Bytes,
+        asked_at: Monotonic,
+        image: &MetadataImage,
+    ) {
+        self.last_acknowledged.insert(partition, offset);
+        self.remember(partition, offset, value, asked_at, image);
+    }
+
+    fn remember(
         &mut self,
         partition: Partition,
         offset: i64,
@@ -146,16 +247,7 @@ impl Told {
     /// Looks which partitions may lose records now. That also changes with the metadata: the last whole replica can leave
     /// the ISR while the controllers still count on replicas that are dead.
     pub fn review(&mut self, now: Monotonic, image: &MetadataImage) {
-        let partitions: Vec<Partition> = self
-            .topics
-            .keys()
-            .copied()
-            .flat_map(|name| {
-                let count = image.topic(name).map_or(0, |topic| topic.partition_count());
-                (0..).take(count).map(move |index| (name, index))
-            })
-            .collect();
-        for partition in partitions {
+        for partition in self.partitions(image) {
             let Some(now_is) = partition_of(image, partition).filter(|is| self.may_lose(partition, is, image)) else {
                 continue;
             };
@@ -180,13 +272,19 @@ impl Told {
     /// Everything that is wrong, given the values that each partition has from offset 0 on; `None` where there is none, as
     /// for a record of the broker.
     #[must_use]
-    pub fn check(&self, left: &BTreeMap<Partition, Vec<Option<Bytes>>>) -> Vec<String> {
+    pub fn check(&self, left: &BTreeMap<Partition, Vec<Option<Bytes>>>, image: &MetadataImage) -> Vec<String> {
         let mut violations = self.violations.clone();
         let nothing = Vec::new();
         for ((partition, offset), value) in &self.records {
             let values = left.get(partition).unwrap_or(&nothing);
-            let found = usize::try_from(*offset).ok().and_then(|offset| values.get(offset)).cloned().flatten();
-            if found.as_ref() != Some(value) {
+            let from_there = usize::try_from(*offset).ok().and_then(|offset| values.get(offset..)).unwrap_or_default();
+            let found = from_there.first().cloned().flatten();
+            let is_superseded = || {
+                Cleanup::of(image, partition.0) == Cleanup::Compact
+                    && from_there.iter().flatten().any(|later| key_of(later) == key_of(value))
+            };
+            let may_be_gone = *offset < self.deleted_below(*partition) || found.is_none() && is_superseded();
+            if found.as_ref() != Some(value) && !may_be_gone {
                 let found = found.as_ref().map_or("nothing".into(), text);
                 violations
                     .push(format!("{partition:?} offset {offset}: {} was told, and {found} is left", text(value)));
@@ -200,21 +298,28 @@ impl Told {
             }
         }
         for (partition, values) in left {
-            self.check_values(*partition, values, &mut violations);
+            self.check_values(*partition, values, Cleanup::of(image, partition.0), &mut violations);
         }
         violations
     }
 
     /// That every value was sent, none is there twice, and those of each producer are in its order.
-    fn check_values(&self, partition: Partition, values: &[Option<Bytes>], violations: &mut Vec<String>) {
+    fn check_values(
+        &self,
+        partition: Partition,
+        values: &[Option<Bytes>],
+        cleanup: Cleanup,
+        violations: &mut Vec<String>,
+    ) {
+        let deleted = usize::try_from(self.deleted_below(partition)).unwrap_or(0);
         let mut places = BTreeMap::new();
-        for (offset, value) in values.iter().enumerate() {
+        for (offset, value) in values.iter().enumerate().skip(deleted) {
             let Some(value) = value else { continue };
             if let Some(before) = places.insert(value, offset) {
                 violations.push(format!("{partition:?}: {} is at offset {before} and again at {offset}", text(value)));
             }
         }
-        for (of, value) in &self.acknowledged {
+        for (of, value) in self.acknowledged.iter().filter(|_| deleted == 0 && cleanup == Cleanup::Delete) {
             if *of == partition && !places.contains_key(value) {
                 violations.push(format!("{partition:?}: {} was acknowledged and is gone", text(value)));
             }

@@ -39,7 +39,8 @@ impl State {
         if request.cluster_id.as_str() != self.cluster_id {
             return Err(ErrorCode::INCONSISTENT_CLUSTER_ID);
         }
-        if existing.is_some() && !is_same && self.has_session(id, now) {
+        let is_refused = request.listeners.iter().any(|listener| self.refused_host.as_deref() == Some(&*listener.host));
+        if is_refused || existing.is_some() && !is_same && self.has_session(id, now) {
             return Err(ErrorCode::DUPLICATE_BROKER_REGISTRATION);
         }
         if request.is_migrating_zk_broker {

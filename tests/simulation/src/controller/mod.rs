@@ -22,17 +22,18 @@ mod state;
 mod topics;
 
 use std::cell::{Cell, RefCell};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{Monotonic, NodeId};
+use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex};
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::messages::{
     AllocateProducerIdsResponse, AlterPartitionResponse, ApiVersionsResponse, AssignReplicasToDirsResponse,
     BrokerHeartbeatResponse, BrokerRegistrationResponse, ElectLeadersResponse, EnvelopeRequest, EnvelopeResponse,
     FetchRequest, api_versions_response,
 };
+use corelane_core::protocol::records::PartitionChangeRecord;
 use corelane_core::protocol::{ApiKey, ErrorCode, Message, Request};
 use corelane_server::sys::Sys as _;
 
@@ -167,6 +168,35 @@ impl Controller {
         drop(state);
         self.commit_soon();
         self.0.changes.announce();
+    }
+
+    /// Has a broker lead a partition, as a reassignment and a preferred election together do.
+    ///
+    /// # Panics
+    /// If there is no such topic.
+    pub fn appoint_leader(&self, (topic, index): (&str, i32), leader: NodeId) {
+        self.0.executor.trace(format_args!("broker {leader} is to lead {topic}-{index}"));
+        let mut state = self.0.state.borrow_mut();
+        let topic_id = state.image.topic(topic).expect("the topic exists").id;
+        let change =
+            PartitionChangeRecord { topic_id, partition_id: PartitionIndex(index), leader, ..Default::default() };
+        let end_offset = state.append(vec![change.into()], self.0.executor.now());
+        state.commit(end_offset, self.0.executor.now());
+        drop(state);
+        self.0.changes.announce();
+    }
+
+    /// Refuses every registration from a machine as a duplicate. Kafka would accept it once the session of the broker with
+    /// that id has ended, which is the same as a broker that has lost its disk.
+    pub fn refuse_registrations_from(&self, machine: IpAddr) {
+        self.0.state.borrow_mut().refused_host = Some(machine.to_string());
+    }
+
+    /// Whether every live broker has said that it has applied the metadata below an offset.
+    #[must_use]
+    pub fn is_applied_below(&self, end: Offset) -> bool {
+        let state = self.0.state.borrow();
+        state.sessions.iter().all(|(id, session)| !state.is_active(*id) || session.applied_offset + 1 >= end.0)
     }
 
     /// The cluster as it is committed.

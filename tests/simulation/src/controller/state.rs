@@ -65,6 +65,8 @@ pub(super) struct State {
     pub(super) registered_at: BTreeMap<NodeId, i64>,
     /// Epochs of registrations that ended without a clean stop, as the test knows.
     pub(super) unclean_epochs: BTreeMap<NodeId, BrokerEpoch>,
+    /// A host whose registrations are refused as duplicates, even after the session of the broker has ended.
+    pub(super) refused_host: Option<String>,
     /// What brokers did that no broker may do.
     pub(super) faults: Vec<String>,
     pub(super) random: Random,
@@ -85,6 +87,7 @@ impl State {
             sessions: BTreeMap::new(),
             registered_at: BTreeMap::new(),
             unclean_epochs: BTreeMap::new(),
+            refused_host: None,
             faults: Vec::new(),
             random,
         }

@@ -61,6 +61,8 @@ pub(super) struct Connection {
     /// The side's machine has lost power, and the connection with it.
     pub(super) forgotten: [bool; 2],
     pub(super) pipes: [Pipe; 2],
+    /// Delay of the next answer.
+    pub(super) answer_delay_ms: u64,
 }
 
 impl Connection {

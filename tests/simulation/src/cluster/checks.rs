@@ -1,0 +1,128 @@
+//! Looks at the disks of all brokers: at any time for what must never be, and in the end for what must be reached.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use corelane_core::base::Monotonic;
+use corelane_core::metadata::{MetadataImage, Partition as PartitionImage};
+
+use super::logs::{self, Cleanup, ReplicaLog};
+use super::nodes::DIRECTORY;
+use super::{Cluster, broker_of};
+use crate::promises::Partition;
+use crate::random::Random;
+
+/// Time for everything to be in sync once all faults are over.
+const RECOVERY_MS: u64 = 5 * 60_000;
+/// Between two looks at the replicas.
+const LOOK_MS: u64 = 500;
+
+/// The value at each offset of each partition.
+pub(super) type Left = BTreeMap<Partition, Vec<Option<Bytes>>>;
+
+impl Cluster {
+    /// Waits until all is in sync and every producer has its answers. Returns the values of each partition.
+    pub(super) async fn recover(&self) -> Left {
+        let give_up = self.executor().now().plus_ms(RECOVERY_MS);
+        let missing = loop {
+            let missing = self.missing();
+            self.compare_logs();
+            if missing.is_none() || self.executor().now() >= give_up {
+                break missing;
+            }
+            self.executor().sleep_ms(LOOK_MS).await;
+        };
+        let mut left = Left::new();
+        let partitions = self.clients.told.borrow().partitions(&self.clients.controller.image());
+        for partition in partitions.into_iter().filter(|(topic, _)| !topic.starts_with("__")) {
+            let log = logs::read(self.nodes[self.clients.first_replica(partition)].machine(), partition);
+            if let Some(what) = logs::batch_behind_its_marker(&log)
+                && self.clients.told.borrow().keeps_transactions(partition)
+            {
+                self.clients.violation(format!("{partition:?}: {what}"));
+            }
+            self.clients.told.borrow_mut().check_transactions(partition, &logs::transactions(&log));
+            left.insert(partition, logs::values(&log));
+        }
+        let missing = match missing {
+            Some(missing) => Some(missing),
+            None => self.hidden(&left, give_up).await,
+        };
+        if let Some(missing) = missing {
+            self.clients.violation(format!("after the last fault: {missing}"));
+        }
+        left
+    }
+
+    /// What consumers cannot read, though every replica has it.
+    async fn hidden(&self, left: &Left, give_up: Monotonic) -> Option<String> {
+        let mut random = Random::new(0, "last reader");
+        for (partition, values) in left {
+            let end = i64::try_from(values.len()).unwrap_or(i64::MAX);
+            loop {
+                let seen = self.clients.high_watermark(&mut random, *partition, end).await;
+                if seen == Some(end) {
+                    break;
+                }
+                if self.executor().now() >= give_up {
+                    return Some(format!("{partition:?} ends at {end}, and consumers are told of {seen:?}"));
+                }
+                self.executor().sleep_ms(LOOK_MS).await;
+            }
+        }
+        None
+    }
+
+    /// What is not yet as it must be in the end.
+    fn missing(&self) -> Option<String> {
+        if self.clients.running.get() > 0 {
+            return Some(format!("{} producers have no answer", self.clients.running.get()));
+        }
+        let image = self.clients.controller.image();
+        partitions(&image).find_map(|((name, index), is)| {
+            if is.leader.is_none() || is.isr.len() < is.replicas.len() {
+                return Some(format!("{name}-{index} has the leader {:?} and the ISR {:?}", is.leader, is.isr));
+            }
+            let cleanup = Cleanup::of(&image, name);
+            let from = self.clients.told.borrow().deleted_below((name, index));
+            let mut replicas =
+                is.replicas.iter().map(|id| logs::read(self.nodes[broker_of(*id)].machine(), (name, index)));
+            let first = replicas.next()?;
+            replicas.find_map(|other| {
+                let difference = logs::difference(&first, &other, from, cleanup)?;
+                Some(format!("the replicas of {name}-{index} differ: {difference}"))
+            })
+        })
+    }
+
+    /// Checks that each leader epoch has had one leader so far, that no device holds a batch which its replica has replaced,
+    /// that no recovery point is ahead of its device, and that no partition was put aside.
+    pub(super) fn compare_logs(&self) {
+        let image = self.clients.controller.image();
+        for (partition, _) in partitions(&image) {
+            let logs: Vec<ReplicaLog> = self.nodes.iter().map(|node| logs::read(node.machine(), partition)).collect();
+            for (at, one) in logs.iter().enumerate() {
+                let machine = self.nodes[at].machine();
+                let stale = logs::stale_on_device(machine, partition, one);
+                if let Some(what) = stale.or_else(|| logs::recovery_point_ahead(machine, partition, one)) {
+                    self.clients.violation(format!("{partition:?} on broker {}: {what}", at + 1));
+                }
+                for other in &logs[at + 1..] {
+                    if let Some(what) = logs::contradiction(one, other, Cleanup::of(&image, partition.0)) {
+                        self.clients.violation(format!("{partition:?}: {what}"));
+                    }
+                }
+            }
+        }
+        // No topic is deleted and no replica is moved in these runs, so every directory is in use.
+        for (at, node) in self.nodes.iter().enumerate() {
+            for name in node.machine().names(DIRECTORY).iter().filter(|name| name.ends_with("-stray")) {
+                self.clients.violation(format!("broker {} has put a live partition aside: {name}", at + 1));
+            }
+        }
+    }
+}
+
+fn partitions(image: &MetadataImage) -> impl Iterator<Item = ((&str, i32), &PartitionImage)> {
+    image.topics().flat_map(|topic| topic.partitions().map(|(index, is)| ((&*topic.name, index.0), is.as_ref())))
+}

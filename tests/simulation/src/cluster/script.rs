@@ -1,0 +1,203 @@
+//! Steps for a test that leads a cluster into one situation, which faults at drawn times hardly ever bring about.
+//!
+//! Brokers are named by their place, from 0. A step that cannot be done panics, and the report of the run says so. After
+//! the script, the run ends with the same checks as any other.
+
+use bytes::Bytes;
+use corelane_core::protocol::{ApiKey, ErrorCode, Request};
+use corelane_core::record::BatchOptions;
+
+use super::clients::{PRODUCE_VERSION, produce_request};
+use super::faults::Fault;
+use super::nodes::DIRECTORY;
+use super::transactions::Transaction;
+use super::{Cluster, broker_of, logs, node_id};
+use crate::client::Link;
+use crate::disk::Crash;
+use crate::executor::Executor;
+use crate::machine::Machine;
+use crate::promises::{Durability, Partition};
+
+/// Longest wait for a condition.
+const UNTIL_MS_MAX: u64 = 40_000;
+/// Between two looks at a condition.
+const LOOK_MS: u64 = 20;
+/// Time that a leader may wait for its followers.
+const PRODUCE_TIMEOUT_MS: i32 = 2000;
+
+/// A running cluster.
+pub struct Script(pub(super) Cluster);
+
+impl Script {
+    /// Tasks and time.
+    #[must_use]
+    pub fn executor(&self) -> &Executor {
+        self.0.executor()
+    }
+
+    /// Waits for a condition, which `what` describes.
+    pub async fn until(&self, what: &str, mut is_so: impl FnMut() -> bool) {
+        let give_up = self.executor().now().plus_ms(UNTIL_MS_MAX);
+        while !is_so() {
+            assert!(self.executor().now() < give_up, "not within {UNTIL_MS_MAX} ms: {what}");
+            self.executor().sleep_ms(LOOK_MS).await;
+        }
+    }
+
+    /// Waits until every live broker has applied the metadata as they are now.
+    pub async fn settle(&self) {
+        let controller = &self.0.clients.controller;
+        let end = controller.image().position.end_offset;
+        self.until("the brokers apply the metadata", || controller.is_applied_below(end)).await;
+    }
+
+    /// Creates a topic with these replicas for each partition. The first one leads.
+    pub async fn create(&self, name: &'static str, replicas: &[&[usize]], configs: &[(&'static str, &'static str)]) {
+        self.0.clients.create_on(name, replicas, configs).await;
+        self.0.clients.told.borrow_mut().created(name, Durability::Plain);
+    }
+
+    /// Has a replica that is in sync lead, and waits until the brokers know.
+    pub async fn elect(&self, partition: Partition, broker: usize) {
+        assert!(self.in_sync(partition).contains(&broker), "broker {} is not in sync", node_id(broker));
+        self.0.clients.controller.appoint_leader(partition, node_id(broker));
+        self.settle().await;
+    }
+
+    /// The leader of a partition, as the controllers know it.
+    #[must_use]
+    pub fn leader(&self, partition: Partition) -> Option<usize> {
+        self.0.clients.leader(partition)
+    }
+
+    /// The replicas that are in sync, sorted.
+    #[must_use]
+    pub fn in_sync(&self, partition: Partition) -> Vec<usize> {
+        let is = self.0.clients.state_of(partition).expect("the partition exists");
+        let mut brokers: Vec<usize> = is.isr.iter().map(|id| broker_of(*id)).collect();
+        brokers.sort_unstable();
+        brokers
+    }
+
+    /// Has a fault happen.
+    pub fn strike(&self, fault: Fault) {
+        self.0.strike(fault);
+    }
+
+    /// Ends all faults of the network.
+    pub fn heal(&self) {
+        self.0.clients.network.heal_all();
+    }
+
+    /// Delays the answers to a broker's requests of one API, until the network is healed.
+    pub fn delay_answers(&self, broker: usize, api: ApiKey, delay_ms: u64) {
+        self.0.clients.network.delay_answers(self.machine(broker).address(), api, delay_ms);
+    }
+
+    /// Number of answers that were sent with a delay.
+    #[must_use]
+    pub fn late_answers(&self) -> u64 {
+        self.0.clients.network.late_answers()
+    }
+
+    /// Ends a broker, cleanly or by a crash. It stays down until it is [started](Self::start).
+    pub async fn stop(&self, broker: usize, crash: Option<Crash>) {
+        let node = &self.0.nodes[broker];
+        node.keep_down();
+        match crash {
+            Some(crash) => node.crash(crash, 0),
+            None => node.restart(0),
+        }
+        self.until("the broker ends", || !node.runs()).await;
+    }
+
+    /// Starts a broker, and waits until it serves clients.
+    pub async fn start(&self, broker: usize) {
+        let node = &self.0.nodes[broker];
+        node.let_start();
+        self.until("the broker starts", || node.runs() && node.is_ready()).await;
+    }
+
+    /// Restarts a broker while topics are created. True if it made a directory for one of them before it served clients.
+    pub async fn restart_among_new_topics(&self, broker: usize) -> bool {
+        self.0.restart_among_new_topics(broker, 0).await
+    }
+
+    /// Starts a second process with the id of a broker, and waits until the controllers have refused it more than once.
+    pub async fn start_second_process(&self, broker: usize) {
+        self.0.start_second_process(broker);
+        self.until("the second process asks to be registered", || self.0.refused_registrations() > 2).await;
+    }
+
+    /// The machine of a broker.
+    #[must_use]
+    pub fn machine(&self, broker: usize) -> &Machine {
+        self.0.nodes[broker].machine()
+    }
+
+    /// The path of a file or folder in a broker's data directory.
+    #[must_use]
+    pub fn path(&self, name: &str) -> String {
+        format!("{DIRECTORY}/{name}")
+    }
+
+    /// The value at each offset of a replica, up to its end.
+    #[must_use]
+    pub fn stored(&self, broker: usize, partition: Partition) -> Vec<Option<Bytes>> {
+        logs::values(&logs::read(self.machine(broker), partition))
+    }
+
+    /// A connection to a broker.
+    #[must_use]
+    pub fn connect(&self, broker: usize) -> Link {
+        self.0.clients.connect(broker).expect("the broker listens")
+    }
+
+    /// Sends a request to a broker, and waits for the answer.
+    pub async fn ask<R: Request>(&self, broker: usize, version: i16, request: &R) -> R::Response {
+        self.0.clients.ask(broker, version, request).await.unwrap_or_else(|| panic!("{} has no answer", R::NAME))
+    }
+
+    /// Sends one record of about that size to the leader, once. It must stay if it is acknowledged with acks=all.
+    pub async fn produce(&self, partition: Partition, acks: i16, bytes: usize) -> ErrorCode {
+        let clients = &self.0.clients;
+        let (value, records) = clients.single_record(partition, "script", bytes, BatchOptions::default());
+        let mut request = produce_request(partition, records);
+        (request.acks, request.timeout_ms) = (acks, PRODUCE_TIMEOUT_MS);
+        let (leader, asked_at) = (self.leader(partition).expect("the partition has a leader"), self.executor().now());
+        let response = self.ask(leader, PRODUCE_VERSION, &request).await;
+        let part = &response.responses[0].partition_responses[0];
+        if part.error_code.is_none() && acks == -1 {
+            clients.note_written(partition, &[value], part.base_offset.0, asked_at);
+        }
+        part.error_code
+    }
+
+    /// Has so many records of about that size acknowledged with acks=all, one in each batch.
+    pub async fn fill(&self, partition: Partition, records: usize, bytes: usize) {
+        for _ in 0..records {
+            let code = self.produce(partition, -1, bytes).await;
+            assert!(code.is_none(), "acks=all to {partition:?} gets {code}");
+        }
+    }
+
+    /// Asks a broker to delete the records below an offset.
+    pub async fn delete_records(&self, broker: usize, partition: Partition, before: i64) -> ErrorCode {
+        self.0.clients.delete_records(broker, partition, before).await.expect("DeleteRecords has an answer")
+    }
+
+    /// The first offset that the leader serves.
+    pub async fn log_start(&self, partition: Partition) -> Option<i64> {
+        self.0.clients.log_start(partition).await
+    }
+
+    /// Begins a transaction in a new epoch of its id. `coordinator` is the partition that the id maps to.
+    pub async fn begin(&self, name: &'static str, coordinator: Partition) -> Transaction {
+        self.0.clients.begin(name, coordinator).await
+    }
+
+    /// Notes that something is wrong, and goes on, so that the report shows the consequences too.
+    pub fn violation(&self, what: String) {
+        self.0.clients.violation(what);
+    }
+}
