@@ -20,6 +20,7 @@ mod members;
 mod metadata_snapshots;
 mod provoked;
 mod released_directory;
+mod scenarios;
 mod seeds;
 mod toy_broker;
 mod transactions;

@@ -1,0 +1,32 @@
+//! Scripts that lead a cluster into one situation each. A script asserts that its situation has occurred, and the run ends with
+//! the checks of all cluster cases. Times are virtual, so a bound on them holds on any machine.
+//!
+//! Scripts name brokers by their place, from 0. Reports name them by their node id, from 1.
+
+mod deletions;
+mod starts;
+mod transactions;
+
+use corelane_simulation::cluster::{ClusterCase, Script, Software};
+
+use crate::chosen::seeds;
+
+/// Seeds of the default tier. Odd seeds give each broker two shards.
+const SEEDS: u64 = 2;
+/// Most seeds of any tier: a script leaves little to chance.
+const SEEDS_MAX: usize = 10;
+
+/// Runs a script on three brokers that have no topics and no clients.
+fn withstands(settings: &[(&'static str, &'static str)], script: impl AsyncFnOnce(Script) + Copy + 'static) {
+    for seed in seeds(SEEDS).take(SEEDS_MAX) {
+        let case = ClusterCase {
+            shards: if seed.is_multiple_of(2) { 1 } else { 2 },
+            topics: Vec::new(),
+            settings: settings.to_vec(),
+            rest_ms: 0,
+            ..ClusterCase::quiet(seed, Software::Corelane)
+        };
+        let report = case.run_script(script);
+        assert!(report.violations.is_empty(), "seed {seed}:\n{report}");
+    }
+}
