@@ -20,7 +20,6 @@ use corelane_core::protocol::{KafkaString, Request};
 use super::access::NodeAccess;
 use super::channel::{Channel, within};
 use super::peer_queue::{PeerQueue, Replicas};
-use crate::shard::{Shard, ShardSys};
 use crate::sys::Sys;
 use crate::task_sync::{Either, Signal, Slot, first_of};
 
@@ -39,6 +38,15 @@ pub(crate) type Answer<R> = Result<Rc<<R as Request>::Response>, String>;
 
 /// A request, and the slot for its answer.
 type Queued<R> = (R, Rc<Slot<Answer<R>>>);
+
+/// How a shard reaches another broker, by the metadata of now.
+pub(crate) struct Route {
+    pub(crate) from: NodeId,
+    pub(crate) to: NodeId,
+    pub(crate) broker_epoch: BrokerEpoch,
+    pub(crate) address: Address,
+    pub(crate) access: NodeAccess,
+}
 
 /// The connections of one shard for one kind of request.
 pub(crate) struct Peers<S: Sys, R: Merge>(RefCell<BTreeMap<NodeId, Rc<Peer<S, R>>>>);
@@ -67,29 +75,28 @@ impl<S: Sys, R: Merge> Default for Peers<S, R> {
     }
 }
 
-impl<S: ShardSys, R: Merge> Peers<S, R> {
+impl<S: Sys, R: Merge> Peers<S, R> {
     /// Asks a broker, whose answer waits for these replicas.
     ///
     /// # Errors
     /// It cannot be reached, does not serve the request, or gives no answer in time.
-    pub(crate) async fn ask(&self, shard: &Shard<S>, id: NodeId, replicas: Replicas, request: R) -> Answer<R> {
-        let peer = self.peer(shard, id).map_err(|error| error.to_string())?;
+    pub(crate) async fn ask(&self, sys: &S, route: Route, replicas: Replicas, request: R) -> Answer<R> {
+        let peer = self.peer(sys, route);
         let answer = Rc::new(Slot::default());
-        peer.queue.borrow_mut().push(replicas, shard.sys.now(), (request, Rc::clone(&answer)));
+        peer.queue.borrow_mut().push(replicas, sys.now(), (request, Rc::clone(&answer)));
         peer.dispatch_soon();
         answer.take().await
     }
 
-    fn peer(&self, shard: &Shard<S>, id: NodeId) -> io::Result<Rc<Peer<S, R>>> {
-        let (address, catalog) = (shard.inter_broker_address(id)?, shard.catalog());
+    fn peer(&self, sys: &S, route: Route) -> Rc<Peer<S, R>> {
         let mut peers = self.0.borrow_mut();
-        let peer = peers.entry(id).or_insert_with(|| {
+        let peer = peers.entry(route.to).or_insert_with(|| {
             Rc::new(Peer {
-                sys: shard.sys.clone(),
-                broker_epoch: catalog.image.broker(id).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch),
-                address,
-                client_id: format!("broker-{}", shard.settings.config.node_id).into(),
-                access: RefCell::new(catalog.access.brokers.clone()),
+                sys: sys.clone(),
+                broker_epoch: route.broker_epoch,
+                address: route.address,
+                client_id: format!("broker-{}", route.from).into(),
+                access: RefCell::new(route.access.clone()),
                 queue: RefCell::default(),
                 is_dispatch_due: Cell::new(false),
                 idle: RefCell::default(),
@@ -98,8 +105,8 @@ impl<S: ShardSys, R: Merge> Peers<S, R> {
             })
         });
         // Certificates may have been renewed.
-        peer.access.replace(catalog.access.brokers.clone());
-        Ok(Rc::clone(peer))
+        peer.access.replace(route.access);
+        Rc::clone(peer)
     }
 
     /// Gives up the connections and requests to brokers that are fenced, or have registered anew.

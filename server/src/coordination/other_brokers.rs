@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use corelane_core::base::{NodeId, ProducerId};
+use corelane_core::base::{BrokerEpoch, NodeId, ProducerId};
 use corelane_core::coordinator::Claim;
 use corelane_core::limits::CLAIM_RETRY_MS;
 use corelane_core::protocol::messages::add_partitions_to_txn_request::{
@@ -27,15 +27,33 @@ use corelane_core::transaction::{Mark, TRANSACTION_TOPIC_NAME, TopicPartition, T
 use super::Coordinator;
 use super::transactions::marked;
 use crate::cluster::peer_queue::Replicas;
-use crate::cluster::peers::Merge;
+use crate::cluster::peers::{Answer, Merge, Peers, Route};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
+
+/// Asks a broker at the address that the metadata has for it now.
+async fn ask_broker<S: ShardSys, R: Merge>(
+    shard: &Shard<S>,
+    peers: &Peers<S, R>,
+    to: NodeId,
+    replicas: Replicas,
+    request: R,
+) -> Answer<R> {
+    let route = Route {
+        from: shard.settings.config.node_id,
+        to,
+        broker_epoch: shard.catalog().image.broker(to).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch),
+        address: shard.inter_broker_address(to).map_err(|error| error.to_string())?,
+        access: shard.catalog().access.brokers.clone(),
+    };
+    peers.ask(&shard.sys, route, replicas, request).await
+}
 
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     /// Has another broker write the markers of partitions that it leads, and tells the machine of each.
     pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: Mark) {
         let Some(shard) = self.shard.upgrade() else { return };
-        let answered = shard.marker_peers.ask(&shard, leader, replicas, markers_request(&mark)).await;
+        let answered = ask_broker(&shard, &shard.marker_peers, leader, replicas, markers_request(&mark)).await;
         let response = answered.unwrap_or_else(|error| {
             tracing::debug!(%leader, %error, "markers were not written; trying again");
             Rc::default()
@@ -129,7 +147,8 @@ impl<S: ShardSys> Shard<S> {
         let give_up = self.sys.now().plus_ms(patience_ms);
         loop {
             let answered =
-                self.claim_peers.ask(self, coordinator, replicas.clone(), claim_request(claim, partition)).await;
+                ask_broker(self, &self.claim_peers, coordinator, replicas.clone(), claim_request(claim, partition))
+                    .await;
             let code = answered.as_ref().map_or_else(
                 |error| {
                     tracing::debug!(%coordinator, %error, "the coordinator of a transaction does not answer");
