@@ -6,6 +6,7 @@ import pytest
 
 from harness.batch import decode_all, small
 from harness.errors import TOPIC_AUTHORIZATION_FAILED
+from harness.messages.api import APIS, define
 from harness.newest_kafka import NewestCluster
 from harness.session import Session
 from harness.waiting import until
@@ -16,6 +17,22 @@ GUARDED = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",
 }
+REGISTRATION = """
+controller_id i32
+incarnation_id uuid
+zk_migration_ready bool
+listeners []
+  name string
+features []
+  name string
+  min_version i16
+  max_version i16
+"""
+OUTCOME = """
+throttle_time_ms i32
+error i16
+error_message ?string
+"""
 
 
 @pytest.fixture(scope="module")
@@ -75,7 +92,16 @@ def test_acls_hold_for_address_ranges(newest, topic, host, permission, may_write
         assert error == (0 if may_write else TOPIC_AUTHORIZATION_FAILED)
 
 
-def test_a_controller_is_unregistered(newest):
+@pytest.fixture
+def controller_apis():
+    """No broker lists these, so they do not stay in the table that other tests compare with ApiVersions."""
+    define("ControllerRegistration", 70, 0, 0, 0, REGISTRATION, OUTCOME)
+    define("UnregisterController", 94, 0, 0, 0, "controller_id i32", OUTCOME)
+    yield
+    del APIS["ControllerRegistration"], APIS["UnregisterController"]
+
+
+def test_a_controller_is_unregistered(newest, controller_apis):
     """The broker follows the record, drops the controller from its snapshots, and starts from those."""
     incarnation = uuid.uuid4()
     features = [{"name": "metadata.version", "min_version": 7, "max_version": 33}]

@@ -6,37 +6,12 @@ from pathlib import Path
 
 from harness.broker import ApacheKafka
 from harness.cluster import Cluster
-from harness.messages.api import define
 from harness.nodes import KafkaController
 from harness.paths import KAFKA
 from harness.toolbox import Toolbox
 
 VERSION = "4.4.0"
 TOOL_SECONDS_MAX = 300
-
-define("ControllerRegistration", 70, 0, 0, 0, """
-controller_id i32
-incarnation_id uuid
-zk_migration_ready bool
-listeners []
-  name string
-features []
-  name string
-  min_version i16
-  max_version i16
-""", """
-throttle_time_ms i32
-error i16
-error_message ?string
-""")
-
-define("UnregisterController", 94, 0, 0, 0, """
-controller_id i32
-""", """
-throttle_time_ms i32
-error i16
-error_message ?string
-""")
 
 
 def tool(name: str, *arguments: object) -> str:
