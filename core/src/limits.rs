@@ -501,8 +501,11 @@ pub const GROUPS_MAX: usize = 64 * 1024;
 /// Members of one group, whatever `group.max.size` allows.
 pub const GROUP_MEMBERS_MAX: usize = 16 * 1024;
 
-/// Different patterns that the members of one group subscribe to. One heartbeat may compile all of them on the shard.
+/// Different patterns that the members of one group subscribe to. One heartbeat may wait for all of them.
 pub const GROUP_PATTERNS_MAX: usize = 64;
+
+/// Names that one job of a helper thread matches against a pattern. Each may take milliseconds.
+pub const PATTERN_MATCHES_AT_ONCE_MAX: usize = 64;
 
 /// Committed offsets of one coordinator, those of open transactions and of commits on their way included.
 pub const GROUP_OFFSETS_MAX: usize = 256 * 1024;

@@ -109,6 +109,7 @@ impl Broker {
             principal: Principal::anonymous().into(),
             address: [127, 0, 0, 1].into(),
             random: self.random,
+            matches: Default::default(),
         };
         let effects = self.coordinator.handle(self.now, RequestId(1), &context, request);
         self.perform(effects)

@@ -9,6 +9,7 @@ pub mod logging;
 mod metadata;
 pub mod metrics;
 pub mod node;
+mod pattern_jobs;
 mod quota;
 mod replication;
 mod security;

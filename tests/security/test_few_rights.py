@@ -1,9 +1,11 @@
 """What a client with few rights or none gets from patterns, and what it can write into the log."""
 
+import select
+
 import pytest
 from test_acls import DESCRIBE, GROUP, PREFIXED, READ, TOPIC, Secured, acl
 
-from harness.session import Session, until_ready
+from harness.session import Session, begin_coordinating, until_ready
 from harness.topics import create_topic
 from harness.waiting import until
 
@@ -43,6 +45,23 @@ def test_invalid_and_costly_patterns_are_refused(secured):
         for pattern in ["th(", *COSTLY_PATTERNS]:
             assert session.call("ListTransactions", 2, pattern=pattern).error == INVALID_REGULAR_EXPRESSION, pattern
             assert join(session, pattern).error == INVALID_REGULAR_EXPRESSION, pattern
+
+
+def test_a_slow_pattern_holds_up_no_other_client_of_its_shard(brokers):
+    broker = brokers.create("corelane-1").start()
+    for number in range(40):
+        create_topic(broker, f"{number:a>240}")
+    with Session(broker.address, timeout_seconds=300) as slow, Session(broker.address) as other:
+        begin_coordinating(slow)
+        join(slow, "none")
+        asked = slow.send(
+            "ConsumerGroupHeartbeat", 1, group_id="g", member_id="n", member_epoch=0, rebalance_timeout_ms=60_000,
+            subscribed_topic_regex="(?:[a-z]?){900}7", topic_partitions=[],
+        )
+        for _ in range(10):
+            other.call("ApiVersions", 0)
+        assert not select.select([slow.socket], [], [], 0)[0], "the shard served nobody until the pattern was matched"
+        assert slow.receive("ConsumerGroupHeartbeat", 1, asked).error == 0
 
 
 def test_a_name_begins_no_line_of_the_log_and_is_cut(secured):

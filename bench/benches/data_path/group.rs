@@ -73,6 +73,7 @@ fn ask(coordinator: &mut GroupCoordinator, request: Request) -> Answer {
         principal: Principal::anonymous().into(),
         address: [127, 0, 0, 1].into(),
         random: 1,
+        matches: Default::default(),
     };
     let mut effects = coordinator.handle(START, RequestId(1), &context, request);
     loop {

@@ -21,7 +21,7 @@ use crate::protocol::messages::{
 use crate::security::Principal;
 
 /// Who asks, and in which version.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub struct RequestContext {
     /// Version of the API; the answer is ready to be encoded in it.
     pub version: i16,
@@ -35,6 +35,8 @@ pub struct RequestContext {
     pub address: IpAddr,
     /// 128 random bits, for the id of a new member.
     pub random: u128,
+    /// For a ConsumerGroupHeartbeat, the result of its [search](super::GroupCoordinator::pattern_search).
+    pub matches: super::PatternMatches,
 }
 
 /// A request to the coordinator of its group.

@@ -36,7 +36,7 @@ mod topic_history;
 mod turn;
 mod versions;
 
-pub use consumer::{Assignor, Part as ConsumerGroupPart};
+pub use consumer::{Assignor, Part as ConsumerGroupPart, PatternMatches, PatternSearch};
 pub use coordinator::GroupCoordinator;
 pub use load::{GroupLoader, LoadError, LoadReport};
 pub use log_record::{

@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 use std::rc::Rc;
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
-use corelane_core::group::{Answer, OFFSETS_TOPIC_NAME, Request as GroupRequest, RequestContext};
+use corelane_core::group::{Answer, OFFSETS_TOPIC_NAME, PatternMatches, Request as GroupRequest, RequestContext};
 use corelane_core::metadata::{GROUP_VERSION, GROUP_VERSION_LEVEL};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::question::Question;
@@ -42,6 +42,7 @@ pub(super) fn context<S: ShardSys>(shard: &Shard<S>, request: &Request) -> Reque
         principal: request.peer.principal(),
         address: request.origin.peer,
         random: shard.random_bits(),
+        matches: PatternMatches::default(),
     }
 }
 

@@ -1,8 +1,10 @@
 //! ListTransactions: lists the transactional ids of all coordinators of this broker (KIP-664, KIP-1152).
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use corelane_core::base::ProducerId;
+use corelane_core::limits::PATTERN_MATCHES_AT_ONCE_MAX;
 use corelane_core::pattern;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{ListTransactionsRequest, ListTransactionsResponse};
@@ -21,10 +23,10 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     // A pattern needs no rights, so helper threads compile and match it.
     let pattern = match asked.transactional_id_pattern.filter(|text| !text.is_empty()) {
         None => None,
-        Some(text) => match shard.sys.work(move || pattern::of_request(&text)).await {
-            Ok(pattern) => Some(pattern),
+        Some(text) => match shard.patterns.run(&shard.sys, move || pattern::of_request(&text)).await {
+            Ok(pattern) => Some(Arc::new(pattern)),
             Err(why) => {
-                tracing::info!(why, "a pattern of transactional ids was refused");
+                tracing::debug!(why, "a pattern of transactional ids was refused");
                 return request.respond(&failed(ErrorCode::INVALID_REGULAR_EXPRESSION));
             }
         },
@@ -55,12 +57,16 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let access = Access::of(shard, request);
     response.transaction_states.retain(|state| access.lists(ResourceType::TRANSACTIONAL_ID, &state.transactional_id));
     if let Some(pattern) = pattern {
-        let mut states = response.transaction_states;
-        let matching = move || {
-            states.retain(|state| pattern.is_match(&state.transactional_id));
-            states
-        };
-        response.transaction_states = shard.sys.work(matching).await;
+        let mut unmatched = std::mem::take(&mut response.transaction_states);
+        while !unmatched.is_empty() {
+            let mut some = unmatched.split_off(unmatched.len().saturating_sub(PATTERN_MATCHES_AT_ONCE_MAX));
+            let pattern = Arc::clone(&pattern);
+            let matching = move || {
+                some.retain(|state| pattern.is_match(&state.transactional_id));
+                some
+            };
+            response.transaction_states.extend(shard.patterns.run(&shard.sys, matching).await);
+        }
     }
     response.transaction_states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     request.respond(&response)

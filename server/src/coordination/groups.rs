@@ -8,9 +8,11 @@ use std::sync::Arc;
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, ProducerEpoch, ProducerId, TopicId};
 use corelane_core::coordinator::{AppendId, Claim, Now, RequestId};
 use corelane_core::group::{
-    Answer, Effect, GroupCoordinator, GroupLoader, GroupProgress, GroupSettings, LoadReport, Request, RequestContext,
+    Answer, Effect, GroupCoordinator, GroupLoader, GroupProgress, GroupSettings, LoadReport, PatternMatches, Request,
+    RequestContext,
 };
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
+use corelane_core::protocol::messages::ConsumerGroupHeartbeatRequest;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::Batch;
 
@@ -128,7 +130,34 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
                 return request.refuse(context.version, code);
             }
         }
+        if let Request::ConsumerGroupHeartbeat(asked) = &request {
+            let context = RequestContext { matches: self.match_patterns(context, asked).await, ..context.clone() };
+            return self.ask(&context, request).await;
+        }
         self.ask(context, request).await
+    }
+
+    /// Finds the topics of the patterns that a heartbeat depends on. Most heartbeats wait for nothing here.
+    async fn match_patterns(&self, context: &RequestContext, asked: &ConsumerGroupHeartbeatRequest) -> PatternMatches {
+        let describe = || match &*self.stage.borrow() {
+            Stage::Serving(machine) => Some(machine.pattern_search(self.now(), context, asked)),
+            Stage::Loading | Stage::Failed | Stage::Resigned => None,
+        };
+        let (Some(search), Some(shard)) = (describe(), self.shard.upgrade()) else { return PatternMatches::default() };
+        if search.is_done() {
+            return search.finish();
+        }
+        // The members of a group all see a new topic. The first one does the work.
+        let _turn = shard.patterns.turn_of_group(&asked.group_id).await;
+        let Some(mut search) = describe() else { return PatternMatches::default() };
+        while !search.is_done() {
+            let step = move || {
+                search.step();
+                search
+            };
+            search = shard.patterns.run(&self.sys, step).await;
+        }
+        search.finish()
     }
 
     /// How far the group behind `before` is, or the first group.

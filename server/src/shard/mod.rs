@@ -45,6 +45,7 @@ use crate::metrics::questions::Phase;
 use crate::metrics::requests::Requests;
 use crate::metrics::traffic::ShardTraffic;
 use crate::node::settings::Settings;
+use crate::pattern_jobs::PatternJobs;
 use crate::quota::state::Quotas;
 use crate::replication::roles::{Following, Leading};
 use crate::security::known_clients::KnownClients;
@@ -102,6 +103,7 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) groups: Coordinators<S, GroupCoordinator>,
     /// Coordinators of transactions, for the partitions of `__transaction_state` that are here.
     pub(crate) transactions: Coordinators<S, TransactionCoordinator>,
+    pub(crate) patterns: PatternJobs,
     /// Decides on metadata; on shard 0 only, and there once it has read its log.
     pub(crate) controller: RefCell<Option<Rc<Controller<S>>>>,
     /// The other nodes, if this one is a broker of a cluster; on shard 0 only.
@@ -161,6 +163,7 @@ impl<S: ShardSys> Shard<S> {
             partitions: Partitions::default(),
             groups: Coordinators::default(),
             transactions: Coordinators::default(),
+            patterns: PatternJobs::default(),
             controller: RefCell::default(),
             cluster: RefCell::default(),
             marker_peers: Peers::default(),

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ConsumerGroup, check, refused_heartbeat};
+use super::{ConsumerGroup, PatternSearch, check, refused_heartbeat};
 use crate::coordinator::{Now, RequestId};
 use crate::group::classic::State;
 use crate::group::coordinator::{Group, GroupCoordinator, Kind};
@@ -14,6 +14,23 @@ use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, consumer_group_de
 use crate::protocol::{ErrorCode, KafkaString, Refusal};
 
 impl GroupCoordinator {
+    /// The search whose result a heartbeat needs as [`RequestContext::matches`].
+    #[must_use]
+    pub fn pattern_search(
+        &self,
+        now: Now,
+        context: &RequestContext,
+        asked: &ConsumerGroupHeartbeatRequest,
+    ) -> PatternSearch {
+        let turn = Turn::new(now, &self.settings, &self.metadata, &self.history);
+        let searches = match self.groups.get(&asked.group_id).map(|group| &group.kind) {
+            _ if asked.member_epoch < 0 => Vec::new(),
+            Some(Kind::Consumer(group)) => group.searches_for(&turn, context, asked),
+            _ => ConsumerGroup::new(KafkaString::EMPTY).searches_for(&turn, context, asked),
+        };
+        PatternSearch::new(Arc::clone(&self.metadata), searches)
+    }
+
     pub(in super::super) fn consumer_heartbeat(
         &mut self,
         now: Now,

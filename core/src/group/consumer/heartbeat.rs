@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use regex::RegexSet;
-
 use super::assignor::{Assignor, Partitions};
 use super::member::{Member, Told};
+use super::pattern_search::{Pending, Scope};
 use super::records::partitions;
 use super::visibility::Viewer;
 use super::{ConsumerGroup, LEAVES, LEAVES_FOR_A_WHILE, RecordKey};
@@ -14,7 +13,6 @@ use crate::group::message::{Answer, Request, RequestContext, beginning, detached
 use crate::group::settings::GroupSettings;
 use crate::group::turn::Turn;
 use crate::limits::{CLIENT_NAME_BYTES_MAX, GROUP_MEMBERS_MAX, GROUP_PATTERNS_MAX};
-use crate::pattern;
 use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use crate::protocol::{ErrorCode, KafkaString, Refusal};
@@ -149,7 +147,7 @@ impl ConsumerGroup {
         }
         let owned = asked.topic_partitions.as_ref();
         let owned = owned.map(|topics| partitions(topics.iter().map(|its| (its.topic_id, &its.partitions[..]))));
-        let regex = self.new_pattern(asked)?;
+        self.check_new_pattern(context, asked)?;
         let id = if asked.member_epoch == 0 {
             self.admit(turn, context, asked)?
         } else {
@@ -157,7 +155,7 @@ impl ConsumerGroup {
             self.check_epoch(asked, owned.as_ref())?;
             id
         };
-        self.update(turn, &id, context, asked, regex);
+        self.update(turn, &id, context, asked);
         let wait_ms = self.assign(turn);
         let is_changed = self.reconcile(turn, &id, owned.as_ref());
         self.touch(turn, &id);
@@ -180,24 +178,46 @@ impl ConsumerGroup {
         })
     }
 
-    /// The pattern that a request brings, if nobody has subscribed to it yet.
-    fn new_pattern(&self, asked: &ConsumerGroupHeartbeatRequest) -> Result<Option<RegexSet>, Refusal> {
-        match &asked.subscribed_topic_regex {
-            Some(text) if !text.is_empty() && !self.patterns.contains_key(text) => {
-                if self.patterns.len() >= GROUP_PATTERNS_MAX {
-                    let message = format!(
-                        "The members of the group subscribe to {GROUP_PATTERNS_MAX} different patterns already; use one of \
-                         these, or another group."
-                    );
-                    return Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
-                }
-                pattern::of_request(text).map(Some).map_err(|why| {
-                    let text = beginning(text, QUOTED_PATTERN_BYTES_MAX);
-                    let message = format!("SubscribedTopicRegex {text} is not a valid regular expression: {why}");
-                    Refusal::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message)
-                })
+    /// The searches whose results a heartbeat needs.
+    pub(super) fn searches_for(
+        &self,
+        turn: &Turn<'_>,
+        context: &RequestContext,
+        asked: &ConsumerGroupHeartbeatRequest,
+    ) -> Vec<Pending> {
+        let text = match &asked.subscribed_topic_regex {
+            Some(text) => (!text.is_empty()).then(|| detached_text(text)),
+            None => self.members.get(&asked.member_id).and_then(|member| member.told.pattern.clone()),
+        };
+        let subscriber = text.map(|text| (text, Viewer::new(&member_id(context, asked), context)));
+        self.searches(turn, subscriber.as_ref().map(|(text, viewer)| (text, viewer)))
+    }
+
+    /// Checks the pattern that a request brings, if nobody has subscribed to it yet.
+    fn check_new_pattern(
+        &self,
+        context: &RequestContext,
+        asked: &ConsumerGroupHeartbeatRequest,
+    ) -> Result<(), Refusal> {
+        let is_new = |text: &&KafkaString| !text.is_empty() && !self.patterns.contains_key(*text);
+        let Some(text) = asked.subscribed_topic_regex.as_ref().filter(is_new) else { return Ok(()) };
+        if self.patterns.len() >= GROUP_PATTERNS_MAX {
+            let message = format!(
+                "The members of the group subscribe to {GROUP_PATTERNS_MAX} different patterns already; use one of these, or \
+                 another group."
+            );
+            return Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
+        }
+        let found = context.matches.0.iter().find(|found| found.text == *text && matches!(found.scope, Scope::All));
+        match found.map(|found| &found.topics) {
+            Some(Ok(_)) => Ok(()),
+            Some(Err(why)) => {
+                let text = beginning(text, QUOTED_PATTERN_BYTES_MAX);
+                let message = format!("SubscribedTopicRegex {text} is not a valid regular expression: {why}");
+                Err(Refusal::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message))
             }
-            _ => Ok(None),
+            // Its last subscriber has left during the search. Clients retry after this error.
+            None => Err(Refusal::new(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, "The pattern is not matched yet.")),
         }
     }
 
@@ -247,10 +267,7 @@ impl ConsumerGroup {
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
     ) -> Result<KafkaString, Refusal> {
-        let id = match asked.member_id.as_str() {
-            "" => crate::base::Uuid::from_random(context.random).to_string().into(),
-            id => detached_text(id),
-        };
+        let id = member_id(context, asked);
         let namesake = asked.instance_id.as_ref().and_then(|it| self.static_members.get(it)).cloned();
         // One that asks again under its own id has lost an answer.
         if let Some(before) = namesake.filter(|before| *before != id) {
@@ -286,7 +303,6 @@ impl ConsumerGroup {
         id: &KafkaString,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
-        regex: Option<RegexSet>,
     ) {
         let Some(member) = self.members.get(id) else { return };
         let mut told = member.told.clone();
@@ -309,11 +325,9 @@ impl ConsumerGroup {
         told.client_host = detached_text(beginning(&context.client_host, CLIENT_NAME_BYTES_MAX));
         told.classic = None;
         if let Some(text) = &told.pattern {
-            match regex {
-                Some(regex) => self.add_pattern(turn, text, &regex, Some(Viewer::new(id, context))),
-                None => self.offer_viewer(turn, text, Viewer::new(id, context)),
-            }
+            self.add_pattern(text);
         }
+        self.take_matches(turn, &context.matches);
         self.tell(turn, id, told);
     }
 
@@ -336,6 +350,14 @@ impl ConsumerGroup {
         if reads_otherwise || has_other_topics {
             self.bump(turn.metadata);
         }
+    }
+}
+
+/// The id of the member that sends a heartbeat. The broker makes one for old clients that join.
+fn member_id(context: &RequestContext, asked: &ConsumerGroupHeartbeatRequest) -> KafkaString {
+    match asked.member_id.as_str() {
+        "" => crate::base::Uuid::from_random(context.random).to_string().into(),
+        id => detached_text(id),
     }
 }
 

@@ -20,18 +20,19 @@ mod coordination;
 mod describe;
 mod heartbeat;
 mod member;
+mod pattern_search;
 mod reconciliation;
 mod records;
 mod subscription;
 mod visibility;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Weak;
 
 pub use self::assignor::Assignor;
 use self::assignor::{Partitions, Subscriber};
 use self::heartbeat::{check, refused_heartbeat};
 pub(super) use self::member::Member;
+pub use self::pattern_search::{PatternMatches, PatternSearch};
 use self::reconciliation::{Holding, MemberState, Target};
 pub use self::records::Part;
 pub(super) use self::records::RecordKey;
@@ -40,10 +41,8 @@ use super::turn::Turn;
 use crate::base::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
 use crate::coordinator::{LogRecord, Now};
 use crate::metadata::MetadataImage;
-use crate::pattern;
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
-use crate::security::acl::Acls;
 
 /// Epoch of a member that leaves for good.
 pub(super) const LEAVES: i32 = -1;
@@ -71,8 +70,6 @@ pub(super) struct ConsumerGroup {
     metadata_hash: i64,
     /// How far the metadata was when it was looked at last.
     seen: Option<Offset>,
-    /// The ACLs of that time.
-    seen_acls: Weak<Acls>,
 
     members: BTreeMap<KafkaString, Member>,
     /// Ids of the static members by instance id.
@@ -102,7 +99,6 @@ impl ConsumerGroup {
             assigned_at: Timestamp(0),
             metadata_hash: 0,
             seen: None,
-            seen_acls: Weak::new(),
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
             patterns: BTreeMap::new(),
@@ -240,6 +236,10 @@ impl ConsumerGroup {
         // A clock that was set back does not hold anything up.
         if self.target_epoch > 0 && (0..interval_ms).contains(&passed_ms) {
             return Some(interval_ms - passed_ms);
+        }
+        // Only a classic member can come before the search. The others would lose the topics that a record has left out.
+        if self.target_epoch > 0 && self.awaits_search() {
+            return None;
         }
         let counts = self.counts(turn.metadata);
         let subscriber = |member: &Member| Subscriber {
@@ -391,15 +391,14 @@ impl ConsumerGroup {
         self.wake = self.members.values().flat_map(Member::deadlines).min();
     }
 
-    /// Patterns that nobody reads any more go, and such as have no record are evaluated.
+    /// Patterns that nobody reads any more go, and such as have no record are added.
     fn resume_patterns(&mut self, turn: &Turn<'_>) {
         let read: BTreeSet<_> = self.members.values().filter_map(|member| member.told.pattern.clone()).collect();
         let unread: Vec<_> = self.patterns.keys().filter(|text| !read.contains(*text)).cloned().collect();
         unread.into_iter().for_each(|text| self.put_pattern(text, None));
         let missing: Vec<_> = read.into_iter().filter(|text| !self.patterns.contains_key(text)).collect();
         for text in &missing {
-            let Ok(regex) = pattern::of_request(text) else { continue };
-            self.add_pattern(turn, text, &regex, None);
+            self.add_pattern(text);
             self.bump(turn.metadata);
         }
     }

@@ -157,7 +157,7 @@ impl ConsumerGroup {
             Part::Pattern(text, value) => {
                 let pattern = value.map(|value| {
                     let topics = value.topics.iter().map(|topic| detached_text(topic)).collect();
-                    Pattern { topics, version: value.version, at: Timestamp(value.timestamp), viewer: None }
+                    Pattern { topics, version: value.version, at: Timestamp(value.timestamp), basis: None }
                 });
                 self.put_pattern(detached_text(&text), pattern);
             }

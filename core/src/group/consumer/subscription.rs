@@ -3,29 +3,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use regex::RegexSet;
-
+use super::pattern_search::{Basis, Match, PatternMatches, Pending, Scope};
 use super::visibility::{Viewer, Visibility};
 use super::{ConsumerGroup, Member, RecordKey};
 use crate::base::{Timestamp, TopicId};
 use crate::group::turn::Turn;
 use crate::metadata::{MetadataImage, Topic, TopicChange};
-use crate::pattern::of_request;
 use crate::protocol::KafkaString;
 
 /// Estimates of what a pattern and a topic that it matches take besides their texts, in bytes.
 const PATTERN_BYTES: usize = 192;
 const NAME_BYTES: usize = 64;
 
-/// What a pattern matches. It is compiled whenever that is looked at: kept so, it could take a thousand times the memory.
-#[derive(Debug)]
+/// The topics that a pattern matches. It is compiled for each search, because it could take a thousand times the memory so.
+#[derive(Debug, Default)]
 pub(super) struct Pattern {
     pub(super) topics: BTreeSet<KafkaString>,
     /// How far the metadata was, and when.
     pub(super) version: i64,
     pub(super) at: Timestamp,
-    /// Not known after a load.
-    pub(super) viewer: Option<Viewer>,
+    /// `None` after a load, until the first search. The record may lack topics.
+    pub(super) basis: Option<Basis>,
 }
 
 impl Pattern {
@@ -39,26 +37,84 @@ impl Pattern {
 }
 
 impl ConsumerGroup {
-    /// What a pattern matches now. Rights come first, so a client without any has nothing matched.
-    fn evaluated(&self, turn: &Turn<'_>, text: &KafkaString, regex: &RegexSet, viewer: Option<Viewer>) -> Pattern {
-        let visibility = Visibility::of(turn, viewer.as_ref(), || self.known_topics(turn, text));
-        let matched = turn.metadata.topics().filter(|topic| visibility.shows(topic) && regex.is_match(&topic.name));
-        let topics = matched.map(|topic| KafkaString::copied(&topic.name)).collect();
-        Pattern { topics, version: turn.metadata.position.end_offset.0, at: turn.now.wall, viewer }
+    /// The searches for the patterns that are behind the metadata or their rights. `subscriber` is the member that asks, with
+    /// the pattern that it has after its heartbeat; that one may be new.
+    pub(super) fn searches(&self, turn: &Turn<'_>, subscriber: Option<(&KafkaString, &Viewer)>) -> Vec<Pending> {
+        let new = subscriber.map(|(text, _)| text).filter(|text| !self.patterns.contains_key(*text));
+        let search = |text: &KafkaString| {
+            let offered = subscriber.filter(|(its, _)| *its == text).map(|(_, viewer)| viewer);
+            self.search(turn, text, self.viewer(text, offered))
+        };
+        self.patterns.keys().chain(new).filter_map(search).collect()
     }
 
-    /// A member subscribes to a pattern, which nobody may have done before.
-    pub(super) fn add_pattern(
-        &mut self,
-        turn: &Turn<'_>,
-        text: &KafkaString,
-        regex: &RegexSet,
-        viewer: Option<Viewer>,
-    ) {
+    fn search(&self, turn: &Turn<'_>, text: &KafkaString, viewer: Option<&Viewer>) -> Option<Pending> {
+        let (position, acls) = (turn.metadata.position.end_offset, Arc::downgrade(&turn.metadata.acls));
+        let has_same_rights = |basis: &Basis| {
+            turn.settings.authorizer.is_none()
+                || basis.acls.ptr_eq(&acls) && basis.viewer.as_ref().map(Viewer::client) == viewer.map(Viewer::client)
+        };
+        let pattern = self.patterns.get(text);
+        let before = pattern.and_then(|pattern| pattern.basis.as_ref()).filter(|basis| has_same_rights(basis));
+        if before.is_some_and(|before| before.position == position && before.viewer.as_ref() == viewer) {
+            return None;
+        }
+        let changes = before.and_then(|before| Some((before.position, turn.history.since(before.position)?)));
+        let (scope, candidates) = match (pattern, changes) {
+            (Some(pattern), Some((since, changes))) => {
+                let changed = changed_topics(changes, turn.metadata);
+                let gone = changed.iter().filter(|name| pattern.has(name) && turn.metadata.topic(name).is_none());
+                let came = changed.iter().filter(|name| !pattern.has(name)).filter_map(|it| turn.metadata.topic(it));
+                (Scope::Since(since, gone.map(|name| KafkaString::copied(name)).collect()), came.cloned().collect())
+            }
+            _ => (Scope::All, Vec::new()),
+        };
+        let known = || if matches!(scope, Scope::All) { self.known_topics(turn, text) } else { BTreeSet::new() };
+        let visibility = Visibility::of(turn, viewer, known);
+        let basis = Basis { position, acls, viewer: viewer.cloned() };
+        let result = Match { text: text.clone(), basis, scope, topics: Ok(BTreeSet::new()) };
+        Some(Pending { result, visibility, candidates })
+    }
+
+    /// Takes over the results of a search. One that another search has overtaken is dropped.
+    pub(super) fn take_matches(&mut self, turn: &Turn<'_>, matches: &PatternMatches) {
+        for Match { text, basis, scope, topics } in &matches.0 {
+            let Some(pattern) = self.patterns.get_mut(text) else { continue };
+            let position = pattern.basis.as_ref().map(|basis| basis.position);
+            let (gone, came): (Vec<KafkaString>, Vec<KafkaString>) = match (scope, topics) {
+                (Scope::All, _) if position > Some(basis.position) => continue,
+                (Scope::Since(since, _), _) if position != Some(*since) => continue,
+                (Scope::All, Ok(topics)) => (
+                    pattern.topics.difference(topics).cloned().collect(),
+                    topics.difference(&pattern.topics).cloned().collect(),
+                ),
+                (Scope::Since(_, gone), Ok(came)) => (gone.clone(), came.iter().cloned().collect()),
+                // One that another broker took and this one cannot read matches what it did.
+                (_, Err(_)) => Default::default(),
+            };
+            if !gone.is_empty() || !came.is_empty() {
+                self.bytes -= pattern.bytes(text);
+                pattern.topics.extend(came);
+                gone.iter().for_each(|name| drop(pattern.topics.take(name)));
+                self.bytes += pattern.bytes(text);
+                self.unwritten.insert(RecordKey::Pattern(text.clone()));
+                self.seen = None;
+            }
+            (pattern.version, pattern.at, pattern.basis) = (basis.position.0, turn.now.wall, Some(basis.clone()));
+        }
+    }
+
+    /// A member subscribes to a pattern, which nobody may have done before. It has no topics until it takes a search's result.
+    pub(super) fn add_pattern(&mut self, text: &KafkaString) {
         if !self.patterns.contains_key(text) {
-            self.put_pattern(text.clone(), Some(self.evaluated(turn, text, regex, viewer)));
+            self.put_pattern(text.clone(), Some(Pattern::default()));
             self.unwritten.insert(RecordKey::Pattern(text.clone()));
         }
+    }
+
+    /// Whether a pattern was loaded and has had no search since.
+    pub(super) fn awaits_search(&self) -> bool {
+        self.patterns.values().any(|pattern| pattern.basis.is_none())
     }
 
     pub(super) fn put_pattern(&mut self, text: KafkaString, pattern: Option<Pattern>) {
@@ -84,73 +140,12 @@ impl ConsumerGroup {
     /// Looks at the metadata, if there is something new; whether what the group reads is another than before.
     pub(super) fn has_other_topics(&mut self, turn: &Turn<'_>) -> bool {
         let position = turn.metadata.position.end_offset;
-        let seen = self.seen.replace(position);
-        if seen == Some(position) {
+        if self.seen == Some(position) || self.awaits_search() {
             return false;
         }
-        let has_other_acls = self.has_other_acls(turn);
-        let may_be_other = match seen.filter(|_| !has_other_acls).and_then(|seen| turn.history.since(seen)) {
-            Some(changes) => self.follow(changes, turn),
-            None => self.look_at_all_topics(turn),
-        };
-        may_be_other && self.hash(turn.metadata) != self.metadata_hash
-    }
-
-    /// Matches patterns against all topics. Whether there may be others that the group reads.
-    fn look_at_all_topics(&mut self, turn: &Turn<'_>) -> bool {
-        let texts: Vec<KafkaString> = self.patterns.keys().cloned().collect();
-        for text in texts {
-            // One that another broker took and this one cannot read matches what it did.
-            let Ok(regex) = of_request(&text) else { continue };
-            let viewer = self.patterns.get(&text).and_then(|pattern| pattern.viewer.clone());
-            let now = self.evaluated(turn, &text, &regex, viewer);
-            if self.patterns.get(&text).is_some_and(|before| before.topics != now.topics) {
-                self.unwritten.insert(RecordKey::Pattern(text.clone()));
-            }
-            self.put_pattern(text, Some(now));
-        }
-        true
-    }
-
-    /// Matches patterns against the topics that came or went. Whether the group reads one of those that are another now, or
-    /// have another number of partitions.
-    fn follow<'a>(&mut self, changes: impl Iterator<Item = &'a TopicChange>, turn: &Turn<'_>) -> bool {
-        let mut changed: BTreeMap<&str, Option<&Arc<Topic>>> = BTreeMap::new();
-        for change in changes {
-            // What counts is how a topic was when the group looked last, which the first of its changes says.
-            changed.entry(&change.name).or_insert(change.before.as_ref());
-        }
-        let facts = |topic: &Arc<Topic>| (topic.id, topic.partition_count());
-        changed.retain(|name, before| before.map(facts) != turn.metadata.topic(name).map(facts));
-
-        let mut reads_one =
-            self.members.values().any(|member| changed.keys().any(|name| member.told.names.contains(*name)));
-        for (text, pattern) in &mut self.patterns {
-            let is_there = |name: &str| turn.metadata.topic_id(name).is_some();
-            reads_one |= changed.keys().any(|name| pattern.has(name));
-            let open: Vec<&str> = changed.keys().copied().filter(|name| pattern.has(name) != is_there(name)).collect();
-            if !open.is_empty()
-                && let Ok(regex) = of_request(text)
-            {
-                let visibility = Visibility::of(turn, pattern.viewer.as_ref(), BTreeSet::new);
-                let shows = |name| turn.metadata.topic(name).is_some_and(|topic| visibility.shows(topic));
-                for name in open {
-                    let name_bytes = NAME_BYTES + name.len();
-                    if pattern.topics.remove(name) {
-                        self.bytes -= name_bytes;
-                    } else if shows(name) && regex.is_match(name) {
-                        pattern.topics.insert(KafkaString::copied(name));
-                        self.bytes += name_bytes;
-                    } else {
-                        continue;
-                    }
-                    reads_one = true;
-                    self.unwritten.insert(RecordKey::Pattern(text.clone()));
-                }
-            }
-            (pattern.version, pattern.at) = (turn.metadata.position.end_offset.0, turn.now.wall);
-        }
-        reads_one
+        let changes = self.seen.replace(position).and_then(|seen| turn.history.since(seen));
+        let reads_one = |changes| changed_topics(changes, turn.metadata).into_iter().any(|name| self.reads(name));
+        changes.is_none_or(reads_one) && self.hash(turn.metadata) != self.metadata_hash
     }
 
     /// The topics that a member reads and that there are.
@@ -180,4 +175,16 @@ impl ConsumerGroup {
             .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3));
         hash.cast_signed()
     }
+}
+
+/// The names of the topics that came or went with some changes, or have another number of partitions.
+fn changed_topics<'a>(changes: impl Iterator<Item = &'a TopicChange>, now: &MetadataImage) -> Vec<&'a str> {
+    let mut changed: BTreeMap<&str, Option<&Arc<Topic>>> = BTreeMap::new();
+    for change in changes {
+        // The first change of a topic says how it was before all of them.
+        changed.entry(&change.name).or_insert(change.before.as_ref());
+    }
+    let facts = |topic: &Arc<Topic>| (topic.id, topic.partition_count());
+    changed.retain(|name, before| before.map(facts) != now.topic(name).map(facts));
+    changed.into_keys().collect()
 }

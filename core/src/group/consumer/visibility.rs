@@ -19,7 +19,7 @@ use crate::security::Principal;
 use crate::security::acl::{AclRules, Acls, Client, Operation, ResourceType};
 
 /// The member by whose rights a pattern is matched.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Viewer {
     member_id: KafkaString,
     principal: Arc<Principal>,
@@ -31,34 +31,40 @@ impl Viewer {
     pub(super) fn new(member_id: &KafkaString, context: &RequestContext) -> Self {
         Self { member_id: member_id.clone(), principal: Arc::clone(&context.principal), address: context.address }
     }
+
+    /// The facts that decide on its rights.
+    pub(super) fn client(&self) -> (&Principal, IpAddr) {
+        (&self.principal, self.address)
+    }
 }
 
 /// The topics that a pattern may match.
-pub(super) enum Visibility<'a> {
+#[derive(Debug)]
+pub(super) enum Visibility {
     /// There is no authorizer.
     All,
     /// Those that the viewer may describe.
-    Described(&'a AclRules, &'a Acls, Client),
+    Described(AclRules, Client),
     /// The viewer is not known: those that the pattern had before.
     Known(BTreeSet<TopicId>),
 }
 
-impl<'a> Visibility<'a> {
+impl Visibility {
     /// `known` gives the topics that the pattern had before.
-    pub(super) fn of(turn: &Turn<'a>, viewer: Option<&Viewer>, known: impl FnOnce() -> BTreeSet<TopicId>) -> Self {
+    pub(super) fn of(turn: &Turn<'_>, viewer: Option<&Viewer>, known: impl FnOnce() -> BTreeSet<TopicId>) -> Self {
         match (&turn.settings.authorizer, viewer) {
             (None, _) => Self::All,
             (Some(rules), Some(viewer)) => {
-                Self::Described(rules, &turn.metadata.acls, Client::new(&viewer.principal, viewer.address))
+                Self::Described(rules.clone(), Client::new(&viewer.principal, viewer.address))
             }
             (Some(_), None) => Self::Known(known()),
         }
     }
 
-    pub(super) fn shows(&self, topic: &Topic) -> bool {
+    pub(super) fn shows(&self, acls: &Acls, topic: &Topic) -> bool {
         match self {
             Self::All => true,
-            Self::Described(rules, acls, client) => {
+            Self::Described(rules, client) => {
                 rules.decide(acls, client, Operation::DESCRIBE, ResourceType::TOPIC, &topic.name).allows()
             }
             Self::Known(topics) => topics.contains(&topic.id),
@@ -67,27 +73,14 @@ impl<'a> Visibility<'a> {
 }
 
 impl ConsumerGroup {
-    /// Makes a subscriber the viewer of its pattern, unless another subscriber is.
-    pub(super) fn offer_viewer(&mut self, turn: &Turn<'_>, text: &KafkaString, offered: Viewer) {
-        let Some(pattern) = self.patterns.get_mut(text) else { return };
+    /// The viewer of a pattern. A subscriber that is `offered` becomes it, unless another subscriber is.
+    pub(super) fn viewer<'a>(&'a self, text: &KafkaString, offered: Option<&'a Viewer>) -> Option<&'a Viewer> {
+        let current = self.patterns.get(text).and_then(|pattern| pattern.basis.as_ref()?.viewer.as_ref());
         let subscribes = |id| self.members.get(id).is_some_and(|member| member.told.pattern.as_ref() == Some(text));
-        let viewer = pattern.viewer.as_ref();
-        if viewer.is_some_and(|viewer| viewer.member_id != offered.member_id && subscribes(&viewer.member_id)) {
-            return;
-        }
-        let is_same = viewer.is_some_and(|it| it.principal == offered.principal && it.address == offered.address);
-        if !is_same && turn.settings.authorizer.is_some() {
-            // All topics have to be looked at again.
-            self.seen = None;
-        }
-        pattern.viewer = Some(offered);
-    }
-
-    /// Whether the ACLs have changed since the last call, in a way that may matter to patterns.
-    pub(super) fn has_other_acls(&mut self, turn: &Turn<'_>) -> bool {
-        // Images share their ACLs until one changes.
-        let before = std::mem::replace(&mut self.seen_acls, Arc::downgrade(&turn.metadata.acls));
-        turn.settings.authorizer.is_some() && !self.patterns.is_empty() && !before.ptr_eq(&self.seen_acls)
+        let stays = |viewer: &&'a Viewer| {
+            offered.is_none_or(|offered| viewer.member_id != offered.member_id && subscribes(&viewer.member_id))
+        };
+        current.filter(stays).or(offered)
     }
 
     /// The topics that a pattern is known to have matched. Its record leaves them out if they are very many, but the

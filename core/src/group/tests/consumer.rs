@@ -350,6 +350,25 @@ fn a_group_has_a_bounded_number_of_different_patterns() {
 }
 
 #[test]
+fn the_result_of_an_overtaken_search_is_dropped() {
+    let mut broker = Broker::new();
+    broker.topics(&[(1, 1)]);
+    let joined = broker.beat_now(matching("a", "t.*"));
+    let old = broker.last_matches.clone();
+    broker.topics(&[(2, 1)]);
+    broker.pass(1_000);
+    let wider = broker.beat_now(beating("a", joined.member_epoch));
+    assert_eq!(assigned(&wider), Some([(1, 0), (2, 0)].into()));
+    broker.pass(1_000);
+    broker.searched = Some(old);
+    let same = broker.beat_now(beating("a", wider.member_epoch));
+    assert_eq!((same.member_epoch, assigned(&same)), (wider.member_epoch, None));
+
+    broker.searched = Some(PatternMatches::default());
+    assert_eq!(broker.refused(matching("b", "other.*")), ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+}
+
+#[test]
 fn each_revocation_has_its_own_time() {
     let mut broker = Broker::new();
     broker.topics(&[(1, 6)]);

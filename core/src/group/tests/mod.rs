@@ -70,6 +70,9 @@ struct Broker {
     open: BTreeMap<u64, (i16, Request)>,
     answers: BTreeMap<u64, Answer>,
     asked: u64,
+    /// The result of the last search, and one that the next heartbeat brings in place of its own.
+    last_matches: PatternMatches,
+    searched: Option<PatternMatches>,
     random: Random,
 }
 
@@ -96,6 +99,8 @@ impl Broker {
             open: BTreeMap::new(),
             answers: BTreeMap::new(),
             asked: 0,
+            last_matches: PatternMatches::default(),
+            searched: None,
             random: Random::new(7),
         }
     }
@@ -176,14 +181,21 @@ impl Broker {
     fn ask_as(&mut self, version: i16, client: &str, request: Request) -> u64 {
         self.asked += 1;
         let random = u128::from(self.random.next_u64());
-        let context = RequestContext {
+        let mut context = RequestContext {
             version,
             client_id: KafkaString::copied(client),
             client_host: "/127.0.0.1".into(),
             principal: Arc::new(crate::security::Principal::user(KafkaString::copied(client))),
             address: [127, 0, 0, 1].into(),
             random,
+            matches: PatternMatches::default(),
         };
+        if let Request::ConsumerGroupHeartbeat(asked) = &request {
+            let searched = self.searched.take();
+            let search = || self.coordinator.pattern_search(self.now(), &context, asked).finish();
+            context.matches = searched.unwrap_or_else(search);
+            self.last_matches = context.matches.clone();
+        }
         self.open.insert(self.asked, (version, request.clone()));
         let effects = self.coordinator.handle(self.now(), RequestId(self.asked), &context, request);
         self.perform(effects);
