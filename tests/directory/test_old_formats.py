@@ -137,3 +137,14 @@ def test_a_coordinator_loads_offsets_from_them(brokers, broker_kind):
     with Session(broker.address) as session:
         asked = {"group_id": "g", "topics": [{"name": "there", "partitions": [0]}]}
         assert until_ready(lambda: session.call("OffsetFetch", 7, **asked)).topics[0].partitions[0].offset == 77
+
+
+def test_log_dump_explains_them(tmp_path):
+    segment = tmp_path / f"{0:020}.log"
+    segment.write_bytes(old_segment(OLD))
+    line = [Corelane.binary, "log", "dump", segment, "--print-data-log"]
+    dump = subprocess.run(line, check=True, capture_output=True, text=True, timeout=60).stdout
+    records = [line for line in dump.splitlines() if line.startswith("| ")]
+    assert [int(line.split()[2]) for line in records] == list(range(MESSAGES))
+    assert records[-1].endswith(OLD[-1].value.decode())
+    assert "magic: 0 compresscodec: gzip" in dump and "magic: 1 compresscodec: lz4" in dump

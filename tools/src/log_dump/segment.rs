@@ -65,7 +65,7 @@ impl BatchFile {
         };
         let mut content = vec![0; usize::try_from(bytes).unwrap_or(0)];
         self.file.read_exact_at(&mut content, position)?;
-        let batch = Batch::split_from(&mut Bytes::from(content)).map_err(|error| damaged(error.to_string()))?;
+        let batch = Batch::split_stored(&mut Bytes::from(content)).map_err(|error| damaged(error.to_string()))?;
         self.position = position + bytes;
         Ok(Some((position, batch)))
     }
@@ -88,6 +88,7 @@ struct BatchRow<'a> {
     timestamp_type: &'static str,
     max_timestamp: i64,
     size: usize,
+    magic: i8,
     codec: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     delete_horizon: Option<i64>,
@@ -133,6 +134,7 @@ fn row<'a>(file: &'a str, position: u64, batch: &Batch) -> BatchRow<'a> {
         timestamp_type: time_name(header),
         max_timestamp: header.max_timestamp().0,
         size: batch.bytes().len(),
+        magic: header.magic(),
         codec: header.attributes().codec().map_or("unknown", |codec| codec.name()),
         delete_horizon: header.attributes().has_delete_horizon().then(|| header.base_timestamp().0),
         crc: header.crc(),
@@ -213,6 +215,7 @@ pub(super) fn dump(path: &Path, base: Option<Offset>, options: &DumpOptions, jso
 }
 
 fn open(batch: &Batch, decoder: Decoder) -> Result<Vec<RecordRow>, String> {
+    let batch = batch.clone().upgraded().map_err(|error| error.to_string())?;
     let header = *batch.header();
     let opened = batch.open(OPENED_BYTES_MAX).map_err(|error| error.to_string())?;
     let mut rows = Vec::new();
@@ -246,7 +249,7 @@ fn print_batch(out: &mut impl Write, row: &BatchRow<'_>) -> std::io::Result<()> 
         out,
         "baseOffset: {} lastOffset: {} count: {} baseSequence: {} lastSequence: {} producerId: {} producerEpoch: {} \
          partitionLeaderEpoch: {} isTransactional: {} isControl: {} deleteHorizonMs: {horizon} position: {} {}: {} \
-         size: {} magic: 2 compresscodec: {} crc: {} isvalid: {}",
+         size: {} magic: {} compresscodec: {} crc: {} isvalid: {}",
         row.base_offset,
         row.last_offset,
         row.count,
@@ -261,6 +264,7 @@ fn print_batch(out: &mut impl Write, row: &BatchRow<'_>) -> std::io::Result<()> 
         row.timestamp_type,
         row.max_timestamp,
         row.size,
+        row.magic,
         row.codec,
         row.crc,
         row.is_valid
