@@ -31,7 +31,7 @@ void print_latencies(struct latencies *latencies) {
     static const struct {
         const char *name;
         double share;
-    } shown[] = {{"p50", 0.5}, {"p90", 0.9}, {"p99", 0.99}, {"p999", 0.999}, {"p9999", 0.9999}, {"max", 1}};
+    } shown[] = {{"p50", 0.5}, {"p90", 0.9}, {"p95", 0.95}, {"p99", 0.99}, {"p999", 0.999}, {"p9999", 0.9999}, {"max", 1}};
     if (latencies->count == 0) return;
     qsort(latencies->ns, (size_t)latencies->count, sizeof *latencies->ns, by_value);
     for (size_t i = 0; i < sizeof shown / sizeof *shown; i++) {

@@ -15,6 +15,8 @@ struct extras {
     int readers;   // load.readers: consumers that each read everything
     int is_text;   // load.text=1: payloads that compress to about half
     int is_sample; // load.sample=1: consume may leave records behind
+    int partitions; // load.partitions: of the topic of spread
+    int warm_up;    // load.warm_up: records of spread before those that count
 };
 
 struct load {
@@ -59,6 +61,9 @@ void one_by_one(const struct load *load, int partitions, int64_t seconds);
 rd_kafka_t *consumer(const struct load *load, int first_partition, int partitions);
 void consume(const struct load *load, int partitions, int64_t records);
 void end_to_end(const struct load *load, int64_t rate, int64_t seconds);
+
+// spread.c
+void end_to_end_spread(const struct load *load, int64_t rate, int64_t records);
 
 // round_trip.c
 struct round_trips {

@@ -4,12 +4,13 @@
 //   load one-by-one BROKER TOPIC PARTITIONS SECONDS BYTES [name=value...]   each record waits for its acknowledgement
 //   load consume    BROKER TOPIC PARTITIONS RECORDS BYTES [name=value...]   what lies there, as fast as it goes
 //   load end-to-end BROKER TOPIC RATE       SECONDS BYTES [name=value...]   from the producer to its consumers
+//   load spread     BROKER TOPIC RATE       RECORDS BYTES [name=value...]   the same over load.partitions, in turn
 //   load round-trip BROKER TOPIC WARM_UP    RECORDS BYTES [name=value...]   one at a time, to a consumer and back
 //   load mqtt-round-trip BROKER - WARM_UP   RECORDS BYTES                   the same through an MQTT broker
 //
 // Each prints one line of JSON. A record that is lost, refused or wrong ends the program with status 1: a figure is
 // printed only for work that was really done. name=value are settings of librdkafka for producer and consumer both, or of
-// this program: load.producers, load.readers, load.text, load.sample (load.h).
+// this program: load.producers, load.readers, load.text, load.sample, load.partitions, load.warm_up (load.h).
 //
 // The latency of a record counts from the moment at which it was due, not from when it could be sent: a broker that
 // stalls is charged for every record that piled up behind the stall.
@@ -78,7 +79,7 @@ static int64_t number(const char *text, const char *what) {
 }
 
 static void read_extras(struct load *load) {
-    load->extras = (struct extras){.producers = 1, .readers = 1};
+    load->extras = (struct extras){.producers = 1, .readers = 1, .partitions = 1};
     for (char **setting = load->settings; *setting; setting++) {
         if (strncmp(*setting, "load.", 5) != 0) continue;
         char *equals = strchr(*setting, '=');
@@ -89,6 +90,8 @@ static void read_extras(struct load *load) {
         else if (strncmp(*setting, "load.readers", length) == 0) load->extras.readers = value;
         else if (strncmp(*setting, "load.text", length) == 0) load->extras.is_text = value;
         else if (strncmp(*setting, "load.sample", length) == 0) load->extras.is_sample = value;
+        else if (strncmp(*setting, "load.partitions", length) == 0) load->extras.partitions = value;
+        else if (strncmp(*setting, "load.warm_up", length) == 0) load->extras.warm_up = value;
         else fail("no setting %s", *setting);
     }
 }
@@ -106,6 +109,7 @@ int main(int count, char **arguments) {
     else if (strcmp(mode, "one-by-one") == 0) one_by_one(&load, (int)first, second);
     else if (strcmp(mode, "consume") == 0) consume(&load, (int)first, second);
     else if (strcmp(mode, "end-to-end") == 0) end_to_end(&load, first, second);
+    else if (strcmp(mode, "spread") == 0) end_to_end_spread(&load, first, second);
     else if (strcmp(mode, "round-trip") == 0) round_trip(&load, first, second);
     else if (strcmp(mode, "mqtt-round-trip") == 0) mqtt_round_trip(&load, first, second);
     else fail("no mode %s", mode);
