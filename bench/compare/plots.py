@@ -50,8 +50,8 @@ def bars(title: str, unit: str, rows: list[str], series: dict[str, list[float | 
     return "\n".join(parts) + "\n"
 
 
-def curves(title: str, unit: str, places: list[str], series: dict[str, list[float | None]]) -> str:
-    """A line for each series over named places, on a logarithmic scale."""
+def curves(title: str, unit: str, places: list[str], series: dict[str, list[float | None]], names: dict[str, str] | None = None) -> str:
+    """A line for each series over named places, on a logarithmic scale. The legend has the `names` of the series."""
     values = [value for each in series.values() for value in each if value]
     if not values:
         return ""
@@ -81,7 +81,8 @@ def curves(title: str, unit: str, places: list[str], series: dict[str, list[floa
         points = " ".join(f"{x(index):.1f},{y(value):.1f}" for index, value in enumerate(of_kind) if value)
         parts.append(f'<polyline points="{points}" fill="none" stroke="{colour}" stroke-width="2"/>')
         parts.append(f'<rect x="{key}" y="30" width="11" height="11" fill="{colour}"/>')
-        parts.append(f'<text x="{key + 16}" y="40" fill="#202020">{escape(kind)}</text>')
-        key += 34 + 7 * len(kind)
+        name = (names or {}).get(kind, kind)
+        parts.append(f'<text x="{key + 16}" y="40" fill="#202020">{escape(name)}</text>')
+        key += 34 + 7 * len(name)
     parts.append("</svg>")
     return "\n".join(parts) + "\n"
