@@ -107,11 +107,11 @@ def paced(client: str, topic: Topic, rate: int, record_bytes: int, lead_in_secon
         shape = (f"load.partitions={topic.partitions}", f"load.warm_up={lead_in}")
         settings = ("linger.ms=0", "acks=all", "socket.nagle.disable=true")
         command = librdkafka("spread", topic, rate, records, record_bytes, *shape, *settings)
-    ends, threads = topic.ends(), process.shard_threads(topic.pid)
+    ends, threads = topic.ends(), process.threads_named(topic.pid, "corelane-shard")
 
     def used_at(moment: float) -> tuple[float, float, int]:
         time.sleep(max(moment - time.monotonic(), 0))
-        return time.monotonic(), process.cpu_seconds(topic.pid), process.wake_ups(threads)
+        return time.monotonic(), process.serving_cpu_seconds(topic.pid), process.wake_ups(threads)
 
     with started(command) as running:
         begun = await_first_records(topic, sum(ends) + first_each * topic.partitions, rate, running)
@@ -147,7 +147,7 @@ def produce(client: str, topic: Topic, gib: float, settings: tuple[str, ...], pi
     else:
         sending = (*settings, "socket.nagle.disable=true")
         command = librdkafka("produce", topic, topic.partitions, records, BULK_RECORD_BYTES, *sending)
-    figures = moved("produce", command, records, lambda: sum(map(process.cpu_seconds, pids)))
+    figures = moved("produce", command, records, lambda: sum(map(process.serving_cpu_seconds, pids)))
     held = sum(topic.ends()) - before
     assert held == records, f"{records} records were acknowledged, and {held} are there"
     return figures
@@ -161,7 +161,7 @@ def produce_and_consume(client: str, topic: Topic, gib: float, settings: tuple[s
         command = own("consumer", topic, "--num-records", records, "--check-values", 0)
     else:
         command = librdkafka("consume", topic, topic.partitions, records, BULK_RECORD_BYTES)
-    figures |= moved("consume", command, records, lambda: process.cpu_seconds(topic.pid))
+    figures |= moved("consume", command, records, lambda: process.serving_cpu_seconds(topic.pid))
     both = figures["produce_cpu_s_gib"] + figures["consume_cpu_s_gib"]
     return figures | {"cpu_s_gib": both, "memory_mb": process.peak_memory_mb(topic.pid)}
 

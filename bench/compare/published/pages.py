@@ -4,15 +4,27 @@ import re
 from pathlib import Path
 
 from . import table, targets
+from .cases import KAFKA
 from .record import Method, Record
 
 RESULTS = "results.json"
 CHART = "latency.svg"
 FOLDER = "docs/benchmarks"
+WARMING_RATIO = 1.25
 
 
 def origin(record: Record) -> str:
     return f"Measured on {record.date} at commit {record.commit}, on {record.machine}."
+
+
+def still_warming(record: Record) -> list[str]:
+    """The loads whose last two rounds cost Kafka much less CPU than the first two."""
+    found = []
+    for case, kinds in record.figures.items():
+        for metric, values in kinds.get(KAFKA, {}).items():
+            if "cpu" in metric and len(values) >= 4 and sum(values[:2]) > WARMING_RATIO * sum(values[-2:]):
+                found.append(f"- {case}, {metric}: {', '.join(map(table.number, values))}")
+    return found
 
 
 def write_report(record: Record, directory: Path) -> str:
@@ -23,6 +35,8 @@ def write_report(record: Record, directory: Path) -> str:
         "## A calculation", table.prediction(record),
         "## Goals", targets.markdown(record),
     ]
+    if warming := still_warming(record):
+        parts += ["## Kafka may still have been warming up", "\n".join(warming)]
     if failed := record.failed():
         parts += ["## Failures", "\n".join(f"- {failure}" for failure in failed)]
     text = "\n\n".join(parts) + "\n"

@@ -21,16 +21,24 @@ def peak_memory_mb(pid: int) -> float:
     return status(Path(f"/proc/{pid}/status"), "VmHWM") * 1024 / 1e6
 
 
-def shard_threads(pid: int) -> list[Path]:
-    """Empty for other brokers than ours. A thread that a shard starts without a name of its own is among them."""
+def threads_named(pid: int, *prefixes: str) -> list[Path]:
     threads = []
     for thread in Path(f"/proc/{pid}/task").iterdir():
         try:
-            if (thread / "comm").read_text().startswith("corelane-shard"):
+            if (thread / "comm").read_text().startswith(prefixes):
                 threads.append(thread)
         except (FileNotFoundError, ProcessLookupError):
             continue
     return threads
+
+
+def serving_cpu_seconds(pid: int) -> float:
+    """CPU time without that of Java's compilers. A broker that has run for hours would not spend theirs."""
+    seconds = cpu_seconds(pid)
+    if Path(f"/proc/{pid}/comm").read_text() != "java\n":
+        return seconds
+    compilers = threads_named(pid, "C1 Compiler", "C2 Compiler")
+    return seconds - sum(int((thread / "schedstat").read_text().split()[0]) for thread in compilers) / 1e9
 
 
 def wake_ups(threads: list[Path]) -> int:

@@ -19,7 +19,7 @@ from harness.waiting import until
 from . import cases, clients, process
 from .cases import CLIENTS, IDLE_PARTITIONS, KAFKA, OWN
 from .clients import Figures, Topic
-from .session import SETTINGS, Session, Turn, warm_small_requests
+from .session import SETTINGS, STEADY_COMPILERS, Session, Turn, warm_small_requests
 from .single import RATE, RECORD_BYTES
 
 # Broker 1 leads every partition. That is the worst case for idle ones: they share each fetch with the busy one.
@@ -37,7 +37,7 @@ TIMES = {
 # What `kafka-server-start.sh` gives a broker.
 JAVA_OPTIONS = (
     "-Xms1G", "-Xmx1G", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20", "-XX:InitiatingHeapOccupancyPercent=35",
-    "-XX:-UsePerfData",
+    "-XX:-UsePerfData", STEADY_COMPILERS,
 )
 
 

@@ -25,6 +25,9 @@ SETTINGS = {
     "group.initial.rebalance.delay.ms": 0,
 }
 QUIET_SECONDS_MAX = 3
+# Java ends idle compiler threads on a machine with many cores, and their time could then not be left out.
+STEADY_COMPILERS = "-XX:-UseDynamicNumberOfCompilerThreads"
+os.environ["KAFKA_JAVA_OPTIONS"] = f"{os.environ.get('KAFKA_JAVA_OPTIONS', '')} {STEADY_COMPILERS}"
 
 
 class ManyShards(Corelane):
