@@ -298,7 +298,23 @@ pub const ANSWER_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const FETCH_SESSIONS_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Bytes that one partition takes in a fetch session at most, with the longest name of a topic.
-pub const FETCH_SESSION_ENTRY_BYTES: usize = 384;
+pub const FETCH_SESSION_ENTRY_BYTES: usize = 448;
+
+/// Fetch sessions of followers on one shard. They come on top of those that the settings allow.
+pub const FOLLOWER_SESSIONS_MAX: usize = 1_024;
+
+/// Partitions in the subscriptions that one shard keeps between requests. Each takes some 600 bytes there and at its owner. A
+/// reader whose subscription does not fit has each request ask about all partitions.
+pub const SUBSCRIPTION_ROWS_MAX: usize = 128 * 1024;
+
+/// Rows that a subscription may have beyond twice those that it uses. One with more is made anew.
+pub const SUBSCRIPTION_FREE_ROWS_MAX: usize = 1_024;
+
+/// Milliseconds without a request after which a subscription gives way to another.
+pub const SUBSCRIPTION_IDLE_MS: u64 = 10_000;
+
+/// Notices with a result that an owner sends for one partition between two requests of its reader.
+pub const NOTICES_PER_FETCH_MAX: u8 = 3;
 
 /// Partitions with an error in one response, beyond which its fetch session ends. Each further request of a few bytes would
 /// have all of them answered again.

@@ -15,6 +15,7 @@ mod replication;
 mod security;
 pub mod shard;
 mod storage;
+mod subscription;
 pub mod sys;
 mod task_sync;
 pub mod tls;

@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | a metadata record names this broker as leader | [`lead`](LeaderReplicas::lead) |
 //! | a follower fetches | [`fetched`](LeaderReplicas::fetched), [`expand`](LeaderReplicas::expand) |
+//! | the log grows after it was idle | [`still_fetched`](LeaderReplicas::still_fetched) |
 //! | half of `replica.lag.time.max.ms` has passed | [`shrink`](LeaderReplicas::shrink) |
 //! | the controller has answered | [`answered`](LeaderReplicas::answered) |
 //! | after each of them, and after an append | [`advance_high_watermark`](LeaderReplicas::advance_high_watermark) |
@@ -200,6 +201,16 @@ impl LeaderReplicas {
         follower.log_start = Some(fetch.log_start);
         follower.broker_epoch = fetch.broker_epoch;
         Ok(())
+    }
+
+    /// Takes note that a follower has repeated its last fetch until `at`, while the leader's log did not grow.
+    pub fn still_fetched(&mut self, fetch: FollowerFetch, at: Monotonic) {
+        let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.replica) else { return };
+        let is_same = follower.log_end == Some(fetch.offset) && follower.broker_epoch == fetch.broker_epoch;
+        if let Some(last) = follower.last_fetch.as_mut().filter(|last| is_same && fetch.offset >= last.leader_end) {
+            last.at = last.at.max(at);
+            follower.caught_up = follower.caught_up.max(Some(at));
+        }
     }
 
     /// The ISR with a follower that has just fetched, if it may join. The change is pending from now on.

@@ -11,21 +11,22 @@ use corelane_core::limits::TOPIC_NAME_BYTES_MAX;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::FetchRequest;
 
-use crate::shard::SessionKey;
 use crate::storage::PartitionKey;
+use crate::subscription::table::SessionKey;
 
 /// The session epoch of a fetch that wants no session.
 const SESSIONLESS: i32 = -1;
 
-/// Opens or continues the session of a request. Gives the partitions to read, or the error of the whole response.
+/// Opens or continues the session of a request. The error is that of the whole response.
 pub(super) fn begin(
     sessions: &mut SessionCache<SessionKey>,
     asked: &FetchRequest,
     by_id: bool,
+    is_of_follower: bool,
     now: Monotonic,
 ) -> Result<SessionFetch<SessionKey>, ErrorCode> {
     let mut epoch = asked.session_epoch;
-    if asked.topics.iter().any(|topic| topic.topic.len() > TOPIC_NAME_BYTES_MAX) {
+    if has_long_name(asked) {
         if epoch > 0 {
             // The client repeats it as a full fetch, which gets an error for each such partition.
             sessions.end(asked.session_id);
@@ -33,7 +34,7 @@ pub(super) fn begin(
         }
         epoch = SESSIONLESS;
     }
-    let mut wanted = Vec::new();
+    let mut wanted = Vec::with_capacity(asked.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &asked.topics {
         let key = keys_of(&topic.topic, topic.topic_id, by_id);
         wanted.extend(topic.partitions.iter().map(|partition| {
@@ -51,16 +52,16 @@ pub(super) fn begin(
     for topic in asked.forgotten_topics_data.iter().filter(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX) {
         forgotten.extend(topic.partitions.iter().copied().map(keys_of(&topic.topic, topic.topic_id, by_id)));
     }
-    sessions.begin(SessionRequest { id: asked.session_id, epoch, by_id, wanted, forgotten }, now)
+    sessions.begin(SessionRequest { id: asked.session_id, epoch, by_id, is_of_follower, wanted, forgotten }, now)
 }
 
-/// Makes the keys of a topic's partitions. A key has an empty name if the client uses topic ids, and the id zero otherwise.
+/// Whether a request has a name that is longer than a topic's can be.
+pub(super) fn has_long_name(asked: &FetchRequest) -> bool {
+    asked.topics.iter().any(|topic| topic.topic.len() > TOPIC_NAME_BYTES_MAX)
+}
+
+/// Makes the keys of a topic's partitions. A key has no name if the client uses topic ids, and the id zero otherwise.
 fn keys_of(name: &str, id: Uuid, by_id: bool) -> impl Fn(i32) -> SessionKey + use<> {
-    let (name, topic): (Arc<str>, _) = if by_id { (Arc::default(), id) } else { (name.into(), Uuid::ZERO) };
-    move |index| (Arc::clone(&name), PartitionKey { topic, index: PartitionIndex(index) })
-}
-
-/// Whether two partitions belong to one topic. A name that they share is not compared, however long it is.
-pub(super) fn is_same_topic((a_name, a): &SessionKey, (b_name, b): &SessionKey) -> bool {
-    a.topic == b.topic && (Arc::ptr_eq(a_name, b_name) || a_name == b_name)
+    let (name, topic): (Option<Arc<str>>, _) = if by_id { (None, id) } else { (Some(name.into()), Uuid::ZERO) };
+    move |index| (name.clone(), PartitionKey { topic, index: PartitionIndex(index) })
 }

@@ -1,11 +1,12 @@
 //! Counts what responses to fetches carry, for metrics.
 
-use crate::shard::{SessionKey, Shard, ShardSys};
+use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionKey;
 
-/// Counts a Fetch, and the bytes of records that its response has for each partition.
-pub(super) fn count<'a, S: ShardSys>(
+/// Counts a Fetch, and the bytes of each partition that has records in its response.
+pub(super) fn count<S: ShardSys>(
     shard: &Shard<S>,
-    sent: impl Iterator<Item = (&'a SessionKey, usize)>,
+    sent: impl Iterator<Item = (PartitionKey, usize)>,
     is_of_follower: bool,
     version: i16,
 ) {
@@ -13,11 +14,9 @@ pub(super) fn count<'a, S: ShardSys>(
         shard.requests.is_of_follower(version);
     }
     let catalog = shard.catalog();
-    for ((name, key), bytes) in sent.filter(|(_, bytes)| *bytes > 0) {
-        // Clients of old versions name topics.
-        let topic = if name.is_empty() { catalog.topic_by_id(key.topic) } else { catalog.topic_by_name(name) };
-        let Some(topic) = topic else { continue };
-        let traffic = shard.traffic.of(topic.image.id);
+    // A topic that was deleted meanwhile gets no counters again.
+    for (partition, bytes) in sent.filter(|(partition, _)| catalog.topic_by_id(partition.topic).is_some()) {
+        let traffic = shard.traffic.of(partition.topic);
         if is_of_follower {
             traffic.add(|it| &it.replication_bytes_out, bytes as u64);
         } else {

@@ -28,10 +28,9 @@ use super::responses::{Piece, Response, ResponseQueue};
 use super::transport::Transport;
 use super::{End, Peer};
 use crate::api::{self, Request, ServeError, k17_sasl_handshake, k36_sasl_authenticate};
-use crate::metadata::catalog::Catalog;
 use crate::shard::calls::RenewTokenKeys;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
+use crate::shard::{Shard, ShardCatalog, ShardSys};
 
 /// The time since a client has logged in by SASL.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +58,7 @@ impl LoginSession {
 /// What logins on one listener are checked against.
 struct KnownUsers<'a> {
     sasl: &'a SaslConfig,
-    catalog: Arc<Catalog>,
+    catalog: ShardCatalog,
     /// By which bearer tokens are signed.
     keys: Option<Arc<KeySet>>,
     /// The delegation token that the client names.

@@ -35,6 +35,7 @@ use self::transport::Transport;
 use crate::shard::calls::{Mail, Origin};
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
+use crate::subscription::messages::SubscriptionId;
 
 /// The reason why this shard no longer serves a connection.
 enum End<S: ShardSys> {
@@ -61,6 +62,8 @@ pub(crate) struct Peer {
     pub(crate) affinity: ShardAffinity,
     /// The fetch session that it used last; 0 is none.
     pub(crate) fetch_session: Cell<i32>,
+    /// The subscription that its last fetch has left.
+    pub(crate) subscription: Cell<Option<SubscriptionId>>,
     /// Until when nothing is read from it, because it is over a quota.
     muted_until: Cell<Option<Monotonic>>,
 }
@@ -77,6 +80,7 @@ impl Peer {
             next: Cell::new(0),
             affinity: ShardAffinity::default(),
             fetch_session: Cell::new(0),
+            subscription: Cell::new(None),
             muted_until: Cell::new(None),
         }
     }
@@ -228,8 +232,9 @@ async fn log_in<S: ShardSys>(
 
 /// Serves a connection until it ends. Gives the shard that it moves to, if it does not end.
 async fn serve<S: ShardSys>(requests: RequestReader<'_, S>) -> Option<(ShardId, Box<Handover<S::Socket>>)> {
-    let RequestReader { responses, peer, .. } = requests;
+    let RequestReader { shard, responses, peer, .. } = requests;
     let end = requests.run().await;
+    peer.subscription.take().inspect(|id| shard.abandon_subscription(*id));
     if let End::Moves(to, handover) = end {
         responses.leave();
         return Some((to, handover));

@@ -26,8 +26,8 @@ use corelane_core::telemetry::ClientSoftware;
 
 use super::login::LoginSession;
 use super::transport::Released;
-use crate::shard::SessionKey;
 use crate::shard::calls::Origin;
+use crate::subscription::table::SessionKey;
 
 /// A connection on its way to the shard that is to serve it.
 pub struct Handover<Socket> {

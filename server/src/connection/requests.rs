@@ -149,7 +149,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         if matches!(step, Step::Wait { .. }) || responses.has_ready() || !holds_more {
             self.write_deferred();
         }
-        if shard.partitions.has_woken_readers.take() && responses.has_ready() {
+        if shard.feeds.has_woken_readers.take() && responses.has_ready() {
             // Consumers get new records before their producer gets its response. Otherwise they would wait for this
             // send, and for the next request of the producer.
             shard.sys.breathe().await;

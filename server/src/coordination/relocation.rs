@@ -231,9 +231,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
                 follower: None,
                 is_held_back: false,
             };
-            let read = Read(vec![item], None, None);
-            let (results, _) = self.shard.ask(self.shard.owner_of(partition), read).await;
-            let found = results.into_iter().next().ok_or_else(|| self.failed(index, &"no answer"))?;
+            let found = self.shard.ask(self.shard.owner_of(partition), Read(Box::new(item))).await;
             if found.error != ErrorCode::NONE {
                 return Err(self.failed(index, &found.error));
             }

@@ -1,6 +1,7 @@
 //! How a shard answers what it is asked from outside.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
 use corelane_core::fetch_session::Wanted;
@@ -94,12 +95,12 @@ impl<S: ShardSys> Shard<S> {
             topics,
             connections: self.connections.by_listener(),
             fetch_sessions: self.sessions.borrow().len(),
-            waiting_fetches: self.pending.watch_count(),
+            waiting_fetches: self.subscriptions.in_use(),
             isr_changes: self.leading.isr_changes.get(),
             partitions,
             unopened: self.partitions.unopened().into_iter().collect(),
             groups,
-            catalog,
+            catalog: Arc::clone(&catalog),
             directories,
         })
     }

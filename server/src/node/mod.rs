@@ -104,6 +104,7 @@ pub async fn run<S: ShardSys>(
 ) -> Result<(), StartError> {
     let shard = Shard::new(sys.clone(), settings);
     sys.spawn("mail", mail::deliver(Rc::clone(&shard)));
+    sys.spawn("feeds", Rc::clone(&shard).keep_feeding());
     sys.spawn("housekeeping", run_housekeeping(Rc::clone(&shard)));
     if shard.settings.questions.is_some() {
         sys.spawn("questions", answer_questions(Rc::clone(&shard)));

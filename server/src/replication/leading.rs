@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, ShardId, Timestamp};
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset, ShardId, Timestamp};
 use corelane_core::limits::ISR_LOOK_MS;
 use corelane_core::metadata::Partition;
 use corelane_core::protocol::ErrorCode;
@@ -22,6 +22,8 @@ const ALTER_PARTITION_VERSION: i16 = 3;
 impl<S: ShardSys> Shard<S> {
     /// Leads a partition from now on, as this record of the metadata says, or goes on with that.
     pub(crate) fn lead(&self, log: &Rc<PartitionLog<S>>, partition: &Partition) {
+        // Order: followers are counted for the state that they have fetched under. Then they have to say again how far they are.
+        log.interrupt_readers();
         let (end, high_watermark) = {
             let machine = log.machine.borrow();
             (machine.log_end(), machine.high_watermark())
@@ -39,11 +41,11 @@ impl<S: ShardSys> Shard<S> {
     pub(crate) fn advance(&self, log: &PartitionLog<S>) {
         let Some(rules) = self.replica_rules(log.key) else { return };
         let own_end = log.machine.borrow().own_end();
-        let (image, now) = (self.catalog().image.clone(), self.sys.now());
+        let (catalog, now) = (self.catalog(), self.sys.now());
         let (high_watermark, is_enough) = {
             let mut all = self.leading.replicas.borrow_mut();
             let Some(replicas) = all.get_mut(&log.key) else { return };
-            replicas.advance_high_watermark(own_end, &rules, &image, now);
+            replicas.advance_high_watermark(own_end, &rules, &catalog.image, now);
             (replicas.high_watermark(), replicas.check_acks_all(&rules).is_ok())
         };
         log.set_has_min_isr(is_enough);
@@ -56,32 +58,35 @@ impl<S: ShardSys> Shard<S> {
         Some(ReplicaRules { min_isr: usize::try_from(min_isr).unwrap_or(1), lag_ms_max })
     }
 
-    /// Takes note of what a follower says by its fetch, once the log was read for it.
-    pub(crate) fn followed(&self, key: PartitionKey, fetch: FollowerFetch, result: &mut ReadResult<S::File>) {
+    /// Takes note of what a follower says by its fetch, once the log was read for it. True if the follower is in sync, so that
+    /// the same fetch would change nothing but its time.
+    pub(crate) fn followed(&self, key: PartitionKey, fetch: FollowerFetch, result: &mut ReadResult<S::File>) -> bool {
         if result.error != ErrorCode::NONE || result.diverging.is_some() {
-            return;
+            return false;
         }
-        let Some(log) = self.partitions.get(key) else { return };
-        let log_end = log.machine.borrow().own_end();
-        let image = self.catalog().image.clone();
+        let Some(log) = self.partitions.get(key) else { return false };
+        let (log_end, catalog) = (log.machine.borrow().own_end(), self.catalog());
         let noted = {
             let mut all = self.leading.replicas.borrow_mut();
-            let Some(replicas) = all.get_mut(&key) else { return };
-            let noted = replicas.fetched(fetch, log_end, &image, self.sys.now());
-            let change = replicas.expand(fetch.replica, &image);
+            let Some(replicas) = all.get_mut(&key) else { return false };
+            let noted = replicas.fetched(fetch, log_end, &catalog.image, self.sys.now());
+            let change = replicas.expand(fetch.replica, &catalog.image);
             self.leading.count(|changes| changes.expands += u64::from(change.is_some()));
             self.leading.ask_for(key, change);
-            noted
+            noted.map(|()| replicas.isr().contains(&fetch.replica))
         };
         self.leading.fetched.raise();
         match noted {
-            Ok(()) => {
+            Ok(_) => {
                 self.advance(&log);
                 // The follower learns of it now instead of with its next fetch.
-                result.high_watermark = log.machine.borrow().high_watermark();
+                let machine = log.machine.borrow();
+                result.high_watermark = machine.high_watermark();
+                result.last_stable_offset = machine.last_stable_offset();
             }
             Err(error) => *result = ReadResult::failed(error),
         }
+        noted == Ok(true)
     }
 
     /// Waits until each live follower has deleted its records below `start` too, and gives the first offset that is left.
@@ -133,22 +138,18 @@ impl<S: ShardSys> Shard<S> {
         found
     }
 
-    /// The followers in a consumer's rack that it had better read from (KIP-392), by the place of each read.
-    pub(crate) fn replicas_in_rack(&self, items: &[ReadItem], rack: &str) -> Vec<(usize, NodeId)> {
+    /// Sends a consumer to a follower in its rack in place of the records (KIP-392), unless its read has failed. True if the
+    /// rack has such a follower, even one that lacks the consumer's offset for now.
+    pub(crate) fn redirect_to_rack(&self, item: &ReadItem, rack: &str, result: &mut ReadResult<S::File>) -> bool {
         let (catalog, led) = (self.catalog(), self.leading.replicas.borrow());
-        let in_rack = |item: &ReadItem| {
-            let replicas = led.get(&item.partition)?;
-            let partition = catalog.topic_by_id(item.partition.topic)?.image.partition(item.partition.index)?;
-            catalog.image.replica_in_rack(partition, rack, |id| replicas.has_offset(id, item.wanted.offset))
-        };
-        items.iter().enumerate().filter_map(|(place, item)| Some((place, in_rack(item)?))).collect()
-    }
-}
-
-/// Sends a consumer to another replica in place of the records, unless its read has failed.
-pub(crate) fn redirect<File>(result: &mut ReadResult<File>, replica: NodeId) {
-    if result.error.is_none() && result.diverging.is_none() {
-        (result.preferred, result.range, result.aborted) = (Some(replica), None, Vec::new());
+        let topic = catalog.topic_by_id(item.partition.topic);
+        let partition = topic.and_then(|topic| topic.image.partition(item.partition.index));
+        let (Some(replicas), Some(partition)) = (led.get(&item.partition), partition) else { return false };
+        let in_rack = catalog.image.replica_in_rack(partition, rack, |id| replicas.has_offset(id, item.wanted.offset));
+        if in_rack.is_some() && result.error.is_none() && result.diverging.is_none() {
+            (result.preferred, result.range, result.aborted) = (in_rack, None, Vec::new());
+        }
+        catalog.image.replica_in_rack(partition, rack, |_| true).is_some()
     }
 }
 

@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use corelane_core::base::{NodeId, Offset};
-use corelane_core::replication::{Fetcher, IsrChange, IsrRequests, LeaderReplicas};
+use corelane_core::base::{Monotonic, NodeId, Offset};
+use corelane_core::replication::{Fetcher, FollowerFetch, IsrChange, IsrRequests, LeaderReplicas};
 
 use crate::storage::PartitionKey;
 use crate::task_sync::Signal;
@@ -48,6 +48,13 @@ impl Leading {
         let mut changes = self.isr_changes.get();
         change(&mut changes);
         self.isr_changes.set(changes);
+    }
+
+    /// Notes that a follower has repeated its last fetch until `at`, which the leader has not heard of one by one.
+    pub(crate) fn still_fetched(&self, key: PartitionKey, fetch: FollowerFetch, at: Monotonic) {
+        if let Some(replicas) = self.replicas.borrow_mut().get_mut(&key) {
+            replicas.still_fetched(fetch, at);
+        }
     }
 
     /// Forgets the followers of a partition that this broker no longer leads.

@@ -73,9 +73,19 @@ impl<'a> Access<'a> {
         Self(shard.settings.config.authorizer.as_ref().map(asker))
     }
 
+    /// Whether the log shows what was allowed, so that a request must not rely on the decisions for an earlier one.
+    pub(crate) fn logs_each_decision<S: ShardSys>(shard: &Shard<S>) -> bool {
+        shard.settings.config.authorizer.is_some() && tracing::enabled!(target: AUTHORIZER, tracing::Level::DEBUG)
+    }
+
     /// Whether anybody is asked at all.
     pub(crate) fn has_authorizer(&self) -> bool {
         self.0.is_some()
+    }
+
+    /// Whether the client may fetch as a follower. The decision is not logged.
+    pub(crate) fn may_follow(&self) -> bool {
+        self.may(Operation::CLUSTER_ACTION, ResourceType::CLUSTER, CLUSTER_NAME, 1, Logged::No)
     }
 
     /// Whether the client may do something with a topic.

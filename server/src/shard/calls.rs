@@ -43,14 +43,15 @@ use super::{Shard, ShardSys};
 use crate::connection::memory_budget::requests::RequestPool;
 use crate::connection::placement::Handover;
 use crate::metadata::catalog::Catalog;
+use crate::storage::PartitionKey;
 use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
 use crate::storage::checkpoints::{LogName, PartitionMarks};
 use crate::storage::producers::ActiveProducer;
 use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
 use crate::storage::retention::DeleteRecordsItem;
 use crate::storage::segment_times::SegmentsItem;
-use crate::storage::{PartitionKey, WatchId};
-use crate::task_sync::{Signal, Slot};
+use crate::subscription::messages::{Notice, Subscribe, SubscriptionId};
+use crate::task_sync::Slot;
 
 /// Names a call among those of the shard that made it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -85,21 +86,14 @@ pub enum Mail<File, Socket> {
     Call(Ticket, Call),
     /// The reply to the call of that number.
     Reply(Ticket, Reply<File>),
-    /// The event that this watch waits for has happened; the watch is gone.
-    Notice(WatchId),
-    /// The watch is no longer wanted.
-    Unwatch(WatchId),
+    /// Changes the partitions that the receiving shard reads and watches for a subscription.
+    Subscribe(Subscribe),
+    /// The news of some partitions of a subscription.
+    Notice(Notice<File>),
+    /// A subscription has ended.
+    Unsubscribe(SubscriptionId),
     /// The node has stopped; the shard ends.
     Exit,
-}
-
-/// What a read leaves behind if it finds too little.
-#[derive(Clone, Copy, Debug)]
-pub struct LongPoll {
-    /// Gets one notice when one of the partitions grows.
-    pub watch: WatchId,
-    /// With so many bytes found, no watch is left.
-    pub bytes_min: u64,
 }
 
 /// A request to the coordinator of a group.
@@ -175,9 +169,8 @@ pub type Changed<T> = Result<T, String>;
 calls! { <File>
     /// Appends batches, in order. One result for each; a timeout for those that are not acknowledged by the deadline.
     Append(Vec<AppendItem>, Option<Monotonic>) -> Vec<AppendResult>;
-    /// Finds what can be read: one result for each item, and whether the watch is left there. A consumer that names its
-    /// rack may be sent to a replica there.
-    Read(Vec<ReadItem>, Option<LongPoll>, Option<KafkaString>) -> (Vec<ReadResult<File>>, bool);
+    /// Finds what the broker itself can read of a partition. Clients read through [subscriptions](crate::subscription).
+    Read(Box<ReadItem>) -> Box<ReadResult<File>>;
     /// Looks offsets up by timestamp. One result for each item.
     List(Vec<ListItem>) -> Vec<ListResult>;
     /// Looks offsets up by the time at which segments were last written to. One result for each item.
@@ -270,36 +263,22 @@ pub(crate) trait Serve<S: ShardSys>: Question<Call, Reply<S::File>> {
 /// Gets the reply to a call that is in progress.
 type ReplySlot<File> = Rc<Slot<Reply<File>>>;
 
-/// The calls and watches of one shard that are in progress.
+/// The calls of one shard that are in progress.
 pub(crate) struct PendingCalls<S: ShardSys> {
     sys: S,
     next: Cell<u64>,
     calls: RefCell<BTreeMap<u64, ReplySlot<S::File>>>,
-    watches: RefCell<BTreeMap<u64, Watch>>,
-}
-
-/// A watch of this shard.
-#[derive(Default)]
-struct Watch {
-    signal: Rc<Signal>,
-    /// Shards that have given notice: they have forgotten it.
-    noticed: Vec<ShardId>,
 }
 
 impl<S: ShardSys> PendingCalls<S> {
     pub(crate) fn new(sys: S) -> Self {
-        Self { sys, next: Cell::new(0), calls: RefCell::default(), watches: RefCell::default() }
+        Self { sys, next: Cell::new(0), calls: RefCell::default() }
     }
 
     fn number(&self) -> u64 {
         let number = self.next.get();
         self.next.set(number + 1);
         number
-    }
-
-    /// How many fetches wait for more records.
-    pub(crate) fn watch_count(&self) -> usize {
-        self.watches.borrow().len()
     }
 
     /// Whether a message can be posted to every other shard now.
@@ -339,35 +318,5 @@ impl<S: ShardSys> PendingCalls<S> {
     pub(crate) fn replied(&self, ticket: Ticket, reply: Reply<S::File>) {
         let slot = self.calls.borrow_mut().remove(&ticket.0).expect("a reply answers a call");
         slot.fill(reply);
-    }
-
-    /// A new watch; the signal is raised when its notice comes.
-    pub(crate) fn watch(&self) -> (WatchId, Rc<Signal>) {
-        let id = self.number();
-        let watch = Watch::default();
-        let signal = Rc::clone(&watch.signal);
-        self.watches.borrow_mut().insert(id, watch);
-        (WatchId(id), signal)
-    }
-
-    /// A notice came from a shard.
-    pub(crate) fn noticed(&self, from: ShardId, watch: WatchId) {
-        // Late notices of a watch that was given up are normal.
-        if let Some(watch) = self.watches.borrow_mut().get_mut(&watch.0) {
-            watch.noticed.push(from);
-            watch.signal.raise();
-        }
-    }
-
-    /// Wakes every long poll, when the node stops.
-    pub(crate) fn notice_all(&self) {
-        for watch in self.watches.borrow().values() {
-            watch.signal.raise();
-        }
-    }
-
-    /// Forgets a watch on this side. Who has forgotten it already.
-    pub(crate) fn unwatch(&self, watch: WatchId) -> Vec<ShardId> {
-        self.watches.borrow_mut().remove(&watch.0).map(|watch| watch.noticed).unwrap_or_default()
     }
 }

@@ -29,10 +29,9 @@ pub(crate) async fn deliver<S: ShardSys>(shard: Rc<Shard<S>>) {
             Mail::CloseFiles => shard.open_files.close_unneeded(),
             Mail::RequestPool(pool) => shard.request_budget.share(pool),
             Mail::Reply(ticket, reply) => shard.pending.replied(ticket, reply),
-            Mail::Notice(watch) => shard.pending.noticed(from, watch),
-            Mail::Unwatch(watch) => {
-                shard.partitions.unwatch(from, watch);
-            }
+            Mail::Subscribe(subscribe) => shard.subscribe(from, subscribe),
+            Mail::Notice(notice) => shard.subscriptions.noticed(from, notice),
+            Mail::Unsubscribe(id) => shard.unsubscribe(from, id),
             Mail::Exit => shard.end(),
             Mail::Call(ticket, call) => {
                 let is_append = matches!(call, Call::Append(..));

@@ -84,7 +84,10 @@ impl<S: ShardSys> Shard<S> {
             !Arc::ptr_eq(&before.broker, &catalog.broker) || before.image.features != catalog.image.features;
         self.quotas.set(!catalog.image.quotas.is_empty());
         let metadata = Arc::clone(&catalog.image);
-        *self.catalog.borrow_mut() = Arc::clone(&catalog);
+        *self.catalog.borrow_mut() = Rc::new(Arc::clone(&catalog));
+        if may_have_settings || !delta.topics.is_empty() || !Arc::ptr_eq(&before.image.acls, &catalog.image.acls) {
+            self.subscriptions.reroute();
+        }
         self.connection_limits_changed(&catalog);
         if self.is_in_cluster() {
             self.marker_peers.metadata_changed(&metadata);
@@ -337,9 +340,9 @@ impl<S: ShardSys> Shard<S> {
         }
         of_shard.add_log();
         let weak: Weak<Self> = Rc::downgrade(self);
-        let notify = Rc::new(move |shard, watch| {
+        let notify = Rc::new(move |watch, change| {
             if let Some(this) = weak.upgrade() {
-                this.notify(shard, watch);
+                this.log_changed(watch, change);
             }
         });
         let weak: Weak<Self> = Rc::downgrade(self);

@@ -10,7 +10,6 @@ pub(crate) mod partitions;
 pub(crate) mod producer_ids;
 mod serve;
 pub(crate) mod topology;
-mod watches;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -54,11 +53,13 @@ use crate::storage::log_directories::DirectoryUse;
 use crate::storage::open_files::OpenFiles;
 use crate::storage::write_batching::WriteBatcher;
 use crate::storage::{PartitionKey, checkpoints};
+use crate::subscription::state::{Feeds, Subscriptions};
+use crate::subscription::table::SessionKey;
 use crate::sys::{Activity, Sys};
 use crate::task_sync::{GroupCommit, Mutex, Slot};
 
-/// Names a partition in a fetch session: by name before Fetch 13, by id from then on.
-pub(crate) type SessionKey = (Arc<str>, PartitionKey);
+/// The catalog as one shard holds it. Requests clone the `Rc`, because all cores would write to the count of the `Arc`.
+pub(crate) type ShardCatalog = Rc<Arc<Catalog>>;
 
 /// The outside world as a shard uses it: shards exchange [`Mail`].
 pub trait ShardSys: Sys<Mail = Mail<<Self as Sys>::File, <Self as Sys>::Socket>> {}
@@ -77,6 +78,10 @@ pub(crate) struct Shard<S: ShardSys> {
     /// What answers to fetches hold until they are sent.
     pub(crate) response_budget: ResponseBudget,
     pub(crate) sessions: RefCell<SessionCache<SessionKey>>,
+    /// The last results of the fetches of its connections.
+    pub(crate) subscriptions: Subscriptions<S::File>,
+    /// The readers of its partitions.
+    pub(crate) feeds: Feeds,
     /// The clients that send metrics of their own.
     pub(crate) telemetry: RefCell<TelemetryClients>,
     /// How long requests spend where.
@@ -93,7 +98,7 @@ pub(crate) struct Shard<S: ShardSys> {
     /// put among the other fields of an answer.
     pub(crate) copied_bytes: Cell<u64>,
     /// The metadata as this shard knows it; replaced whole.
-    catalog: RefCell<Arc<Catalog>>,
+    catalog: RefCell<ShardCatalog>,
     /// States of the metadata are taken over one after the other.
     publishing: Mutex,
     /// The data directories, as the start found them, with what this shard has there.
@@ -137,8 +142,9 @@ pub(crate) struct Shard<S: ShardSys> {
     exit: Rc<Slot<()>>,
 }
 
-fn no_metadata(settings: &Settings, facts: Arc<StartFacts>) -> Catalog {
-    Catalog::empty(facts, Arc::new(settings.config.clone()), settings.tls.clone(), settings.access.clone())
+fn no_metadata(settings: &Settings, facts: Arc<StartFacts>) -> ShardCatalog {
+    let broker = Arc::new(settings.config.clone());
+    Rc::new(Arc::new(Catalog::empty(facts, broker, settings.tls.clone(), settings.access.clone())))
 }
 
 impl<S: ShardSys> Shard<S> {
@@ -150,6 +156,8 @@ impl<S: ShardSys> Shard<S> {
             login_budget: RequestBudget::new(corelane_core::limits::LOGIN_MEMORY_BYTES_MAX),
             response_budget: ResponseBudget::new(settings.answer_memory_bytes_max / shards),
             sessions: RefCell::new(SessionCache::new(settings.fetch_sessions_max().div_ceil(shards))),
+            subscriptions: Subscriptions::default(),
+            feeds: Feeds::default(),
             telemetry: RefCell::default(),
             stages: Rc::default(),
             requests: Rc::default(),
@@ -157,7 +165,7 @@ impl<S: ShardSys> Shard<S> {
             write_batcher: Rc::default(),
             open_files: Rc::default(),
             copied_bytes: Cell::new(0),
-            catalog: RefCell::new(Arc::new(no_metadata(&settings, Arc::default()))),
+            catalog: RefCell::new(no_metadata(&settings, Arc::default())),
             publishing: Mutex::default(),
             directories: settings.directories().map(|_| DirectoryUse::default()).collect(),
             partitions: Partitions::default(),
@@ -186,8 +194,8 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// The metadata as of now.
-    pub(crate) fn catalog(&self) -> Arc<Catalog> {
-        Arc::clone(&self.catalog.borrow())
+    pub(crate) fn catalog(&self) -> ShardCatalog {
+        Rc::clone(&self.catalog.borrow())
     }
 
     /// Random bits for an id.
@@ -224,7 +232,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Posts without waiting; a full ring is waited for in a task.
-    fn post(self: &Rc<Self>, to: ShardId, mail: S::Mail) {
+    pub(crate) fn post(self: &Rc<Self>, to: ShardId, mail: S::Mail) {
         if let Err(mail) = self.sys.post(to, mail) {
             let this = Rc::clone(self);
             self.sys.spawn("post", async move { this.pending.post(to, mail).await });
@@ -281,7 +289,7 @@ impl<S: ShardSys> Shard<S> {
     pub(super) async fn stop_serving(&self) {
         self.stopping.set(true);
         // Long polls give up at once, and so do those who wait for the rest of their group.
-        self.pending.notice_all();
+        self.subscriptions.wake_all();
         self.groups.resign();
         self.transactions.resign();
         self.connections.stop().await;
@@ -298,7 +306,7 @@ impl<S: ShardSys> Shard<S> {
             let directories = facts.directories.of_partitions();
             self.checkpoint_writer.note(directories.flat_map(|(_, directory)| directory.checkpoints.entries()));
         }
-        *self.catalog.borrow_mut() = Arc::new(no_metadata(&self.settings, facts));
+        *self.catalog.borrow_mut() = no_metadata(&self.settings, facts);
     }
 
     /// Identity of the cluster.

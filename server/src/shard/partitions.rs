@@ -1,20 +1,17 @@
-//! The partitions that a shard owns: their logs, appends and reads, and the fetches that wait for more records.
+//! The partitions that a shard owns: their logs, and appends to them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use corelane_core::base::ShardId;
 use corelane_core::protocol::ErrorCode;
 
 use super::ShardSys;
-use super::calls::LongPoll;
 use crate::coordination::relocation;
 use crate::metadata::catalog::{Catalog, StartFacts};
 use crate::storage::append::{AppendError, AppendItem, AppendResult};
 use crate::storage::checkpoints::{Availability, PartitionMarks};
-use crate::storage::read::{self, ReadItem, ReadResult};
-use crate::storage::{PartitionKey, PartitionLog, WatchId};
+use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::all_until;
 
 /// Where a log stands, and in which data directory.
@@ -50,10 +47,6 @@ pub(crate) struct Partitions<S: ShardSys> {
     pub(crate) refusals_seen: Cell<usize>,
     /// Logs that are still to be opened for the state of the metadata that is being taken over.
     pub(crate) unopened_logs: Cell<usize>,
-    /// The watches that waiting fetches have left here, and on which partitions.
-    watches: RefCell<BTreeMap<(ShardId, WatchId), Vec<PartitionKey>>>,
-    /// Readers of this shard were woken, and may not have run since.
-    pub(crate) has_woken_readers: Cell<bool>,
 }
 
 impl<S: ShardSys> Default for Partitions<S> {
@@ -63,8 +56,6 @@ impl<S: ShardSys> Default for Partitions<S> {
             unopened: RefCell::default(),
             refusals_seen: Cell::new(0),
             unopened_logs: Cell::new(0),
-            watches: RefCell::default(),
-            has_woken_readers: Cell::new(false),
         }
     }
 }
@@ -170,48 +161,5 @@ impl<S: ShardSys> Partitions<S> {
         });
         let late = || Err(AppendError::new(ErrorCode::REQUEST_TIMED_OUT, "not durable within the request's timeout"));
         all_until(appends.collect(), timeout).await.into_iter().map(|result| result.unwrap_or_else(late)).collect()
-    }
-
-    /// Finds what a fetch of shard `from` can read, and says whether its watch is left here.
-    pub(super) async fn read(
-        &self,
-        from: ShardId,
-        items: Vec<ReadItem>,
-        long_poll: Option<LongPoll>,
-    ) -> (Vec<ReadResult<S::File>>, bool) {
-        if let Some(LongPoll { watch, .. }) = long_poll {
-            // Left before anything is read: records that become visible in between give notice too.
-            let keys: Vec<PartitionKey> = items.iter().map(|item| item.partition).collect();
-            for log in keys.iter().filter_map(|key| self.get(*key)) {
-                log.watch(from, watch);
-            }
-            self.watches.borrow_mut().insert((from, watch), keys);
-        }
-        let mut results = Vec::with_capacity(items.len());
-        for item in items {
-            let log = self.served(item.partition);
-            let traffic = log.as_ref().ok().map(|log| Rc::clone(&log.traffic));
-            let result = read::find(log, &item).await;
-            if let Some(traffic) = traffic {
-                traffic.fetched(result.error);
-            }
-            results.push(result);
-        }
-        if let Some(LongPoll { watch, bytes_min }) = long_poll
-            && read::is_enough(&results, bytes_min)
-        {
-            self.unwatch(from, watch);
-        }
-        let is_watched = |LongPoll { watch, .. }| self.watches.borrow().contains_key(&(from, watch));
-        (results, long_poll.is_some_and(is_watched))
-    }
-
-    /// Takes back a watch that was left here; whether it still was.
-    pub(super) fn unwatch(&self, from: ShardId, watch: WatchId) -> bool {
-        let Some(keys) = self.watches.borrow_mut().remove(&(from, watch)) else { return false };
-        for log in keys.iter().filter_map(|key| self.get(*key)) {
-            log.unwatch(from, watch);
-        }
-        true
     }
 }

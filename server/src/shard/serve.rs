@@ -17,7 +17,6 @@ use super::calls::{
     WriteCheckpoints, WriteMarkers,
 };
 use super::{Shard, ShardSys};
-use crate::replication::leading;
 use crate::storage::append::AppendResult;
 use crate::storage::checkpoints::PartitionMarks;
 use crate::storage::producers::{ActiveProducer, producers};
@@ -36,28 +35,16 @@ impl<S: ShardSys> Serve<S> for Append {
                 None => std::future::pending().await,
             }
         };
-        shard.partitions.append(items, are_coordinators_in_place, timeout).await
+        let results = shard.partitions.append(items, are_coordinators_in_place, timeout).await;
+        // Consumers get new records before their producer gets its response.
+        shard.send_due_notices();
+        results
     }
 }
 
 impl<S: ShardSys> Serve<S> for Read {
-    async fn serve(self, shard: &Rc<Shard<S>>, from: ShardId) -> (Vec<ReadResult<S::File>>, bool) {
-        let Self(mut items, long_poll, rack) = self;
-        for item in &mut items {
-            item.is_held_back = item.follower.is_some_and(|fetch| shard.holds_back(item.partition, fetch.replica));
-        }
-        let followers =
-            items.iter().enumerate().filter_map(|(place, item)| Some((place, item.partition, item.follower?)));
-        let followers: Vec<_> = followers.collect();
-        let in_rack = rack.map(|rack| shard.replicas_in_rack(&items, &rack)).unwrap_or_default();
-        let (mut results, is_watched) = shard.partitions.read(from, items, long_poll).await;
-        for (place, partition, fetch) in followers {
-            shard.followed(partition, fetch, &mut results[place]);
-        }
-        for (place, replica) in in_rack {
-            leading::redirect(&mut results[place], replica);
-        }
-        (results, is_watched)
+    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Box<ReadResult<S::File>> {
+        Box::new(read::find(shard.partitions.served(self.0.partition), &self.0).await)
     }
 }
 

@@ -229,7 +229,7 @@ impl<S: Sys> PartitionLog<S> {
             (has_moved, machine.unsynced_records() >= machine.settings().flush_messages)
         };
         if has_moved {
-            self.watches.notify_all();
+            self.tell_readers();
             self.progressed();
         }
         self.acknowledge();

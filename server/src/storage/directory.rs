@@ -74,13 +74,14 @@ impl<S: Sys> PartitionLog<S> {
     /// Returns the directory to remove; after a crash, the next start removes it.
     pub(crate) async fn retire(&self) -> io::Result<PathBuf> {
         self.state.set(State::Closed);
+        self.tell_readers();
         self.queue.wake_roll_requesters();
         self.queue.drained().await;
         let _guard = self.maintenance.lock().await;
         self.sync_task.ended().await;
         self.unsynced.close_logs();
         self.pending.refuse_all(&AppendError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted"));
-        self.high_watermark_moved();
+        self.acknowledge();
         let stage = DirectoryStage::Deleted(unique(&self.sys));
         let deleted = PartitionDirectory { topic: self.topic.clone(), partition: self.key.index, stage }.name();
         let root = self.directory.parent().map(Path::to_owned).unwrap_or_default();

@@ -44,7 +44,7 @@
 //! | `index_search` | searches the index files of ended segments |
 //! | [`segment_times`] | answers ListOffsets 0 |
 //! | `report` | says where a log stands, for metrics |
-//! | `watches` | notifies waiting fetches |
+//! | [`watches`] | tells readers that a log has changed |
 
 pub(crate) mod append;
 mod append_queue;
@@ -79,7 +79,7 @@ mod transaction_index;
 pub(crate) mod transaction_verification;
 mod truncation;
 mod unsynced;
-mod watches;
+pub(crate) mod watches;
 pub(crate) mod write_batching;
 mod write_failure;
 mod writeback;
@@ -89,7 +89,7 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use corelane_core::base::{Monotonic, NodeId, ShardId};
+use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::limits::PRODUCER_EXPIRY_INTERVAL_MS;
 use corelane_core::partition::{LogSettings, Partition};
 pub(crate) use corelane_core::replication::PartitionKey;
@@ -118,10 +118,6 @@ use crate::metrics::latency::Stages;
 use crate::metrics::traffic::TopicTraffic;
 use crate::sys::Sys;
 use crate::task_sync::Mutex;
-
-/// Names a reader that waits for more records, among those of its shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct WatchId(pub(crate) u64);
 
 /// What a partition's log accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -214,16 +210,6 @@ impl<S: Sys> PartitionLog<S> {
         self.high_watermark_moved();
     }
 
-    /// Leaves a watch, to be notified once when the high watermark moves.
-    pub(crate) fn watch(&self, shard: ShardId, watch: WatchId) {
-        self.watches.add(shard, watch);
-    }
-
-    /// Removes a watch.
-    pub(crate) fn unwatch(&self, shard: ShardId, watch: WatchId) {
-        self.watches.remove(shard, watch);
-    }
-
     /// Lets the high watermark follow after this node has more of the log.
     fn progressed(&self) {
         if let Some(on_progress) = &self.on_progress {
@@ -233,7 +219,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Notifies readers and answers producers after the high watermark may have moved.
     fn high_watermark_moved(&self) {
-        self.watches.notify_all();
+        self.tell_readers();
         self.acknowledge();
     }
 
@@ -248,6 +234,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Does the work that is due by time. Called several times a second.
     pub(crate) fn run_housekeeping(self: &Rc<Self>) {
+        debug_assert!(self.are_readers_told(), "{} has changed, and its readers were not told", self.name);
         match self.state.get() {
             State::Serving => {}
             State::Paused => return self.reopen_if_due(),
@@ -293,6 +280,7 @@ impl<S: Sys> PartitionLog<S> {
     /// A write or a sync failed; the log is then as after a crash.
     pub(crate) async fn close(self: &Rc<Self>) -> io::Result<()> {
         let was = self.state.replace(State::Closed);
+        self.tell_readers();
         self.queue.wake_roll_requesters();
         self.queue.drained().await;
         let _guard = self.maintenance.lock().await;

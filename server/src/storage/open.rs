@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::rc::Rc;
 
-use corelane_core::base::{FilePosition, NodeId, ShardId};
+use corelane_core::base::{FilePosition, NodeId};
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
 use corelane_core::log::recovery::CrashScope;
@@ -31,11 +31,11 @@ use super::transaction_index::TransactionIndexes;
 use super::transaction_verification::{AskCoordinator, TransactionVerification};
 use super::truncation::{Cut, CutsInProgress};
 use super::unsynced::{FileSet, Unsynced};
-use super::watches::Watches;
+use super::watches::{Notify, Watches};
 use super::write_batching::WriteBatcher;
 use super::write_failure::WriteFailure;
 use super::writeback::Writeback;
-use super::{OnProgress, PartitionKey, PartitionLog, State, WatchId, directory};
+use super::{OnProgress, PartitionKey, PartitionLog, State, directory};
 use crate::metrics::latency::Stages;
 use crate::metrics::traffic::TopicTraffic;
 use crate::sys::{OpenMode, Sys};
@@ -66,8 +66,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) may_use_direct_io: bool,
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
     pub(crate) open_files: Rc<OpenFiles<S>>,
-    /// Notifies a watch that more records became visible.
-    pub(crate) notify: Rc<dyn Fn(ShardId, WatchId)>,
+    pub(crate) notify: Notify,
     pub(crate) ask_coordinator: AskCoordinator,
     /// Told when this node has more of the log, if replicas decide on the high watermark.
     pub(crate) on_progress: Option<OnProgress>,
@@ -211,6 +210,7 @@ impl<S: Sys> PartitionLog<S> {
         let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());
         machine.go_on_from(&self.machine.borrow());
         *self.machine.borrow_mut() = machine;
+        self.interrupt_readers();
         self.files.reset(active, active_log);
         self.producer_snapshots.reset(snapshots);
         self.transaction_indexes.reset(transaction_indexes);

@@ -56,6 +56,7 @@ impl<S: Sys> PartitionLog<S> {
             self.retry_opening(|| self.leader_epoch_file.update(&self.sys, &self.directory, epochs.clone())).await?;
         }
         self.machine.borrow_mut().set_leadership(leadership);
+        self.tell_readers();
         if let Leadership::Theirs(_) = leadership {
             // The new leader may have them or not: their producers ask it.
             self.pending.refuse_all(&self.led_elsewhere());

@@ -50,6 +50,7 @@ pub struct DeleteRecordsItem {
 pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>) -> Result<Offset, ErrorCode> {
     let log = readable(log)?;
     let start = log.machine.borrow_mut().delete_records(before)?;
+    log.tell_readers();
     log.remove_deleted_records();
     Ok(start)
 }
@@ -126,6 +127,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Raises the log's start in memory. Segments below it are removed in the background.
     pub(crate) fn raise_log_start(self: &Rc<Self>, offset: Offset) {
         self.machine.borrow_mut().advance_log_start(offset);
+        self.tell_readers();
         self.remove_deleted_records();
     }
 
@@ -152,6 +154,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Like [`advance_log_start`](Self::advance_log_start), for a caller that holds the maintenance mutex.
     pub(super) async fn remove_segments_below(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
         self.machine.borrow_mut().advance_log_start(offset);
+        self.tell_readers();
         self.remove_unneeded_segments().await?;
         self.write_leader_epochs().await
     }

@@ -122,6 +122,7 @@ impl<S: Sys> PartitionLog<S> {
     pub(super) fn fence(&self, what: &str, error: &io::Error) {
         tracing::error!(partition = %self.name, %error, "{what} failed; the log is fenced");
         self.state.set(State::Fenced);
+        self.tell_readers();
         self.unsynced.close_logs();
         let message = format!("{what} of {} failed: {error}", self.name);
         self.pending.refuse_all(&AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
@@ -155,7 +156,7 @@ impl<S: Sys> PartitionLog<S> {
         let has_moved = self.machine.borrow_mut().synced(target);
         self.close_durable_logs();
         if has_moved {
-            self.watches.notify_all();
+            self.tell_readers();
             self.progressed();
         }
         self.acknowledge();

@@ -137,6 +137,8 @@ impl<S: Sys> PartitionLog<S> {
             let _guard = self.lock_maintenance_and_queue().await;
             self.sync_task.hold().await;
             let _readers_wait = self.segment_lock.write().await;
+            // No plan may outlive the records that it names.
+            self.interrupt_readers();
             let checked = self.check_may_cut(leadership);
             let changed = if checked.is_ok() { change().await } else { Ok(()) };
             (checked, changed)

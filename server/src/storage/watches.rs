@@ -1,37 +1,124 @@
-//! The watches that waiting fetches leave on a partition.
+//! The watches that readers leave on a partition.
+//!
+//! Readers keep a result for as long as their watch has not fired. So every change of a [`LogView`] must be followed by
+//! [`PartitionLog::tell_readers`] before the task waits. Debug builds check that in their housekeeping.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use corelane_core::base::ShardId;
+use corelane_core::base::{Offset, ShardId};
+use corelane_core::partition::Leadership;
 
-use super::WatchId;
+use super::{PartitionLog, State};
+use crate::sys::Sys;
 
-/// The watches on one partition. Each is notified once.
+/// Names one partition of one reader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct WatchId {
+    pub(crate) shard: ShardId,
+    pub(crate) subscription: u64,
+    pub(crate) row: u32,
+}
+
+/// How far a reader sees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Interest {
+    HighWatermark,
+    /// Also the records that wait for other replicas.
+    LogEnd,
+}
+
+/// The reason why a watch fires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogChange {
+    /// The log has grown, or begins further on.
+    Offsets,
+    /// Its state, its leader or its replicas are others, or it was cut.
+    Other,
+}
+
+/// Delivers the notice of a watch. It must not use the log's files or wait.
+pub(crate) type Notify = Rc<dyn Fn(WatchId, LogChange)>;
+
+/// The facts of a log on which the result of a read depends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LogView {
+    /// Whether it is fenced, whether it is closed, who leads it, and how often its readers were interrupted.
+    role: (bool, bool, Leadership, u64),
+    /// The log's start, the high watermark, and the last stable offset.
+    visible: [Offset; 3],
+    /// Only with [`Interest::LogEnd`].
+    end: Option<Offset>,
+}
+
+/// The watches on one partition. Each fires once.
 pub(super) struct Watches {
-    watches: RefCell<BTreeSet<(ShardId, WatchId)>>,
-    notify: Rc<dyn Fn(ShardId, WatchId)>,
+    /// By their [`Interest`].
+    watches: RefCell<[BTreeSet<WatchId>; 2]>,
+    /// The log as the watches know it; `None` while there are none.
+    known: Cell<Option<LogView>>,
+    interruptions: Cell<u64>,
+    notify: Notify,
 }
 
 impl Watches {
-    /// No watches yet; `notify` delivers a notice to the shard of a watch.
-    pub(super) fn new(notify: Rc<dyn Fn(ShardId, WatchId)>) -> Self {
-        Self { watches: RefCell::default(), notify }
+    pub(super) fn new(notify: Notify) -> Self {
+        Self { watches: RefCell::default(), known: Cell::new(None), interruptions: Cell::new(0), notify }
     }
+}
 
-    pub(super) fn add(&self, shard: ShardId, watch: WatchId) {
-        self.watches.borrow_mut().insert((shard, watch));
-    }
-
-    pub(super) fn remove(&self, shard: ShardId, watch: WatchId) {
-        self.watches.borrow_mut().remove(&(shard, watch));
-    }
-
-    /// Notifies all watches and removes them.
-    pub(super) fn notify_all(&self) {
-        for (shard, watch) in self.watches.take() {
-            (self.notify)(shard, watch);
+impl<S: Sys> PartitionLog<S> {
+    pub(crate) fn view(&self, interest: Interest) -> LogView {
+        let (machine, state) = (self.machine.borrow(), self.state());
+        let interruptions = self.watches.interruptions.get();
+        LogView {
+            role: (state == State::Fenced, state == State::Closed, machine.leadership(), interruptions),
+            visible: [machine.log_start(), machine.high_watermark(), machine.last_stable_offset()],
+            end: (interest == Interest::LogEnd).then(|| machine.own_end()),
         }
+    }
+
+    /// Leaves a watch that fires when the log's view is another than now.
+    pub(crate) fn watch(&self, watch: WatchId, interest: Interest) {
+        self.watches.watches.borrow_mut()[interest as usize].insert(watch);
+        if self.watches.known.get().is_none() {
+            self.watches.known.set(Some(self.view(Interest::LogEnd)));
+        }
+    }
+
+    pub(crate) fn unwatch(&self, watch: WatchId) {
+        for watches in &mut *self.watches.watches.borrow_mut() {
+            watches.remove(&watch);
+        }
+    }
+
+    /// Fires the watches for which the log has changed.
+    pub(super) fn tell_readers(&self) {
+        let Some(known) = self.watches.known.get() else { return };
+        let view = self.view(Interest::LogEnd);
+        if view == known {
+            return;
+        }
+        let fired = {
+            let [of_high_watermark, of_end] = &mut *self.watches.watches.borrow_mut();
+            let is_seen_by_all = (view.role, view.visible) != (known.role, known.visible);
+            let visible = if is_seen_by_all { std::mem::take(of_high_watermark) } else { BTreeSet::new() };
+            self.watches.known.set((!of_high_watermark.is_empty()).then_some(view));
+            std::mem::take(of_end).into_iter().chain(visible)
+        };
+        let change = if view.role == known.role { LogChange::Offsets } else { LogChange::Other };
+        fired.for_each(|watch| (self.watches.notify)(watch, change));
+    }
+
+    /// Fires all watches, for a change that no offset shows.
+    pub(crate) fn interrupt_readers(&self) {
+        self.watches.interruptions.set(self.watches.interruptions.get() + 1);
+        self.tell_readers();
+    }
+
+    /// Whether the watches know of every change.
+    pub(super) fn are_readers_told(&self) -> bool {
+        self.watches.known.get().is_none_or(|known| known == self.view(Interest::LogEnd))
     }
 }

@@ -88,6 +88,7 @@ impl<S: Sys> PartitionLog<S> {
         self.change_state(State::Serving, State::Paused);
         self.write_failure.needs_reopen.set(true);
         self.machine.borrow_mut().write_failed();
+        self.interrupt_readers();
         self.queue.wake_roll_requesters();
         // Nothing else may write to the file while it is recovered.
         self.direct_io.close().await;

@@ -89,23 +89,34 @@ impl<File> ReadResult<File> {
         }
     }
 
-    /// Visible bytes from the requested offset on.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.range.as_ref().map_or(0, |range| range.bytes)
+    /// The same result. The records and their aborted transactions move there.
+    pub(crate) fn take_records(&mut self) -> Self {
+        let (range, goes_on) = (self.range.take(), std::mem::take(&mut self.goes_on));
+        Self { range, goes_on, aborted: std::mem::take(&mut self.aborted), ..*self }
     }
 }
 
-/// Whether a fetch can be answered without waiting for more records.
-pub(crate) fn is_enough<File>(results: &[ReadResult<File>], bytes_min: u64) -> bool {
-    // An unknown partition does not end the wait, unless all are unknown.
-    let is_known = |result: &&ReadResult<File>| {
-        !matches!(result.error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID)
-    };
-    // A fetch reads one segment of a partition. A reader that is catching up must not wait for bytes that this segment lacks.
-    results.iter().any(|result| result.goes_on || result.preferred.is_some())
-        || results.iter().map(ReadResult::bytes).sum::<u64>() >= bytes_min
-        || results.iter().filter(is_known).any(|result| result.error != ErrorCode::NONE || result.diverging.is_some())
-        || results.iter().filter(is_known).count() == 0
+/// Whether a fetch of so many partitions can be answered without waiting for more records. `results` has at least those with
+/// records or an error.
+pub(crate) fn is_enough<'a, File: 'a>(
+    results: impl Iterator<Item = &'a ReadResult<File>>,
+    partitions: usize,
+    bytes_min: u64,
+) -> bool {
+    let (mut bytes, mut unknown) = (0, 0);
+    for result in results {
+        // An unknown partition does not end the wait, unless all are unknown.
+        if matches!(result.error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID) {
+            unknown += 1;
+            continue;
+        }
+        // A fetch reads one segment of a partition. A reader that is catching up must not wait for bytes that this one lacks.
+        if result.goes_on || result.preferred.is_some() || result.diverging.is_some() || !result.error.is_none() {
+            return true;
+        }
+        bytes += result.range.as_ref().map_or(0, |range| range.bytes);
+    }
+    bytes >= bytes_min || unknown == partitions
 }
 
 /// An offset to look up (ListOffsets).

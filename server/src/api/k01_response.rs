@@ -1,0 +1,136 @@
+//! Encodes the response to a Fetch.
+
+use corelane_core::base::{LeaderEpoch, NodeId};
+use corelane_core::fetch_session::Outcome;
+use corelane_core::log::aborted::AbortedTransaction as Aborted;
+use corelane_core::protocol::messages::FetchResponse;
+use corelane_core::protocol::messages::fetch_response::{
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+};
+use corelane_core::protocol::wire::{SPLICE_BYTES_MIN, WrittenPiece};
+use corelane_core::protocol::{ErrorCode, KafkaString};
+
+use super::k01_records::ReadPartition;
+use super::metadata_fields::{Broker, leading_brokers, wants_leader};
+use super::{HandlerResult, Request, ServeError};
+use crate::connection::memory_budget::ResponseMemory;
+use crate::connection::responses::{Piece, Response};
+use crate::shard::{Shard, ShardSys};
+use crate::subscription::table::{Taken, is_same_topic};
+
+/// First version whose clients know KAFKA_STORAGE_ERROR.
+const VERSION_WITH_STORAGE_ERROR: i16 = 6;
+/// First version whose response names the leader with some errors (KIP-951). Before 12 it has no field for that.
+const VERSION_WITH_LEADER_HINTS: i16 = 16;
+
+/// The facts of a partition that its session keeps.
+pub(super) fn outcome<File>(partition: &ReadPartition<File>) -> Outcome {
+    let result = &partition.taken.result;
+    Outcome {
+        high_watermark: result.high_watermark,
+        log_start: result.log_start,
+        has_records: !partition.records.is_empty(),
+        must_tell: result.error != ErrorCode::NONE || result.diverging.is_some() || result.preferred.is_some(),
+    }
+}
+
+/// The response that has these partitions.
+pub(super) fn respond<S: ShardSys>(
+    shard: &Shard<S>,
+    request: &Request,
+    session_id: i32,
+    read_committed: bool,
+    mut partitions: Vec<ReadPartition<S::File>>,
+    reservation: ResponseMemory,
+) -> HandlerResult<S> {
+    let (mut responses, mut files, mut leaders) = (Vec::new(), Vec::new(), Vec::new());
+    for of_topic in partitions.chunk_by_mut(|a, b| is_same_topic(&a.taken.key, &b.taken.key)) {
+        let (name, key) = &of_topic[0].taken.key;
+        let (topic, topic_id) = (name.as_deref().map_or(KafkaString::EMPTY, KafkaString::copied), key.topic);
+        let encoded = of_topic.iter_mut().map(|partition| {
+            match partition.file.take() {
+                Some(file) => files.push(file),
+                // Small records are copied between the other fields of the response.
+                None if partition.records.len() < SPLICE_BYTES_MIN => {
+                    shard.copied_bytes.set(shard.copied_bytes.get() + partition.records.len() as u64);
+                }
+                None => {}
+            }
+            let leader = leader_hint(shard, request, &partition.taken);
+            leaders.extend(leader.map(|(id, _)| id));
+            partition_data(partition, request.version, read_committed, leader)
+        });
+        responses.push(FetchableTopicResponse { topic, topic_id, partitions: encoded.collect() });
+    }
+    let node_endpoints = leading_brokers(shard, request, leaders.into_iter().filter(|id| *id >= NodeId(0)))
+        .into_iter()
+        .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
+        .collect();
+    let response = FetchResponse { session_id, responses, node_endpoints, ..Default::default() };
+    let frame = request.encode(request.version, &response)?.into_frame_pieces().map_err(ServeError::Encode)?;
+    let mut files = files.into_iter();
+    let pieces = frame.into_iter().map(|piece| match piece {
+        WrittenPiece::Bytes(bytes) => Piece::Bytes(bytes),
+        WrittenPiece::StandIn { length } => {
+            let (file, position, len) = files.next().expect("each stand-in stands for a piece of a file");
+            assert_eq!(length, len as usize, "and for all of it");
+            Piece::File { file, position, len }
+        }
+    });
+    Ok(Response::Frame(pieces.collect(), Some(reservation)))
+}
+
+/// The leader of a partition, with an error that may come from stale metadata of the client.
+fn leader_hint<S: ShardSys>(
+    shard: &Shard<S>,
+    request: &Request,
+    taken: &Taken<S::File>,
+) -> Option<(NodeId, LeaderEpoch)> {
+    if request.version < VERSION_WITH_LEADER_HINTS || !wants_leader(taken.result.error) {
+        return None;
+    }
+    let view = shard.view(request.origin);
+    match taken.partition {
+        None => taken.result.leader,
+        Some(partition) if shard.is_in_cluster() => view.leader(partition),
+        Some(partition) => taken.result.leader.map(|(node, epoch)| (view.replica(partition, node), epoch)),
+    }
+}
+
+fn partition_data<File>(
+    partition: &mut ReadPartition<File>,
+    version: i16,
+    read_committed: bool,
+    leader: Option<(NodeId, LeaderEpoch)>,
+) -> PartitionData {
+    let Taken { key: (_, key), result, .. } = &partition.taken;
+    let error = match result.error {
+        // Clients of old versions do not know this error, and would not retry.
+        ErrorCode::KAFKA_STORAGE_ERROR if version < VERSION_WITH_STORAGE_ERROR => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        error => error,
+    };
+    PartitionData {
+        partition_index: key.index,
+        error_code: error,
+        high_watermark: result.high_watermark,
+        last_stable_offset: result.last_stable_offset,
+        log_start_offset: result.log_start,
+        diverging_epoch: result
+            .diverging
+            .map(|(epoch, end)| EpochEndOffset { epoch, end_offset: end })
+            .unwrap_or_default(),
+        current_leader: leader
+            .map(|(id, epoch)| LeaderIdAndEpoch { leader_id: id, leader_epoch: epoch })
+            .unwrap_or_default(),
+        aborted_transactions: (read_committed && result.error == ErrorCode::NONE).then(|| {
+            let entry = |aborted: &Aborted| AbortedTransaction {
+                producer_id: aborted.producer,
+                first_offset: aborted.first_offset,
+            };
+            result.aborted.iter().map(entry).collect()
+        }),
+        preferred_read_replica: result.preferred.unwrap_or(NodeId::NONE),
+        records: Some(std::mem::take(&mut partition.records)),
+        ..Default::default()
+    }
+}

@@ -1,0 +1,72 @@
+//! Decides for the partitions of a Fetch whether the client may read them here, and which shard is asked.
+
+use corelane_core::base::{ShardId, TopicId};
+use corelane_core::protocol::ErrorCode;
+use corelane_core::record::{Codec, CompressionRule};
+use corelane_core::security::acl::Operation;
+
+use super::Request;
+use crate::connection::listener_view::ListenerView;
+use crate::security::Access;
+use crate::shard::{Shard, ShardCatalog, ShardSys};
+use crate::storage::PartitionKey;
+use crate::storage::read::ReadResult;
+use crate::subscription::table::{Router, SessionKey};
+
+/// First version whose clients know zstd (KIP-110).
+const VERSION_WITH_ZSTD: i16 = 10;
+
+/// Routes the partitions of one request, by the metadata and the rights as they are now.
+pub(super) struct FetchRouter<'a, S: ShardSys> {
+    catalog: ShardCatalog,
+    view: ListenerView<'a, S>,
+    access: Access<'a>,
+    version: i16,
+    /// For a follower, whether it may read. It needs a right on the cluster, and none on topics.
+    may_follow: Option<bool>,
+}
+
+impl<'a, S: ShardSys> FetchRouter<'a, S> {
+    pub(super) fn new(shard: &'a Shard<S>, request: &Request, is_of_follower: bool) -> Self {
+        let access = Access::of(shard, request);
+        let may_follow = is_of_follower.then(|| access.cluster(Operation::CLUSTER_ACTION).is_ok());
+        Self {
+            catalog: shard.catalog(),
+            view: shard.view(request.origin),
+            access,
+            version: request.version,
+            may_follow,
+        }
+    }
+}
+
+impl<S: ShardSys> Router<S::File> for FetchRouter<'_, S> {
+    fn topic(&self, (name, key): &SessionKey, count: usize) -> Result<TopicId, ErrorCode> {
+        let topic = match name {
+            Some(name) => self.catalog.topic_by_name(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+            None => self.catalog.topic_by_id(key.topic).ok_or(ErrorCode::UNKNOWN_TOPIC_ID),
+        };
+        // A topic with an unknown id has an error of its own.
+        match (self.may_follow, name.as_ref().or(topic.ok().map(|topic| &topic.image.name))) {
+            (Some(false), _) => return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            (None, Some(name)) => self.access.topic_times(Operation::READ, name, count)?,
+            (Some(true), _) | (None, None) => {}
+        }
+        let topic = topic?;
+        if let CompressionRule::Topic(target) = topic.settings.append.compression
+            && target.codec == Codec::Zstd
+            && self.version < VERSION_WITH_ZSTD
+        {
+            return Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE);
+        }
+        Ok(topic.image.id)
+    }
+
+    fn owner(&self, partition: PartitionKey) -> Result<ShardId, Box<ReadResult<S::File>>> {
+        if !self.catalog.has_partition(partition) {
+            return Err(Box::new(ReadResult::failed(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)));
+        }
+        let refusal = |code| Box::new(ReadResult { leader: self.view.leader(partition), ..ReadResult::failed(code) });
+        self.view.route(partition).map_err(refusal)
+    }
+}

@@ -1,0 +1,230 @@
+//! The owner's side of a subscription: reads logs, watches them, and sends notices.
+//!
+//! A watch fires once. The feed then reads from where it expects the reader, and watches again. It stops with that after a few
+//! notices in which the reader has sent no request, so a reader that is slow or gone costs nothing.
+
+use std::rc::Rc;
+use std::task::{Context, Waker};
+
+use corelane_core::base::{LeaderEpoch, Offset, ShardId};
+use corelane_core::fetch_session::Wanted;
+use corelane_core::limits::NOTICES_PER_FETCH_MAX;
+use corelane_core::replication::FollowerFetch;
+
+use super::messages::{Change, Finding, Found, Notice, Reader, RowId, Subscribe, SubscriptionId};
+use super::state::{EntryState, Feed, FeedEntry};
+use crate::shard::calls::Mail;
+use crate::shard::{Shard, ShardSys};
+use crate::storage::read::{self, ReadItem, ReadResult};
+use crate::storage::watches::{Interest, LogChange, WatchId};
+
+impl Reader {
+    fn follower_fetch(&self, wanted: &Wanted) -> Option<FollowerFetch> {
+        let Wanted { offset, log_start, .. } = *wanted;
+        self.replica.map(|(replica, broker_epoch)| FollowerFetch { replica, broker_epoch, offset, log_start })
+    }
+
+    fn interest(&self, wanted: &Wanted) -> Interest {
+        // Whether a reader's log has diverged depends on all records here.
+        let sees_end = self.replica.is_some() || wanted.last_fetched_epoch != LeaderEpoch::NONE;
+        if sees_end { Interest::LogEnd } else { Interest::HighWatermark }
+    }
+}
+
+impl Feed {
+    fn watch_id(&self, row: u32) -> WatchId {
+        WatchId { shard: self.key.0, subscription: self.key.1.0, row }
+    }
+}
+
+impl<S: ShardSys> Shard<S> {
+    /// Changes the feed of a subscription of shard `from`, or opens it.
+    pub(crate) fn subscribe(self: &Rc<Self>, from: ShardId, Subscribe { id, board, changes }: Subscribe) {
+        let open = || Rc::new(Feed::new((from, id), board));
+        let feed = Rc::clone(self.feeds.all.borrow_mut().entry((from, id)).or_insert_with(open));
+        let mut has_read = false;
+        for change in changes {
+            let (row, before) = match change {
+                Change::Remove(row) => (row, feed.entries.borrow_mut().remove(&row)),
+                Change::Read(RowId { row, stamp }, partition, wanted) => {
+                    has_read = true;
+                    feed.due.borrow_mut().push(row);
+                    let entry = FeedEntry { stamp, partition, wanted, state: EntryState::Asked, notices: (0, 0) };
+                    (row, feed.entries.borrow_mut().insert(row, entry))
+                }
+            };
+            before.inspect(|before| self.unwatch(&feed, row, before));
+        }
+        feed.unanswered.set(feed.unanswered.get() + usize::from(has_read));
+        if has_read && from != self.sys.shard() && !feed.is_active.replace(true) {
+            self.send_notices(feed);
+        }
+    }
+
+    /// Ends the feed of a subscription of shard `from`.
+    pub(crate) fn unsubscribe(&self, from: ShardId, id: SubscriptionId) {
+        let Some(feed) = self.feeds.all.borrow_mut().remove(&(from, id)) else { return };
+        feed.due.take();
+        feed.entries.take().iter().for_each(|(row, entry)| self.unwatch(&feed, *row, entry));
+    }
+
+    fn unwatch(&self, feed: &Feed, row: u32, entry: &FeedEntry) {
+        if let (EntryState::Watched(_), Some(log)) = (entry.state, self.partitions.get(entry.partition)) {
+            log.unwatch(feed.watch_id(row));
+            self.count_idle_fetches(feed, entry);
+        }
+    }
+
+    /// Tells the leader that a follower has gone on fetching while its result lasted.
+    fn count_idle_fetches(&self, feed: &Feed, entry: &FeedEntry) {
+        if let (EntryState::Watched(true), Some(fetch)) = (entry.state, feed.board.reader.follower_fetch(&entry.wanted))
+        {
+            self.leading.still_fetched(entry.partition, fetch, feed.board.requested_at());
+        }
+    }
+
+    /// Announces that a watched log has changed. This comes before any producer is told, and reads nothing yet.
+    pub(crate) fn log_changed(&self, watch: WatchId, change: LogChange) {
+        let Some(feed) = self.feeds.get((watch.shard, SubscriptionId(watch.subscription))) else { return };
+        {
+            let mut entries = feed.entries.borrow_mut();
+            let Some(entry) = entries.get_mut(&watch.row) else { return };
+            let EntryState::Watched(lasts) = entry.state else { return };
+            self.count_idle_fetches(&feed, entry);
+            entry.state = EntryState::Changed(lasts && change == LogChange::Offsets);
+        }
+        feed.due.borrow_mut().push(watch.row);
+        if watch.shard == self.sys.shard() {
+            if let Some(subscription) = self.subscriptions.get(feed.key.1).filter(|it| it.is_in_use.get()) {
+                self.feeds.has_woken_readers.set(true);
+                subscription.news.raise();
+            }
+            return;
+        }
+        feed.announced.set(feed.announced.get() + 1);
+        feed.board.set_announced(self.sys.shard(), feed.announced.get());
+        if !feed.is_active.replace(true) {
+            self.feeds.due.borrow_mut().push_back(feed);
+            self.feeds.has_due.raise();
+        }
+    }
+
+    /// Sends the notices of all changes so far. Those of one call to append travel together.
+    pub(crate) fn send_due_notices(self: &Rc<Self>) {
+        loop {
+            let Some(feed) = self.feeds.due.borrow_mut().pop_front() else { return };
+            self.send_notices(feed);
+        }
+    }
+
+    /// Sends the notices that no call to append has sent, for ever.
+    pub(crate) async fn keep_feeding(self: Rc<Self>) {
+        loop {
+            self.send_due_notices();
+            self.feeds.has_due.next().await;
+        }
+    }
+
+    /// Sends the news of an active feed. If a read or a full ring has to wait, a task goes on with this feed alone.
+    fn send_notices(self: &Rc<Self>, feed: Rc<Feed>) {
+        let this = Rc::clone(self);
+        let mut sending = Box::pin(async move {
+            while feed.has_news() {
+                let notice = this.collect(&feed).await;
+                this.pending.post(feed.key.0, Mail::Notice(notice)).await;
+            }
+            feed.is_active.set(false);
+        });
+        if sending.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+            self.sys.spawn("notices", sending);
+        }
+    }
+
+    /// Reads the partitions of a feed that were asked for or have changed. One task at a time calls this for a feed.
+    pub(super) async fn collect(&self, feed: &Feed) -> Notice<S::File> {
+        let (due, announced, answers) = (feed.due.take(), feed.announced.get(), feed.unanswered.take());
+        let mut findings = Vec::with_capacity(due.len());
+        for row in due {
+            let Some(mut entry) = feed.entries.borrow().get(&row).copied() else { continue };
+            let request = feed.board.requests();
+            let notices = if entry.notices.0 == request { entry.notices.1 } else { 0 };
+            let (found, is_stale) = match entry.state {
+                EntryState::Asked => {
+                    let (found, is_stale) = self.read_entry(&feed.board.reader, &entry).await;
+                    (Some(found), is_stale)
+                }
+                EntryState::Changed(true) if notices < NOTICES_PER_FETCH_MAX => {
+                    entry.notices = (request, notices + 1);
+                    let (found, is_stale) = self.read_entry(&feed.board.reader, &entry).await;
+                    // The result may wait for a later request, which must not get what is true for a moment only.
+                    let is_useful = !is_stale && (found.lasts_at.is_some() || found.result.range.is_some());
+                    (is_useful.then_some(found), !is_useful)
+                }
+                EntryState::Changed(_) => (None, true),
+                EntryState::Watched(_) | EntryState::Stale => continue,
+            };
+            let lasts_at = found.as_ref().and_then(|found| found.lasts_at);
+            entry.wanted.offset = lasts_at.unwrap_or(entry.wanted.offset);
+            entry.state = if is_stale { EntryState::Stale } else { EntryState::Watched(lasts_at.is_some()) };
+            if self.watch(feed, row, entry) {
+                findings.push(Finding { id: RowId { row, stamp: entry.stamp }, found, is_stale });
+            }
+        }
+        Notice { id: feed.key.1, announced, answers, findings }
+    }
+
+    /// Stores an entry after its read, and watches its log. False if the reader has replaced or removed it meanwhile.
+    fn watch(&self, feed: &Feed, row: u32, entry: FeedEntry) -> bool {
+        let mut entries = feed.entries.borrow_mut();
+        let Some(known) = entries.get_mut(&row).filter(|known| known.stamp == entry.stamp) else { return false };
+        *known = entry;
+        if let (EntryState::Watched(_), Some(log)) = (entry.state, self.partitions.get(entry.partition)) {
+            log.watch(feed.watch_id(row), feed.board.reader.interest(&entry.wanted));
+        }
+        true
+    }
+
+    /// Reads one partition. The flag says whether its log has changed while the read waited.
+    async fn read_entry(&self, reader: &Reader, entry: &FeedEntry) -> (Found<S::File>, bool) {
+        let FeedEntry { partition, wanted, .. } = *entry;
+        let follower = reader.follower_fetch(&wanted);
+        let item = ReadItem {
+            partition,
+            wanted: Wanted { bytes_max: wanted.bytes_max.min(reader.bytes_max), ..wanted },
+            committed_only: reader.committed_only,
+            from_any_replica: reader.from_any_replica,
+            follower,
+            is_held_back: follower.is_some_and(|fetch| self.holds_back(partition, fetch.replica)),
+        };
+        let (log, interest) = (self.partitions.served(partition), reader.interest(&wanted));
+        let before = log.as_ref().ok().map(|log| (Rc::clone(log), log.view(interest)));
+        let mut result = read::find(log, &item).await;
+        let is_stale = before.is_some_and(|(log, view)| {
+            log.traffic.fetched(result.error);
+            log.view(interest) != view
+        });
+        let mut lasts = !item.is_held_back;
+        // Only a follower's own request says how far it is.
+        if let (Some(fetch), EntryState::Asked) = (follower, entry.state) {
+            lasts &= self.followed(partition, fetch, &mut result);
+        }
+        if let Some(rack) = &reader.rack {
+            lasts &= !self.redirect_to_rack(&item, rack, &mut result);
+        }
+        let lasts_at = lasting_offset(&item, interest, &result).filter(|_| lasts);
+        (Found { offset: wanted.offset, result, lasts_at }, is_stale)
+    }
+}
+
+/// The offset for which a result holds, without its records, until the log changes.
+fn lasting_offset<File>(item: &ReadItem, interest: Interest, result: &ReadResult<File>) -> Option<Offset> {
+    match &result.range {
+        _ if !result.error.is_none() || result.diverging.is_some() => None,
+        None => Some(item.wanted.offset),
+        // A consumer that gets all there is asks for the end next.
+        Some(range) if interest == Interest::HighWatermark && range.whole_bytes == range.bytes && !result.goes_on => {
+            Some(if item.committed_only { result.last_stable_offset } else { result.high_watermark })
+        }
+        Some(_) => None,
+    }
+}

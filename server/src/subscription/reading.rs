@@ -1,0 +1,185 @@
+//! The reader's side of a subscription: brings its table up to date, and waits for records.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelane_core::base::{Monotonic, ShardId};
+use corelane_core::limits::{SUBSCRIPTION_FREE_ROWS_MAX, SUBSCRIPTION_IDLE_MS, SUBSCRIPTION_ROWS_MAX};
+
+use super::messages::{Change, Reader, Subscribe, SubscriptionId};
+use super::state::Subscription;
+use super::table::Router;
+use crate::connection::Peer;
+use crate::shard::calls::Mail;
+use crate::shard::{Shard, ShardSys};
+use crate::task_sync::{Either, first_of};
+
+/// A subscription while one request uses it. It ends if the request is dropped.
+pub(crate) struct Lease<'a, S: ShardSys> {
+    shard: &'a Rc<Shard<S>>,
+    peer: &'a Peer,
+    pub(crate) subscription: Rc<Subscription<S::File>>,
+}
+
+impl<'a, S: ShardSys> Lease<'a, S> {
+    /// The subscription of a connection, or a new one if that is in use or is for another kind of request.
+    pub(crate) fn take(shard: &'a Rc<Shard<S>>, peer: &'a Peer, reader: Reader) -> Self {
+        let kept = peer.subscription.get().and_then(|id| shard.subscriptions.get(id));
+        let subscription = match kept.filter(|kept| !kept.is_in_use.get()) {
+            Some(kept) if kept.board.reader == reader => kept,
+            other => {
+                other.inspect(|other| shard.end_subscription(other));
+                shard.subscriptions.open(reader, shard.sys.shards())
+            }
+        };
+        subscription.is_in_use.set(true);
+        subscription.board.begin_request(shard.sys.now());
+        Self { shard, peer, subscription }
+    }
+
+    /// Leaves the subscription to the connection's next request, if it is worth that and the shard has room for it.
+    pub(crate) fn end(self, is_worth_keeping: bool) {
+        let (all, subscription) = (&self.shard.subscriptions, &self.subscription);
+        let has_other = self.peer.subscription.get().is_some_and(|id| id != subscription.id && all.get(id).is_some());
+        let (rows, used) = (subscription.table.borrow().capacity(), subscription.table.borrow().len());
+        if !is_worth_keeping || has_other || subscription.is_abandoned.get() || self.peer.has_ended() {
+            return;
+        }
+        let of_others = || all.kept_rows.get() - subscription.kept_rows.get();
+        if of_others() + rows > SUBSCRIPTION_ROWS_MAX {
+            self.shard.end_idle_subscriptions();
+        }
+        if of_others() + rows <= SUBSCRIPTION_ROWS_MAX && rows - used <= used.max(SUBSCRIPTION_FREE_ROWS_MAX) {
+            all.kept_rows.set(of_others() + rows);
+            subscription.kept_rows.set(rows);
+            subscription.is_in_use.set(false);
+            self.peer.subscription.set(Some(subscription.id));
+        }
+    }
+
+    /// Gives each partition a result. Waits until they have `bytes_min` or an error, the time is up, or the client closes the
+    /// connection. With `routes_all`, the router is asked about every partition, although the metadata are as they were.
+    pub(crate) async fn find<R: Router<S::File>>(
+        &self,
+        router: impl Fn() -> R,
+        mut routes_all: bool,
+        bytes_min: u64,
+        deadline: Monotonic,
+    ) {
+        let Self { shard, peer, subscription } = self;
+        self.await_announced().await;
+        self.collect_here().await;
+        loop {
+            let routing = shard.subscriptions.routing.get();
+            let again = std::mem::take(&mut routes_all) | (subscription.routing.replace(routing) != routing);
+            if again || subscription.table.borrow().needs_route() {
+                subscription.table.borrow_mut().route(&router(), again);
+            }
+            self.ask_owners().await;
+            let may_wait = shard.sys.now() < deadline && !shard.stopping.get() && !peer.has_ended();
+            if !may_wait || subscription.table.borrow().is_enough(bytes_min) {
+                return;
+            }
+            if subscription.table.borrow().has_stale_rows() || self.has_news_here() {
+                // A log that changes all the time must not keep the shard from its other tasks.
+                shard.sys.breathe().await;
+            } else {
+                let news = first_of(subscription.news.next(), peer.ended());
+                if let Either::Second(()) = first_of(news, shard.sys.sleep_until(deadline)).await {
+                    return;
+                }
+            }
+            self.collect_here().await;
+        }
+    }
+
+    /// Waits for the notices of changes that came before this request.
+    async fn await_announced(&self) {
+        let Subscription { board, received, news, .. } = &*self.subscription;
+        let is_behind = |(shard, count): &(usize, u64)| received.borrow()[*shard] < *count;
+        let behind: Vec<(usize, u64)> = board.announced().enumerate().filter(is_behind).collect();
+        while behind.iter().any(is_behind) {
+            news.next().await;
+        }
+    }
+
+    /// Sends the owners what has changed, and waits for the results that the table lacks.
+    async fn ask_owners(&self) {
+        let Self { shard, subscription, .. } = self;
+        let changes = subscription.table.borrow_mut().take_changes();
+        let mut is_asked_here = false;
+        for (owner, changes) in changes {
+            let has_read = changes.iter().any(|change| matches!(change, Change::Read(..)));
+            subscription.unanswered.set(subscription.unanswered.get() + usize::from(has_read));
+            subscription.feeds.borrow_mut().insert(owner);
+            let subscribe = Subscribe { id: subscription.id, board: Arc::clone(&subscription.board), changes };
+            if owner == shard.sys.shard() {
+                shard.subscribe(owner, subscribe);
+                is_asked_here = true;
+            } else {
+                shard.pending.post(owner, Mail::Subscribe(subscribe)).await;
+            }
+        }
+        if is_asked_here {
+            self.collect_here().await;
+        }
+        while subscription.unanswered.get() > 0 {
+            subscription.news.next().await;
+        }
+    }
+
+    fn has_news_here(&self) -> bool {
+        self.shard.feeds.get((self.shard.sys.shard(), self.subscription.id)).is_some_and(|feed| feed.has_news())
+    }
+
+    /// Takes the news of the partitions that this shard owns. Their feed sends none, so nothing is read that nobody asks for.
+    async fn collect_here(&self) {
+        let here = self.shard.sys.shard();
+        if let Some(feed) = self.shard.feeds.get((here, self.subscription.id)).filter(|feed| feed.has_news()) {
+            let notice = self.shard.collect(&feed).await;
+            self.subscription.take_notice(here, notice);
+        }
+    }
+}
+
+impl<S: ShardSys> Drop for Lease<'_, S> {
+    fn drop(&mut self) {
+        if self.subscription.is_in_use.get() {
+            self.shard.end_subscription(&self.subscription);
+        }
+    }
+}
+
+impl<S: ShardSys> Shard<S> {
+    /// Ends the subscription of a connection that has ended or moves to another shard.
+    pub(crate) fn abandon_subscription(self: &Rc<Self>, id: SubscriptionId) {
+        let Some(subscription) = self.subscriptions.get(id) else { return };
+        subscription.is_abandoned.set(true);
+        if !subscription.is_in_use.get() {
+            self.end_subscription(&subscription);
+        }
+    }
+
+    fn end_idle_subscriptions(self: &Rc<Self>) {
+        let now = self.sys.now();
+        let is_idle = |it: &&Rc<Subscription<S::File>>| {
+            !it.is_in_use.get() && it.board.requested_at().plus_ms(SUBSCRIPTION_IDLE_MS) <= now
+        };
+        let idle: Vec<_> = self.subscriptions.all.borrow().values().filter(is_idle).cloned().collect();
+        idle.iter().for_each(|subscription| self.end_subscription(subscription));
+    }
+
+    fn end_subscription(self: &Rc<Self>, subscription: &Subscription<S::File>) {
+        let all = &self.subscriptions;
+        all.all.borrow_mut().remove(&subscription.id);
+        all.kept_rows.set(all.kept_rows.get() - subscription.kept_rows.take());
+        let here: ShardId = self.sys.shard();
+        for owner in subscription.feeds.take() {
+            if owner == here {
+                self.unsubscribe(here, subscription.id);
+            } else {
+                self.post(owner, Mail::Unsubscribe(subscription.id));
+            }
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The subscriptions of a shard's connections, and the feeds that it has for the subscriptions of all shards.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelane_core::base::ShardId;
+use corelane_core::fetch_session::{SessionVersion, Wanted};
+
+use super::messages::{Board, Notice, Reader, SubscriptionId};
+use super::table::Table;
+use crate::storage::PartitionKey;
+use crate::task_sync::Signal;
+
+/// One subscription, on the shard of its reader.
+pub(crate) struct Subscription<File> {
+    pub(super) id: SubscriptionId,
+    pub(super) board: Arc<Board>,
+    pub(crate) table: RefCell<Table<File>>,
+    /// The state of the fetch session whose partitions the table has, and whose responses it has made.
+    pub(crate) session: Cell<Option<SessionVersion>>,
+    /// The value of [`Subscriptions::routing`] when its partitions were routed.
+    pub(super) routing: Cell<u64>,
+    /// The shards that have a feed for it.
+    pub(super) feeds: RefCell<BTreeSet<ShardId>>,
+    /// For each shard the announcements that its notices have covered.
+    pub(super) received: RefCell<Vec<u64>>,
+    /// Messages with reads that are not answered yet.
+    pub(super) unanswered: Cell<usize>,
+    /// Raised by a notice, by a change of a log on this shard, and when the node stops.
+    pub(super) news: Signal,
+    pub(super) is_in_use: Cell<bool>,
+    /// Its connection has ended.
+    pub(super) is_abandoned: Cell<bool>,
+    /// Its part of [`Subscriptions::kept_rows`].
+    pub(super) kept_rows: Cell<usize>,
+}
+
+impl<File> Subscription<File> {
+    pub(super) fn take_notice(&self, from: ShardId, notice: Notice<File>) {
+        let mut table = self.table.borrow_mut();
+        notice.findings.into_iter().for_each(|finding| table.note(finding));
+        self.received.borrow_mut()[usize::from(from.0)] = notice.announced;
+        self.unanswered.set(self.unanswered.get() - notice.answers);
+    }
+}
+
+/// The subscriptions of one shard.
+pub(crate) struct Subscriptions<File> {
+    pub(super) all: RefCell<BTreeMap<SubscriptionId, Rc<Subscription<File>>>>,
+    next: Cell<u64>,
+    /// Counts the changes of the metadata that may change which partitions a client can read.
+    pub(super) routing: Cell<u64>,
+    /// Rows of the subscriptions that are kept between requests.
+    pub(super) kept_rows: Cell<usize>,
+}
+
+impl<File> Default for Subscriptions<File> {
+    fn default() -> Self {
+        Self { all: RefCell::default(), next: Cell::new(0), routing: Cell::new(0), kept_rows: Cell::new(0) }
+    }
+}
+
+impl<File> Subscriptions<File> {
+    pub(super) fn open(&self, reader: Reader, shards: u16) -> Rc<Subscription<File>> {
+        let subscription = Rc::new(Subscription {
+            id: SubscriptionId(self.next.replace(self.next.get() + 1)),
+            table: RefCell::new(Table::new(shards, reader.replica.is_some())),
+            board: Arc::new(Board::new(reader, shards)),
+            session: Cell::new(None),
+            routing: Cell::new(self.routing.get()),
+            feeds: RefCell::default(),
+            received: RefCell::new(vec![0; shards.into()]),
+            unanswered: Cell::new(0),
+            news: Signal::default(),
+            is_in_use: Cell::new(false),
+            is_abandoned: Cell::new(false),
+            kept_rows: Cell::new(0),
+        });
+        self.all.borrow_mut().insert(subscription.id, Rc::clone(&subscription));
+        subscription
+    }
+
+    pub(super) fn get(&self, id: SubscriptionId) -> Option<Rc<Subscription<File>>> {
+        self.all.borrow().get(&id).cloned()
+    }
+
+    /// Takes a notice of another shard. One for a subscription that has ended is normal.
+    pub(crate) fn noticed(&self, from: ShardId, notice: Notice<File>) {
+        if let Some(subscription) = self.get(notice.id) {
+            subscription.take_notice(from, notice);
+            subscription.news.raise();
+        }
+    }
+
+    /// Has every subscription route its partitions again, before it next asks for them.
+    pub(crate) fn reroute(&self) {
+        self.routing.set(self.routing.get() + 1);
+    }
+
+    /// Wakes every long poll, when the node stops.
+    pub(crate) fn wake_all(&self) {
+        self.all.borrow().values().for_each(|subscription| subscription.news.raise());
+    }
+
+    /// How many fetches wait for their results or for more records.
+    pub(crate) fn in_use(&self) -> usize {
+        self.all.borrow().values().filter(|subscription| subscription.is_in_use.get()).count()
+    }
+}
+
+/// One partition of a feed.
+#[derive(Clone, Copy)]
+pub(super) struct FeedEntry {
+    pub(super) stamp: u64,
+    pub(super) partition: PartitionKey,
+    /// Its offset is the one from which the reader is expected to go on.
+    pub(super) wanted: Wanted,
+    pub(super) state: EntryState,
+    /// A request of the reader, by its number, and the notices with results since it began.
+    pub(super) notices: (u64, u8),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum EntryState {
+    /// The reader waits for a result.
+    Asked,
+    /// The log is watched. The flag says whether the reader's result lasts, so that a change is worth a new one.
+    Watched(bool),
+    /// The log has changed. The flag says whether the notice brings a new result.
+    Changed(bool),
+    /// The reader knows that it has to ask.
+    Stale,
+}
+
+/// The partitions of one subscription that this shard owns.
+pub(super) struct Feed {
+    /// The reader's shard, and the subscription there.
+    pub(super) key: (ShardId, SubscriptionId),
+    pub(super) board: Arc<Board>,
+    /// By their rows.
+    pub(super) entries: RefCell<BTreeMap<u32, FeedEntry>>,
+    /// The rows for the next notice.
+    pub(super) due: RefCell<Vec<u32>>,
+    pub(super) announced: Cell<u64>,
+    pub(super) unanswered: Cell<usize>,
+    /// It is among [`Feeds::due`], or its notices are being made.
+    pub(super) is_active: Cell<bool>,
+}
+
+impl Feed {
+    pub(super) fn new(key: (ShardId, SubscriptionId), board: Arc<Board>) -> Self {
+        let (announced, unanswered, is_active) = Default::default();
+        Self { key, board, entries: RefCell::default(), due: RefCell::default(), announced, unanswered, is_active }
+    }
+
+    pub(super) fn has_news(&self) -> bool {
+        !self.due.borrow().is_empty()
+    }
+}
+
+/// The feeds of one shard.
+#[derive(Default)]
+pub(crate) struct Feeds {
+    pub(super) all: RefCell<BTreeMap<(ShardId, SubscriptionId), Rc<Feed>>>,
+    /// Feeds for other shards that have news.
+    pub(super) due: RefCell<VecDeque<Rc<Feed>>>,
+    pub(super) has_due: Signal,
+    /// Readers of this shard were woken, and may not have run since.
+    pub(crate) has_woken_readers: Cell<bool>,
+}
+
+impl Feeds {
+    pub(super) fn get(&self, key: (ShardId, SubscriptionId)) -> Option<Rc<Feed>> {
+        self.all.borrow().get(&key).cloned()
+    }
+}

@@ -1,0 +1,368 @@
+//! The partitions of one subscription, and the last result for each.
+//!
+//! A row is *touched* while it may differ from what the last response said. Apart from a full request and its response, all work
+//! here is on touched rows. A row stays touched after a response that has records or an error of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use corelane_core::base::{ShardId, TopicId};
+use corelane_core::fetch_session::Wanted;
+use corelane_core::protocol::ErrorCode;
+
+use super::messages::{Change, Finding, Found, RowId};
+use crate::storage::PartitionKey;
+use crate::storage::read::{self, ReadResult};
+
+/// A partition as a client names it: by the name of its topic before Fetch 13, by the id from then on.
+pub(crate) type SessionKey = (Option<Arc<str>>, PartitionKey);
+
+/// Whether two partitions belong to one topic. A name that they share is not compared, however long it is.
+pub(crate) fn is_same_topic((a_name, a): &SessionKey, (b_name, b): &SessionKey) -> bool {
+    a.topic == b.topic
+        && match (a_name, b_name) {
+            (Some(a), Some(b)) => Arc::ptr_eq(a, b) || a == b,
+            (a, b) => a.is_none() && b.is_none(),
+        }
+}
+
+/// Decides which shard is asked about a partition.
+pub(crate) trait Router<File> {
+    /// The id of the topic of `key`, if the client may read so many partitions of it.
+    fn topic(&self, key: &SessionKey, count: usize) -> Result<TopicId, ErrorCode>;
+    /// The owner of a partition, or the result that refuses it.
+    fn owner(&self, partition: PartitionKey) -> Result<ShardId, Box<ReadResult<File>>>;
+}
+
+/// A partition of a response.
+pub(crate) struct Taken<File> {
+    pub(crate) key: SessionKey,
+    pub(crate) wanted: Wanted,
+    /// The partition that `key` stands for, if its owner was asked.
+    pub(crate) partition: Option<PartitionKey>,
+    pub(crate) result: ReadResult<File>,
+}
+
+struct Row<File> {
+    key: SessionKey,
+    wanted: Wanted,
+    source: Option<(ShardId, PartitionKey)>,
+    stamp: u64,
+    found: Option<Found<File>>,
+    /// The log has changed since `found`, which still serves the request in progress.
+    is_stale: bool,
+    is_touched: bool,
+    state: RowState,
+    /// The last full request that had it, and the row behind it there.
+    listed_in: u64,
+    successor: u32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RowState {
+    Free,
+    Indexed,
+    /// A full request has named its partition before.
+    Repeated,
+}
+
+impl<File> Row<File> {
+    fn lacks_result(&self) -> bool {
+        self.is_stale || self.found.as_ref().is_none_or(|found| found.offset != self.wanted.offset)
+    }
+
+    fn is_indexed_as(&self, key: &SessionKey) -> bool {
+        self.state == RowState::Indexed && self.key.1.index == key.1.index && is_same_topic(&self.key, key)
+    }
+}
+
+/// The rows of one subscription.
+pub(crate) struct Table<File> {
+    rows: Vec<Row<File>>,
+    index: BTreeMap<SessionKey, u32>,
+    free: Vec<u32>,
+    touched: Vec<u32>,
+    /// The rows of the last full request, in its order.
+    listed: Vec<u32>,
+    full_requests: u64,
+    stamps: u64,
+    /// For each shard the rows that it serves.
+    owned: Vec<u32>,
+    /// Changes that the owners have not been sent.
+    changes: BTreeMap<ShardId, Vec<Change>>,
+    /// The owner must hear of each new offset: it is a follower's acknowledgement.
+    is_of_follower: bool,
+    /// A request has its offsets, and has not taken its results yet.
+    is_collecting: bool,
+}
+
+impl<File> Table<File> {
+    pub(crate) fn new(shards: u16, is_of_follower: bool) -> Self {
+        Self {
+            rows: Vec::new(),
+            index: BTreeMap::new(),
+            free: Vec::new(),
+            touched: Vec::new(),
+            listed: Vec::new(),
+            full_requests: 0,
+            stamps: 0,
+            owned: vec![0; shards.into()],
+            changes: BTreeMap::new(),
+            is_of_follower,
+            is_collecting: false,
+        }
+    }
+
+    /// The partitions that are wanted.
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len() - self.free.len()
+    }
+
+    /// The rows that take memory, free ones too.
+    pub(crate) fn capacity(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Whether a partition has several rows, which it cannot have in a session.
+    pub(crate) fn has_repetitions(&self) -> bool {
+        self.index.len() != self.len()
+    }
+
+    /// The shards that serve its partitions.
+    pub(crate) fn owners(&self) -> impl Iterator<Item = ShardId> {
+        (0..).zip(&self.owned).filter(|(_, rows)| **rows > 0).map(|(shard, _)| ShardId(shard))
+    }
+
+    /// Takes over the partitions of a request that names all of them.
+    pub(crate) fn set_all(&mut self, wanted: &[(SessionKey, Wanted)]) {
+        self.full_requests += 1;
+        self.listed.clear();
+        self.rows.reserve_exact(wanted.len().saturating_sub(self.rows.len()));
+        for (key, wanted) in wanted {
+            // Clients keep the order of their partitions, or rotate it. So the index is hardly needed.
+            let previous = self.listed.last().map(|row| *row as usize);
+            let guess = previous.map(|row| self.rows[row].successor);
+            let guess = guess.filter(|row| self.rows[*row as usize].is_indexed_as(key));
+            let row = match guess.or_else(|| self.index.get(key).copied()) {
+                Some(row) if self.rows[row as usize].listed_in != self.full_requests => row,
+                Some(_) => self.add(key, *wanted, RowState::Repeated),
+                None => self.add(key, *wanted, RowState::Indexed),
+            };
+            self.set_wanted(row, *wanted);
+            self.rows[row as usize].listed_in = self.full_requests;
+            if let Some(previous) = previous {
+                self.rows[previous].successor = row;
+            }
+            self.listed.push(row);
+        }
+        if self.listed.len() < self.len() {
+            for row in self.numbers() {
+                let Row { state, listed_in, .. } = self.rows[row as usize];
+                if state != RowState::Free && listed_in != self.full_requests {
+                    self.remove(row);
+                }
+            }
+        }
+    }
+
+    /// Takes over the changes of an incremental request.
+    pub(crate) fn change(&mut self, forgotten: &[SessionKey], wanted: &[(SessionKey, Wanted)]) {
+        for key in forgotten {
+            if let Some(row) = self.index.get(key).copied() {
+                self.remove(row);
+            }
+        }
+        for (key, wanted) in wanted {
+            let known = self.index.get(key).copied();
+            let row = known.unwrap_or_else(|| self.add(key, *wanted, RowState::Indexed));
+            self.set_wanted(row, *wanted);
+        }
+    }
+
+    /// Has the next response consider every partition, because it is not known what the client was told.
+    pub(crate) fn touch_all(&mut self) {
+        self.numbers().for_each(|row| self.touch(row));
+    }
+
+    fn numbers(&self) -> std::ops::Range<u32> {
+        0..u32::try_from(self.rows.len()).expect("the size of a request bounds its partitions")
+    }
+
+    fn add(&mut self, key: &SessionKey, wanted: Wanted, state: RowState) -> u32 {
+        let number = self.free.pop().unwrap_or(self.numbers().end);
+        let row = Row {
+            key: key.clone(),
+            wanted,
+            source: None,
+            stamp: 0,
+            found: None,
+            is_stale: false,
+            is_touched: self.rows.get(number as usize).is_some_and(|free| free.is_touched),
+            state,
+            listed_in: 0,
+            successor: number,
+        };
+        match self.rows.get_mut(number as usize) {
+            Some(free) => *free = row,
+            None => self.rows.push(row),
+        }
+        if state == RowState::Indexed {
+            self.index.insert(key.clone(), number);
+        }
+        self.touch(number);
+        number
+    }
+
+    fn remove(&mut self, number: u32) {
+        self.set_source(number, None);
+        let row = &mut self.rows[number as usize];
+        if std::mem::replace(&mut row.state, RowState::Free) == RowState::Indexed {
+            self.index.remove(&row.key);
+        }
+        row.key.0 = None;
+        self.free.push(number);
+    }
+
+    fn set_wanted(&mut self, number: u32, wanted: Wanted) {
+        let row = &mut self.rows[number as usize];
+        if row.wanted == wanted {
+            return;
+        }
+        // The owner may have expected the new offset of a consumer.
+        if self.is_of_follower || (Wanted { offset: wanted.offset, ..row.wanted }) != wanted {
+            (row.found, row.stamp) = (None, 0);
+        }
+        row.wanted = wanted;
+        self.touch(number);
+    }
+
+    /// Has another shard serve a row, or none. The row loses its result.
+    fn set_source(&mut self, number: u32, source: Option<(ShardId, PartitionKey)>) {
+        let row = &mut self.rows[number as usize];
+        (row.found, row.is_stale, row.stamp) = (None, false, 0);
+        if let Some((owner, _)) = std::mem::replace(&mut row.source, source) {
+            self.owned[usize::from(owner.0)] -= 1;
+            self.changes.entry(owner).or_default().push(Change::Remove(number));
+        }
+        if let Some((owner, _)) = source {
+            self.owned[usize::from(owner.0)] += 1;
+        }
+    }
+
+    fn touch(&mut self, number: u32) {
+        if !std::mem::replace(&mut self.rows[number as usize].is_touched, true) {
+            self.touched.push(number);
+        }
+    }
+
+    fn touched_rows(&self) -> impl Iterator<Item = &Row<File>> + Clone {
+        self.touched.iter().map(|row| &self.rows[*row as usize]).filter(|row| row.state != RowState::Free)
+    }
+
+    /// Whether a row has no result and no owner, so that [`route`](Self::route) has work.
+    pub(crate) fn needs_route(&self) -> bool {
+        self.touched_rows().any(|row| row.source.is_none() && row.lacks_result())
+    }
+
+    /// Finds the owners of the rows that have none. With `again` it checks those of all rows, as after a change of the metadata.
+    pub(crate) fn route(&mut self, router: &impl Router<File>, again: bool) {
+        let mut numbers = if again { self.numbers().collect() } else { self.touched.clone() };
+        numbers.retain(|number| {
+            let row = &self.rows[*number as usize];
+            row.state != RowState::Free && (again || row.source.is_none() && row.lacks_result())
+        });
+        let mut rest = numbers.as_slice();
+        while let Some(first) = rest.first().map(|first| &self.rows[*first as usize].key) {
+            let count = rest.iter().take_while(|row| is_same_topic(first, &self.rows[**row as usize].key)).count();
+            let topic = router.topic(first, count);
+            for number in &rest[..count] {
+                let index = self.rows[*number as usize].key.1.index;
+                let source = topic.map_err(|code| Box::new(ReadResult::failed(code))).and_then(|topic| {
+                    let partition = PartitionKey { topic, index };
+                    Ok((router.owner(partition)?, partition))
+                });
+                self.set_route(*number, source);
+            }
+            rest = &rest[count..];
+        }
+    }
+
+    fn set_route(&mut self, number: u32, source: Result<(ShardId, PartitionKey), Box<ReadResult<File>>>) {
+        match source {
+            Ok(source) if self.rows[number as usize].source == Some(source) => return,
+            Ok(source) => self.set_source(number, Some(source)),
+            Err(result) => {
+                self.set_source(number, None);
+                let row = &mut self.rows[number as usize];
+                row.found = Some(Found { offset: row.wanted.offset, result: *result, lasts_at: None });
+            }
+        }
+        self.touch(number);
+    }
+
+    /// The messages that give every row a result for its offset. All rows are routed.
+    pub(crate) fn take_changes(&mut self) -> BTreeMap<ShardId, Vec<Change>> {
+        self.is_collecting = true;
+        for number in &self.touched {
+            let row = &mut self.rows[*number as usize];
+            let Some((owner, partition)) = row.source.filter(|_| row.lacks_result()) else { continue };
+            self.stamps += 1;
+            (row.found, row.is_stale, row.stamp) = (None, false, self.stamps);
+            let id = RowId { row: *number, stamp: row.stamp };
+            self.changes.entry(owner).or_default().push(Change::Read(id, partition, row.wanted));
+        }
+        std::mem::take(&mut self.changes)
+    }
+
+    /// Takes over the news of a partition, unless they answer an older question.
+    pub(crate) fn note(&mut self, Finding { id, found, is_stale }: Finding<File>) {
+        let Some(row) = self.rows.get_mut(id.row as usize).filter(|row| row.stamp == id.stamp) else { return };
+        match found {
+            // The owner has gone on behind records that this request has not taken yet.
+            Some(found) if self.is_collecting && found.offset != row.wanted.offset => row.is_stale = true,
+            Some(found) => (row.found, row.is_stale) = (Some(found), is_stale),
+            None if self.is_collecting => row.is_stale = true,
+            // A plan keeps its file open.
+            None => (row.found, row.is_stale) = (None, true),
+        }
+        self.touch(id.row);
+    }
+
+    /// Whether a log has changed and its owner has to be asked for the result.
+    pub(crate) fn has_stale_rows(&self) -> bool {
+        self.touched_rows().any(|row| row.is_stale)
+    }
+
+    /// Whether the request can be answered without waiting for more records.
+    pub(crate) fn is_enough(&self, bytes_min: u64) -> bool {
+        let results = self.touched_rows().filter_map(|row| row.found.as_ref()).map(|found| &found.result);
+        read::is_enough(results, self.len(), bytes_min)
+    }
+
+    /// Takes the results for a response: of all partitions in the order of the last full request, or of the touched ones.
+    pub(crate) fn take<T>(&mut self, is_full: bool, make: impl Fn(Taken<File>) -> T) -> Vec<T> {
+        self.is_collecting = false;
+        let numbers = if is_full { &self.listed } else { &self.touched };
+        let mut taken = Vec::with_capacity(numbers.len());
+        for number in numbers {
+            let row = &mut self.rows[*number as usize];
+            if row.state == RowState::Free {
+                continue;
+            }
+            let found = row.found.as_mut().expect("each row has a result before a response");
+            let has_records = found.result.range.is_some();
+            let (result, partition) = (found.result.take_records(), row.source.map(|(_, partition)| partition));
+            taken.push(make(Taken { key: row.key.clone(), wanted: row.wanted, partition, result }));
+            match found.lasts_at {
+                Some(offset) if !row.is_stale => (found.offset, row.is_touched) = (offset, has_records),
+                _ => row.found = None,
+            }
+        }
+        self.touched.retain(|number| {
+            let row = &mut self.rows[*number as usize];
+            row.is_touched &= row.state != RowState::Free;
+            row.is_touched
+        });
+        taken
+    }
+}
