@@ -1,5 +1,7 @@
 //! A consumer of partitions that it is told: finds where to begin, fetches from the leaders, and yields whole batches
 //! in the order of their offsets.
+//!
+//! Its work for one response follows the partitions that have news. It looks at the others when the metadata change.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -7,12 +9,12 @@ use std::sync::Arc;
 use super::aborted::Aborted;
 use super::cluster::{Client, SendOptions};
 use super::connection::Answer;
-use super::error::{check, is_stale_metadata};
+use super::error::is_stale_metadata;
+use super::fetch_session::{FetchSession, PartitionKey, Wanted};
 use super::fetched::{ConsumerError, ConsumerOptions, FetchedBatch, IsolationLevel, StartOffset};
 use super::request::{RequestError, RequestId, Target};
-use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, Uuid};
+use crate::base::{Monotonic, NodeId, Offset, PartitionIndex};
 use crate::limits::UNKNOWN_TOPIC_MS_MAX;
-use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use crate::protocol::messages::fetch_response::PartitionData;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::{FetchRequest, ListOffsetsRequest};
@@ -21,13 +23,15 @@ use crate::record::{BatchError, Batches};
 
 /// Last version of Fetch that names topics.
 const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
-/// Epoch of a fetch without a session (KIP-227).
-const NO_SESSION: i32 = -1;
+/// Errors of a whole response that a new session cures.
+const SESSION_ERRORS: [ErrorCode; 3] = [
+    ErrorCode::FETCH_SESSION_ID_NOT_FOUND,
+    ErrorCode::INVALID_FETCH_SESSION_EPOCH,
+    ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR,
+];
 /// Special timestamps of ListOffsets.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-
-type PartitionKey = (Arc<str>, PartitionIndex);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
@@ -42,8 +46,10 @@ struct PartitionState {
     position: Position,
     /// First offset that cannot be read yet, as last heard.
     end: Option<Offset>,
-    /// A request about it is under way.
+    /// A request for its first offset is under way.
     is_asked: bool,
+    /// The broker in whose session it is wanted.
+    node: Option<NodeId>,
     /// Fetched batches of it are not taken yet.
     pending: usize,
     /// Not asked for again before this, after a failure.
@@ -56,7 +62,7 @@ struct PartitionState {
 #[derive(Debug)]
 enum Sent {
     Offsets { partitions: Vec<PartitionKey> },
-    Fetch { node: NodeId, partitions: Vec<PartitionKey> },
+    Fetch { node: NodeId },
 }
 
 /// A consumer.
@@ -65,7 +71,12 @@ pub struct Consumer {
     options: ConsumerOptions,
     partitions: BTreeMap<PartitionKey, PartitionState>,
     sent: BTreeMap<RequestId, Sent>,
-    fetching: BTreeSet<NodeId>,
+    sessions: BTreeMap<NodeId, FetchSession>,
+    /// Partitions that the next [`advance`](Self::advance) looks at, and those that it does from some time on.
+    due: BTreeSet<PartitionKey>,
+    resting: BTreeSet<(Monotonic, PartitionKey)>,
+    /// The changes of the metadata that it has seen.
+    metadata_changes: u64,
     fetched: VecDeque<FetchedBatch>,
     errors: VecDeque<(Arc<str>, PartitionIndex, ConsumerError)>,
 }
@@ -78,7 +89,10 @@ impl Consumer {
             options,
             partitions: BTreeMap::new(),
             sent: BTreeMap::new(),
-            fetching: BTreeSet::new(),
+            sessions: BTreeMap::new(),
+            due: BTreeSet::new(),
+            resting: BTreeSet::new(),
+            metadata_changes: 0,
             fetched: VecDeque::new(),
             errors: VecDeque::new(),
         }
@@ -94,23 +108,39 @@ impl Consumer {
             position,
             end: None,
             is_asked: false,
+            node: None,
             pending: 0,
             not_before: Monotonic::default(),
             unknown_since: None,
         };
-        self.partitions.insert((Arc::from(topic), partition), state);
+        let key = (Arc::from(topic), partition);
+        self.remove(&key);
+        self.due.insert(key.clone());
+        self.partitions.insert(key, state);
     }
 
     /// Takes a partition away, also what was fetched of it and not taken yet. What is still on its way counts for nothing, even
     /// if the partition comes back before.
     pub fn unassign(&mut self, topic: &str, partition: PartitionIndex) {
         let is_other = |(name, index): &PartitionKey| &**name != topic || *index != partition;
-        self.partitions.remove(&(Arc::from(topic), partition));
+        self.remove(&(Arc::from(topic), partition));
         self.fetched.retain(|batch| &*batch.topic != topic || batch.partition != partition);
         for sent in self.sent.values_mut() {
-            let (Sent::Offsets { partitions } | Sent::Fetch { partitions, .. }) = sent;
-            partitions.retain(is_other);
+            if let Sent::Offsets { partitions } = sent {
+                partitions.retain(is_other);
+            }
         }
+    }
+
+    /// Whether there was such a partition.
+    fn remove(&mut self, key: &PartitionKey) -> bool {
+        let Some(state) = self.partitions.remove(key) else { return false };
+        if let Some(session) = state.node.and_then(|node| self.sessions.get_mut(&node)) {
+            session.set(key, None);
+        }
+        // If it comes back, a session that still has it would not say where it ends.
+        self.sessions.values_mut().for_each(FetchSession::begin_anew);
+        true
     }
 
     /// Partitions that are still consumed.
@@ -122,8 +152,7 @@ impl Consumer {
     /// Next offset of a partition, once it is known.
     #[must_use]
     pub fn position(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
-        let (_, state) = self.partitions.iter().find(|((name, index), _)| &**name == topic && *index == partition)?;
-        match state.position {
+        match self.partitions.get(&(Arc::from(topic), partition))?.position {
             Position::At(offset) => Some(offset),
             Position::Start(_) => None,
         }
@@ -142,8 +171,10 @@ impl Consumer {
     /// Takes the next batch.
     pub fn poll_batch(&mut self) -> Option<FetchedBatch> {
         let batch = self.fetched.pop_front()?;
-        if let Some(state) = self.partitions.get_mut(&(batch.topic.clone(), batch.partition)) {
+        let key = (batch.topic.clone(), batch.partition);
+        if let Some(state) = self.partitions.get_mut(&key) {
             state.pending = state.pending.saturating_sub(1);
+            self.due.extend((state.pending == 0).then_some(key));
         }
         Some(batch)
     }
@@ -156,53 +187,75 @@ impl Consumer {
     /// When [`advance`](Self::advance) is to be called if no answer comes before.
     #[must_use]
     pub fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
-        self.partitions.values().map(|state| state.not_before).filter(|at| *at > now).min()
+        self.resting.iter().map(|(at, _)| *at).find(|at| *at > now)
     }
 
     /// Asks for what is due by `now`.
     pub fn advance(&mut self, now: Monotonic, client: &mut Client) {
-        let mut starts: BTreeMap<NodeId, Vec<(PartitionKey, StartOffset)>> = BTreeMap::new();
-        let mut fetches: BTreeMap<NodeId, Vec<(PartitionKey, Offset)>> = BTreeMap::new();
-        let mut gone: Vec<(PartitionKey, ConsumerError)> = Vec::new();
-        for (key, state) in &mut self.partitions {
-            if state.is_asked || state.pending > 0 || state.not_before > now {
-                continue;
-            }
-            match client.cluster().topic(&key.0) {
-                Some(Err(code)) if !code.is_retriable() => gone.push((key.clone(), ConsumerError::Refused(*code))),
-                Some(Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) => {
-                    let since = *state.unknown_since.get_or_insert(now);
-                    if since.plus_ms(UNKNOWN_TOPIC_MS_MAX) <= now {
-                        let error = ConsumerError::Refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-                        gone.push((key.clone(), error));
-                    }
-                }
-                Some(Ok(topic)) if topic.partition(key.1).is_none() => {
-                    gone.push((key.clone(), ConsumerError::NoSuchPartition { count: topic.partition_count() }));
-                }
-                _ => {}
-            }
-            let Some(node) = client.cluster().leader(&key.0, key.1) else {
-                client.refresh_metadata();
-                continue;
-            };
-            match state.position {
-                Position::Start(start) => starts.entry(node).or_default().push((key.clone(), start)),
-                Position::At(offset) if !self.fetching.contains(&node) => {
-                    fetches.entry(node).or_default().push((key.clone(), offset));
-                }
-                Position::At(_) => {}
-            }
+        if std::mem::replace(&mut self.metadata_changes, client.cluster().changes()) != self.metadata_changes {
+            self.due.extend(self.partitions.keys().cloned());
         }
-        for (key, error) in gone {
-            self.give_up(&key, error);
+        while self.resting.first().is_some_and(|(at, _)| *at <= now) {
+            self.due.extend(self.resting.pop_first().map(|(_, key)| key));
+        }
+        let mut starts: BTreeMap<NodeId, Vec<(PartitionKey, StartOffset)>> = BTreeMap::new();
+        for key in std::mem::take(&mut self.due) {
+            let next = self.next_request(now, client, &key);
+            let Some(state) = self.partitions.get_mut(&key) else { continue };
+            let wanted = match (next, state.position) {
+                (Some((node, _)), Position::Start(start)) => {
+                    starts.entry(node).or_default().push((key.clone(), start));
+                    None
+                }
+                (Some((node, wanted)), Position::At(offset)) => Some((node, Wanted { offset, ..wanted })),
+                (None, _) => None,
+            };
+            let node = wanted.map(|(node, _)| node);
+            if let Some(before) = std::mem::replace(&mut state.node, node).filter(|before| Some(*before) != node) {
+                self.sessions.entry(before).or_default().set(&key, None);
+            }
+            if let Some((node, wanted)) = wanted {
+                self.sessions.entry(node).or_default().set(&key, Some(wanted));
+            }
         }
         for (node, partitions) in starts {
             self.ask_for_offsets(now, client, node, &partitions);
         }
-        for (node, partitions) in fetches {
-            self.fetch(now, client, node, &partitions);
+        let due: Vec<NodeId> = self.sessions.iter().filter(|(_, it)| it.is_due()).map(|(node, _)| *node).collect();
+        for node in due {
+            self.fetch(now, client, node);
         }
+    }
+
+    /// The leader of a partition that may be asked for now, and how it is named there. Gives up one that cannot be read.
+    fn next_request(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey) -> Option<(NodeId, Wanted)> {
+        let state = self.partitions.get_mut(key).filter(|state| !state.is_asked && state.pending == 0)?;
+        if state.not_before > now {
+            self.resting.insert((state.not_before, key.clone()));
+            return None;
+        }
+        let error = match client.cluster().topic(&key.0) {
+            Some(Err(code)) if !code.is_retriable() => Some(ConsumerError::Refused(*code)),
+            Some(Err(code @ ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) => {
+                let since = *state.unknown_since.get_or_insert(now);
+                (since.plus_ms(UNKNOWN_TOPIC_MS_MAX) <= now).then_some(ConsumerError::Refused(*code))
+            }
+            Some(Ok(topic)) => match topic.partition(key.1).map(|partition| (partition.leader, partition.leader_epoch))
+            {
+                None => Some(ConsumerError::NoSuchPartition { count: topic.partition_count() }),
+                Some((Some(leader), leader_epoch)) => {
+                    return Some((leader, Wanted { topic_id: topic.id, leader_epoch, offset: Offset(0) }));
+                }
+                Some((None, _)) => None,
+            },
+            Some(Err(_)) | None => None,
+        };
+        client.refresh_metadata();
+        match error {
+            Some(error) => self.give_up(key, error),
+            None => drop(self.due.insert(key.clone())),
+        }
+        None
     }
 
     fn isolation_number(&self) -> i8 {
@@ -245,47 +298,19 @@ impl Consumer {
         self.sent.insert(id, Sent::Offsets { partitions });
     }
 
-    fn fetch(&mut self, now: Monotonic, client: &mut Client, node: NodeId, wanted: &[(PartitionKey, Offset)]) {
-        let mut topics: Vec<FetchTopic> = Vec::new();
-        let mut has_ids = true;
-        for (key, offset) in wanted {
-            let known = match client.cluster().topic(&key.0) {
-                Some(Ok(topic)) => Some(topic),
-                _ => None,
-            };
-            let epoch = known.and_then(|topic| topic.partition(key.1)).map_or(LeaderEpoch::NONE, |p| p.leader_epoch);
-            let partition = FetchPartition {
-                partition: key.1.0,
-                current_leader_epoch: epoch.0,
-                fetch_offset: offset.0,
-                partition_max_bytes: self.options.partition_bytes_max,
-                ..FetchPartition::default()
-            };
-            match topics.last_mut().filter(|topic| topic.topic == *key.0) {
-                Some(topic) => topic.partitions.push(partition),
-                None => {
-                    let id = known.map_or(Uuid::ZERO, |topic| topic.id);
-                    has_ids &= id != Uuid::ZERO;
-                    let topic = KafkaString::copied(&key.0);
-                    topics.push(FetchTopic { topic, topic_id: id, partitions: vec![partition] });
-                }
-            }
-        }
-        let request = FetchRequest {
+    fn fetch(&mut self, now: Monotonic, client: &mut Client, node: NodeId) {
+        let mut request = FetchRequest {
             max_wait_ms: self.options.wait_ms_max,
             min_bytes: self.options.bytes_min,
             max_bytes: self.options.bytes_max,
             isolation_level: self.isolation_number(),
-            session_epoch: NO_SESSION,
-            topics,
             ..FetchRequest::default()
         };
-        let version_max = if has_ids { i16::MAX } else { FETCH_BY_NAME_VERSION_MAX };
+        let session = self.sessions.entry(node).or_default();
+        session.ask(&mut request, self.options.partition_bytes_max);
+        let version_max = if session.is_by_id() { i16::MAX } else { FETCH_BY_NAME_VERSION_MAX };
         let options = SendOptions { version_max, ..SendOptions::default() };
-        let id = client.send_with(now, Target::Node(node), request, options);
-        self.fetching.insert(node);
-        let partitions = self.mark_asked(wanted.iter().map(|(key, _)| key.clone()));
-        self.sent.insert(id, Sent::Fetch { node, partitions });
+        self.sent.insert(client.send_with(now, Target::Node(node), request, options), Sent::Fetch { node });
     }
 
     fn mark_asked(&mut self, keys: impl Iterator<Item = PartitionKey>) -> Vec<PartitionKey> {
@@ -310,18 +335,17 @@ impl Consumer {
         result: Result<Answer, RequestError>,
     ) -> Result<(), Result<Answer, RequestError>> {
         let Some(sent) = self.sent.remove(&id) else { return Err(result) };
-        let (Sent::Offsets { partitions } | Sent::Fetch { partitions, .. }) = &sent;
-        for key in partitions {
-            if let Some(state) = self.partitions.get_mut(key) {
-                state.is_asked = false;
-            }
-        }
         match sent {
-            Sent::Offsets { partitions } => self.handle_offsets(now, client, &partitions, result),
-            Sent::Fetch { node, partitions } => {
-                self.fetching.remove(&node);
-                self.handle_fetch(now, client, &partitions, result);
+            Sent::Offsets { partitions } => {
+                for key in &partitions {
+                    if let Some(state) = self.partitions.get_mut(key) {
+                        state.is_asked = false;
+                    }
+                }
+                self.handle_offsets(now, client, &partitions, result);
+                self.due.extend(partitions);
             }
+            Sent::Fetch { node } => self.handle_fetch(now, client, node, result),
         }
         Ok(())
     }
@@ -363,34 +387,50 @@ impl Consumer {
         &mut self,
         now: Monotonic,
         client: &mut Client,
-        asked: &[PartitionKey],
+        node: NodeId,
         result: Result<Answer, RequestError>,
     ) {
+        let session = self.sessions.entry(node).or_default();
+        session.is_in_flight = false;
         let response = match result.and_then(|answer| answer.decode::<FetchRequest>().map_err(RequestError::Malformed))
         {
-            Ok(response) => response,
-            Err(error) => return self.handle_failure(now, client, asked, &error),
+            Ok(response) if response.error_code.is_none() => response,
+            failed => return self.handle_failed_fetch(now, client, node, failed.map(|response| response.error_code)),
         };
-        if let Err(code) = check(response.error_code) {
-            for key in asked {
-                self.handle_error(now, client, key, code);
-            }
+        session.answered(response.session_id);
+        let mut news = Vec::new();
+        for topic in response.responses {
+            let Some(name) = session.name_of(&topic) else { continue };
+            let parts = topic.partitions.into_iter().map(|part| ((Arc::clone(&name), part.partition_index), part));
+            news.extend(parts.filter(|(key, _)| session.takes(key)));
+        }
+        for (key, part) in news {
+            self.handle_partition(now, client, &key, part);
+            self.due.insert(key);
+        }
+    }
+
+    /// A fetch has no answer, or one error for all its partitions.
+    fn handle_failed_fetch(
+        &mut self,
+        now: Monotonic,
+        client: &mut Client,
+        node: NodeId,
+        failure: Result<ErrorCode, RequestError>,
+    ) {
+        let session = self.sessions.entry(node).or_default();
+        session.begin_anew();
+        // The broker may evict a session at any time.
+        if !session.is_opening() && failure.as_ref().is_ok_and(|code| SESSION_ERRORS.contains(code)) {
             return;
         }
-        for topic in response.responses {
-            let id = topic.topic_id;
-            let is_it = |name: &str| match client.cluster().topic(name) {
-                Some(Ok(known)) if topic.topic.is_empty() => known.id == id,
-                _ => topic.topic == name,
-            };
-            let Some((name, _)) = asked.iter().find(|(name, _)| is_it(name)).cloned() else { continue };
-            for part in topic.partitions {
-                let key = (name.clone(), part.partition_index);
-                if asked.contains(&key) {
-                    self.handle_partition(now, client, &key, part);
-                }
-            }
+        let is_here = |key: &&PartitionKey| self.partitions.get(*key).is_some_and(|state| state.node == Some(node));
+        let asked: Vec<PartitionKey> = session.asked().filter(is_here).cloned().collect();
+        match failure {
+            Ok(code) => asked.iter().for_each(|key| self.handle_error(now, client, key, code)),
+            Err(error) => self.handle_failure(now, client, &asked, &error),
         }
+        self.due.extend(asked);
     }
 
     fn handle_partition(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey, part: PartitionData) {
@@ -483,7 +523,7 @@ impl Consumer {
     }
 
     fn give_up(&mut self, key: &PartitionKey, error: ConsumerError) {
-        if self.partitions.remove(key).is_some() {
+        if self.remove(key) {
             self.errors.push_back((key.0.clone(), key.1, error));
         }
     }

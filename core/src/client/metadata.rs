@@ -102,9 +102,15 @@ pub struct ClusterMetadata {
     /// The cluster's id.
     pub cluster_id: Option<String>,
     topics: BTreeMap<String, Result<TopicMetadata, ErrorCode>>,
+    changes: u64,
 }
 
 impl ClusterMetadata {
+    /// Counts the changes of its topics.
+    pub(super) fn changes(&self) -> u64 {
+        self.changes
+    }
+
     /// What is known of a topic: itself, an error, or nothing yet.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Result<TopicMetadata, ErrorCode>> {
@@ -124,6 +130,7 @@ impl ClusterMetadata {
 
     /// Takes an answer in; topics that it does not name stay as they were.
     pub fn update(&mut self, response: &MetadataResponse) {
+        self.changes += 1;
         self.brokers = response
             .brokers
             .iter()
@@ -157,6 +164,7 @@ impl ClusterMetadata {
 
     /// Forgets a topic, so that it is asked for again.
     pub fn forget(&mut self, name: &str) {
+        self.changes += 1;
         self.topics.remove(name);
     }
 }

@@ -13,6 +13,7 @@ mod connection;
 mod consumer;
 mod delivery;
 mod error;
+mod fetch_session;
 mod fetched;
 mod member;
 mod metadata;

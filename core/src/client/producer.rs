@@ -94,6 +94,8 @@ pub struct Producer {
     buffered_bytes: usize,
     topics: BTreeMap<SharedName, Destination>,
     queues: BTreeMap<PartitionKey, BatchQueue>,
+    /// Empty queues, which keep only their sequences. No turn looks at them.
+    parked: BTreeMap<PartitionKey, BatchQueue>,
 
     // Requests.
     sent: BTreeMap<RequestId, SentRequest>,
@@ -118,6 +120,7 @@ impl Producer {
             buffered_bytes: 0,
             topics: BTreeMap::new(),
             queues: BTreeMap::new(),
+            parked: BTreeMap::new(),
             sent: BTreeMap::new(),
             in_flight: BTreeMap::new(),
             deliveries: VecDeque::new(),
@@ -207,7 +210,7 @@ impl Producer {
         }
         let queue = match self.queues.get_mut(latest) {
             Some(queue) => queue,
-            None => self.queues.entry(latest.clone()).or_default(),
+            None => self.queues.entry(latest.clone()).or_insert(self.parked.remove(latest).unwrap_or_default()),
         };
         let id = RecordId(self.next_record);
         self.next_record += 1;
@@ -255,6 +258,9 @@ impl Producer {
 
     /// Sends what is due by `now`, and gives up what is too old.
     pub fn advance(&mut self, now: Monotonic, client: &mut Client) {
+        if self.queues.len() > 1 {
+            self.parked.extend(self.queues.extract_if(.., |_, queue| queue.is_empty()));
+        }
         self.expire(now, client);
         self.advance_transactions(now, client);
         let Some(sending) = self.obtain_identity(now, client) else { return };
@@ -458,7 +464,7 @@ impl Producer {
         match learned {
             Learned::Nothing => {}
             Learned::Identity(identity) => {
-                for queue in self.queues.values_mut() {
+                for queue in self.queues.values_mut().chain(self.parked.values_mut()) {
                     queue.renumber(identity);
                 }
                 self.identity = Identity::Known(identity);
@@ -526,7 +532,7 @@ impl Producer {
         match response {
             Ok(response) => {
                 let identity = ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch };
-                for queue in self.queues.values_mut() {
+                for queue in self.queues.values_mut().chain(self.parked.values_mut()) {
                     queue.renumber(identity);
                 }
                 self.identity = Identity::Known(identity);
