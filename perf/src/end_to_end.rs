@@ -5,7 +5,7 @@
 //!
 //! Without a rate, a record is sent when the one before it has arrived, as kafka-e2e-latency does it. With one, load is
 //! open: a record is due at its time whatever became of those before it, and its latency counts from then. With several
-//! readers, each of them reads everything, and each arrival counts.
+//! readers, each of them reads everything, and each arrival counts. Records without a key go to the partitions in turn.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -310,7 +310,11 @@ fn write(
             }
             value.splice(..NUMBER_BYTES, sent.to_be_bytes());
             let record = RecordToSend { timestamp: wall_clock(), key, value: Some(&value), headers: &headers };
-            match producer.append(driver.now(), &driver.client, &load.topic, None, &record, sent as u32) {
+            // Without linger no batch gets full, so the producer would stay with one partition.
+            let topic = driver.client.cluster().topic(&load.topic).and_then(|topic| topic.as_ref().ok());
+            let partitions = topic.filter(|_| key.is_none()).map_or(&[][..], |topic| &topic.partitions);
+            let partition = sent.checked_rem(partitions.len() as u64).map(|place| partitions[place as usize].index);
+            match producer.append(driver.now(), &driver.client, &load.topic, partition, &record, sent as u32) {
                 Ok(_) => come.awaited.insert(sent, Awaited { due, readers }),
                 Err(AppendError::BufferFull | AppendError::TopicUnknown) => break,
                 Err(AppendError::Topic(code)) if code.is_retriable() => break,
