@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::Args;
 use corelane_core::config::{BrokerConfig, Notice, Place};
 
+use corelane_core::limits::SHARDS_MAX;
 use corelane_server::logging::Logging;
 use corelane_server::node::Ready;
 use corelane_server::node::process;
@@ -30,6 +31,10 @@ pub(crate) struct Start {
     /// Cores to run on: a number of cores, or which ones, as 0,1 or 2-5. All that the process may use by default.
     #[arg(long, value_name = "CORES", value_parser = Cores::parse)]
     cores: Option<Cores>,
+    /// Shards to start, for tests and benchmarks. They are placed on the cores in turn. One for each core by default; more
+    /// than that make the broker slower.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=SHARDS_MAX as i64))]
+    shards: Option<u16>,
     /// Take settings from the environment variables of Kafka's container images too (KAFKA_..., KAFKA_CFG_...). They win over
     /// a file, and are for a container: without --config, a server.properties that is mounted there counts.
     #[arg(long)]
@@ -78,18 +83,19 @@ impl Start {
                 writeln!(notes, "corelane: other machines can use {listeners} without a login (see docs/security.md)")?;
             }
         }
-        serve(config, self.cores.clone(), log)
+        serve(config, self.cores.clone(), self.shards, log)
     }
 }
 
 /// Hands over to the server.
-fn serve(config: BrokerConfig, cores: Option<Cores>, log: Logging) -> Result<(), Failure> {
+fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: Logging) -> Result<(), Failure> {
     let allowed = allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
-    let cores = match cores {
+    let cores: Vec<usize> = match cores {
         Some(cores) => cores.choose(&allowed).map_err(Failure::new)?,
         // A container may be given less time than its cores have.
         None => allowed.into_iter().take(std::thread::available_parallelism().map_or(1, usize::from)).collect(),
     };
+    let cores: Vec<usize> = cores.iter().copied().cycle().take(shards.map_or(cores.len(), usize::from)).collect();
     hang_up::stop_at_hang_up()?;
     // Before the logs are opened: a long recovery must not look like a broker that is stuck.
     let (questions, web) = http::start(&config, cores.len())?;
