@@ -124,8 +124,15 @@ pub const REPLICA_ANSWER_MS_MAX: u64 = 30_000;
 /// partitions without them. While a step lasts, the leader holds a fetch no longer than this either.
 pub const REPLICA_STEP_WAIT_MS_MAX: u16 = 10;
 
-/// Fetched bytes of one leader that a shard may hold for appends which have not ended. From here on it fetches no more.
-pub const REPLICA_UNSTORED_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// Responses of one leader, of the largest size, that a shard may hold for appends which have not ended. From there on it
+/// fetches no more.
+pub const REPLICA_UNSTORED_RESPONSES_MAX: usize = 3;
+
+/// Bytes that the responses to all fetchers of a broker may ask for together. They share it evenly.
+pub const REPLICA_FETCH_BYTES_MAX: usize = 256 * 1024 * 1024;
+
+/// Bytes that one fetcher may ask for, however many there are.
+pub const REPLICA_RESPONSE_BYTES_MIN: usize = 128 * 1024;
 
 /// Milliseconds that controllers get to move the leaderships of a broker that stops.
 pub const CONTROLLED_SHUTDOWN_MS_MAX: u64 = 300_000;
@@ -182,6 +189,12 @@ pub const RECORD_ERRORS_MAX: usize = 1_000;
 
 /// Messages that a mailbox between two shards holds; a full one stops reading the sockets that feed it.
 pub const MAILBOX_MESSAGES_MAX: usize = 1_024;
+
+/// The same on a node with so many shards. There is a mailbox for each pair, so they get smaller beyond 8 shards.
+#[must_use]
+pub fn mailbox_messages(shards: usize) -> usize {
+    (8 * MAILBOX_MESSAGES_MAX / shards.next_power_of_two()).clamp(64, MAILBOX_MESSAGES_MAX)
+}
 
 /// Shards of one node: what a [`ShardId`](crate::base::ShardId) can number and a machine sensibly has.
 pub const SHARDS_MAX: usize = 1_024;
@@ -293,6 +306,12 @@ pub const MEMORY_LOOK_MS: u64 = 10;
 
 /// Bytes that answers to fetches hold in memory until their readers take them; beyond it each gets a little.
 pub const ANSWER_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The least part of that for one shard. Beyond 16 shards, the whole grows with them.
+pub const SHARD_ANSWER_MEMORY_BYTES_MIN: usize = 4 * 1024 * 1024;
+
+/// Logs of a node that are cleaned at the same time. They share `log.cleaner.dedupe.buffer.size`.
+pub const CLEANINGS_AT_ONCE_MAX: u64 = 8;
 
 /// Bytes that the fetch sessions of one shard hold. A client whose session does not fit fetches without one.
 pub const FETCH_SESSIONS_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -5,7 +5,7 @@
 
 use std::mem::MaybeUninit;
 
-use sync::{Arc, AtomicBool, AtomicUsize, Ordering, UnsafeCell, fence};
+use sync::{Arc, AtomicBool, AtomicU64, AtomicUsize, Ordering, UnsafeCell, fence};
 
 /// The one place that exchanges std for loom.
 mod sync {
@@ -13,12 +13,12 @@ mod sync {
     pub(super) use loom::{
         cell::UnsafeCell,
         sync::Arc,
-        sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence},
+        sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence},
     };
     #[cfg(not(loom))]
     pub(super) use std::sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering, fence},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence},
     };
 
     /// std's cell with loom's way of reaching into it.
@@ -102,7 +102,7 @@ impl<T: Send> Producer<T> {
     /// # Errors
     /// Gives it back if the queue is full.
     pub fn push(&mut self, message: T) -> Result<(), T> {
-        if self.tail.wrapping_sub(self.head_seen) == self.shared.slots.len() && self.room() == 0 {
+        if self.is_full() {
             return Err(message);
         }
         self.shared.slot(self.tail).with_mut(|slot| {
@@ -113,6 +113,11 @@ impl<T: Send> Producer<T> {
         self.tail = self.tail.wrapping_add(1);
         self.shared.tail.0.store(self.tail, Ordering::Release);
         Ok(())
+    }
+
+    /// Whether it takes no message now. This looks at the consumer's side only once in a round.
+    pub fn is_full(&mut self) -> bool {
+        self.tail.wrapping_sub(self.head_seen) == self.shared.slots.len() && self.room() == 0
     }
 
     /// How many more messages it takes now; the consumer can only make it more.
@@ -157,6 +162,41 @@ impl<T> Drop for Shared<T> {
                 unsafe { (*slot).assume_init_drop() }
             });
             head = head.wrapping_add(1);
+        }
+    }
+}
+
+/// Tells the reader of many queues which of them may have messages, so that it need not look at all.
+///
+/// A producer [raises](Self::raise) its flag after each push, and before it strikes the [`Bell`].
+pub struct Flags {
+    words: Box<[Word]>,
+}
+
+#[repr(align(128))]
+struct Word(AtomicU64);
+
+impl Flags {
+    /// Flags with the numbers below `count`, none of them raised.
+    #[must_use]
+    pub fn new(count: usize) -> Self {
+        Self { words: (0..count.div_ceil(64)).map(|_| Word(AtomicU64::new(0))).collect() }
+    }
+
+    /// Raises a flag. The reader that takes it sees all that was pushed before.
+    pub fn raise(&self, flag: usize) {
+        self.words[flag / 64].0.fetch_or(1 << (flag % 64), Ordering::Release);
+    }
+
+    /// Lowers the flags that are raised, and calls `raised` with the number of each.
+    pub fn take(&self, mut raised: impl FnMut(usize)) {
+        for (number, Word(word)) in self.words.iter().enumerate() {
+            // Reading leaves the cache line shared.
+            let mut bits = if word.load(Ordering::Relaxed) == 0 { 0 } else { word.swap(0, Ordering::Acquire) };
+            while bits != 0 {
+                raised(number * 64 + bits.trailing_zeros() as usize);
+                bits &= bits - 1;
+            }
         }
     }
 }
@@ -369,6 +409,40 @@ mod loom_tests {
                     eventfd.wait();
                 }
                 bell.disarm();
+            }
+            sender.join().unwrap();
+        });
+    }
+
+    /// The consumer looks only at rings whose flag it has taken.
+    #[test]
+    fn ring_consumer_that_goes_by_flags_misses_no_message() {
+        loom::model(|| {
+            let (mut producer, mut consumer) = ring(2);
+            let shared = Arc::new((Flags::new(2), Bell::new(), Eventfd::new()));
+            let theirs = Arc::clone(&shared);
+            let sender = thread::spawn(move || {
+                for i in 0..2u32 {
+                    producer.push(i).unwrap();
+                    theirs.0.raise(1);
+                    if theirs.1.strike() {
+                        theirs.2.signal();
+                    }
+                }
+            });
+            let (flags, bell, eventfd) = (&shared.0, &shared.1, &shared.2);
+            let mut received = 0;
+            while received < 2 {
+                bell.arm();
+                let mut is_raised = false;
+                flags.take(|flag| is_raised = flag == 1);
+                if !is_raised {
+                    eventfd.wait();
+                }
+                bell.disarm();
+                while is_raised && consumer.pop().is_some() {
+                    received += 1;
+                }
             }
             sender.join().unwrap();
         });

@@ -4,7 +4,7 @@
 //! forward by ownership; for a fetch only a plan of what to read travels back. Two shards receive each other's messages in
 //! the order in which they were posted, and begin calls in that order. This keeps the batches of a connection in order.
 //!
-//! Bounds: a ring holds `MAILBOX_MESSAGES_MAX` messages each way. A shard reads a request from a socket only while every ring
+//! Bounds: a ring holds `limits::mailbox_messages` each way. A shard reads a request from a socket only while every ring
 //! has room, and a request posts at most one call to each owner before it first waits. So [`PendingCalls::call`] normally
 //! finds room at once, and the order holds. A reply that finds no room waits in a task; there are no more of these than calls
 //! in progress. The same holds for connections that move, and for the load that a shard reports once a second at most.
@@ -283,16 +283,13 @@ impl<S: ShardSys> PendingCalls<S> {
 
     /// Whether a message can be posted to every other shard now.
     pub(crate) fn has_room(&self) -> bool {
-        let others = (0..self.sys.shards()).map(ShardId).filter(|shard| *shard != self.sys.shard());
-        others.into_iter().all(|shard| self.sys.room(shard) > 0)
+        self.sys.full_ring().is_none()
     }
 
     /// Waits until every ring has room for one more message of each request that may be read meanwhile.
     pub(crate) async fn room(&self) {
-        for shard in (0..self.sys.shards()).map(ShardId) {
-            while shard != self.sys.shard() && self.sys.room(shard) == 0 {
-                self.sys.room_freed(shard).await;
-            }
+        while let Some(shard) = self.sys.full_ring() {
+            self.sys.room_freed(shard).await;
         }
     }
 

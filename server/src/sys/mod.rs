@@ -169,10 +169,14 @@ pub trait Sys: Clone + Sized + 'static {
     /// Hands `mail` to another shard; it arrives after everything posted to that shard before.
     ///
     /// # Errors
-    /// Gives the mail back if the ring holds [`limits::MAILBOX_MESSAGES_MAX`](corelane_core::limits::MAILBOX_MESSAGES_MAX).
+    /// Gives the mail back if the ring holds [`limits::mailbox_messages`](corelane_core::limits::mailbox_messages).
     fn post(&self, to: ShardId, mail: Self::Mail) -> Result<(), Self::Mail>;
     /// How many more messages the ring to that shard takes now.
     fn room(&self, to: ShardId) -> usize;
+    /// A shard whose ring takes no message now, if there is one.
+    fn full_ring(&self) -> Option<ShardId> {
+        (0..self.shards()).map(ShardId).find(|to| self.room(*to) == 0)
+    }
     /// Resolves when the ring to that shard has taken messages out since the future was first polled, or has room.
     fn room_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static;
     /// The next message for this shard. One task at a time waits here.

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
 
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::limits::MAILBOX_MESSAGES_MAX;
+use corelane_core::limits::mailbox_messages;
 
 use crate::random::Random;
 
@@ -44,8 +44,9 @@ impl<M> Mailboxes<M> {
     /// # Errors
     /// Gives it back if the ring is full.
     pub fn post(&mut self, from: ShardId, to: ShardId, due: Monotonic, message: M) -> Result<Monotonic, M> {
+        let capacity = mailbox_messages(self.shards);
         let ring = self.ring(from, to);
-        if ring.messages.len() == MAILBOX_MESSAGES_MAX {
+        if ring.messages.len() == capacity {
             return Err(message);
         }
         let due = ring.messages.back().map_or(due, |(last, _)| due.max(*last));
@@ -55,7 +56,7 @@ impl<M> Mailboxes<M> {
 
     /// How many more messages a ring takes.
     pub fn room(&mut self, from: ShardId, to: ShardId) -> usize {
-        MAILBOX_MESSAGES_MAX - self.ring(from, to).messages.len()
+        mailbox_messages(self.shards) - self.ring(from, to).messages.len()
     }
 
     /// Waits until a ring has room.

@@ -52,15 +52,17 @@ where
     Make: Fn(GlommioSys<M>) -> Task,
     Task: Future<Output = ()> + 'static,
 {
-    let (id, core) = (beginning.id, beginning.core);
+    let id = beginning.id;
     let eventfd = &beginning.node.doorbells[usize::from(id.0)].eventfd;
-    let made = LocalExecutorBuilder::new(Placement::Fixed(core))
+    // An executor that pins itself first reads the topology of all cores, so the start would grow with their square.
+    let made = LocalExecutorBuilder::new(Placement::Unbound)
         .name(&format!("corelane-shard-{id}"))
         .io_memory(EXECUTOR_IO_BYTES)
-        // Never used, but it cannot be left out; the default is a thread on the shard's own core.
+        // Never used, but it cannot be left out.
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
         .make()
-        .map_err(|error| io::Error::other(format!("the executor of shard {id} on core {core}: {error}")))
+        .map_err(|error| io::Error::other(format!("the executor of shard {id}: {error}")))
+        .and_then(|executor| beginning.pin().map(|()| executor))
         .and_then(|executor| Ok((executor, Ring::new(Arc::clone(eventfd))?)));
     let Some((executor, ring)) = beginning.report(made) else { return };
     pulse.start();

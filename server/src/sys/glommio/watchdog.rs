@@ -51,7 +51,8 @@ impl Names {
     }
 }
 
-/// What a shard shows of itself to the watchdog.
+/// What a shard shows of itself to the watchdog. Each turn writes it, so it shares no cache line.
+#[repr(align(128))]
 pub(super) struct Pulse {
     shard: ShardId,
     turns: AtomicU64,

@@ -1,18 +1,22 @@
 //! Mail between shards: a ring for each ordered pair, and a doorbell for each shard.
+//!
+//! No operation looks at all rings. Flags say which ones have mail, and a list says which ones are full.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::sync::Arc;
 use std::task::Waker;
 
 use corelane_core::base::ShardId;
-use corelane_core::limits::MAILBOX_MESSAGES_MAX;
-use corelane_core::ring::{Bell, Consumer, Producer, ring};
+use corelane_core::limits::mailbox_messages;
+use corelane_core::ring::{Bell, Consumer, Flags, Producer, ring};
 
 use super::check;
 
 /// Wakes a shard that sleeps in its ring; costs nothing while it is awake.
+#[repr(align(128))]
 pub(crate) struct Doorbell {
     pub(crate) bell: Bell,
     /// An eventfd that the shard's ring watches.
@@ -49,6 +53,7 @@ struct Inbound<M> {
     messages: Consumer<M>,
     /// Struck when messages were taken out; the sender arms it while it waits for room.
     room: Arc<Bell>,
+    is_ready: bool,
 }
 
 struct Outbound<M> {
@@ -68,11 +73,16 @@ pub(crate) trait Inbox {
 
 /// One shard's ends of all its rings.
 pub(crate) struct Mailbox<M> {
+    shard: usize,
     doorbells: Arc<[Doorbell]>,
+    /// For each shard, the shards that have posted to it.
+    senders: Arc<[Flags]>,
     inbound: RefCell<Vec<Inbound<M>>>,
     outbound: RefCell<Vec<Outbound<M>>>,
-    /// Whose ring is looked at first next time, so that nobody is starved.
-    turn: Cell<usize>,
+    /// The inbound rings that may have mail. They take turns, so that nobody is starved.
+    ready: RefCell<VecDeque<usize>>,
+    /// The outbound rings that were full when they were last looked at.
+    full: RefCell<Vec<ShardId>>,
     /// The task that waits for mail.
     reader: RefCell<Option<Waker>>,
     /// Tasks that wait for room in a ring.
@@ -81,7 +91,10 @@ pub(crate) struct Mailbox<M> {
 
 /// What a mailbox is made of, on its way to its shard's thread.
 pub(crate) struct MailboxParts<M> {
+    shard: usize,
     doorbells: Arc<[Doorbell]>,
+    /// For each shard, the shards that have posted to it.
+    senders: Arc<[Flags]>,
     inbound: Vec<Inbound<M>>,
     outbound: Vec<Outbound<M>>,
 }
@@ -89,16 +102,23 @@ pub(crate) struct MailboxParts<M> {
 /// Makes the mailboxes of all shards, joined by rings; the rings to oneself included.
 pub(crate) fn mailboxes<M: Send>(doorbells: &Arc<[Doorbell]>) -> Vec<MailboxParts<M>> {
     let shards = doorbells.len();
+    let senders: Arc<[Flags]> = (0..shards).map(|_| Flags::new(shards)).collect();
     let mut parts: Vec<_> = (0..shards)
-        .map(|_| MailboxParts { doorbells: Arc::clone(doorbells), inbound: Vec::new(), outbound: Vec::new() })
+        .map(|shard| MailboxParts {
+            shard,
+            doorbells: Arc::clone(doorbells),
+            senders: Arc::clone(&senders),
+            inbound: Vec::new(),
+            outbound: Vec::new(),
+        })
         .collect();
     for from in 0..shards {
         for to in 0..shards {
-            let (producer, consumer) = ring(MAILBOX_MESSAGES_MAX);
+            let (producer, consumer) = ring(mailbox_messages(shards));
             let room = Arc::new(Bell::new());
             // Each list is in the order of the other side's number.
             parts[from].outbound.push(Outbound { messages: producer, room: Arc::clone(&room) });
-            parts[to].inbound.push(Inbound { messages: consumer, room });
+            parts[to].inbound.push(Inbound { messages: consumer, room, is_ready: false });
         }
     }
     parts
@@ -107,10 +127,13 @@ pub(crate) fn mailboxes<M: Send>(doorbells: &Arc<[Doorbell]>) -> Vec<MailboxPart
 impl<M: Send> Mailbox<M> {
     pub(crate) fn new(parts: MailboxParts<M>) -> Self {
         Self {
+            shard: parts.shard,
             doorbells: parts.doorbells,
+            senders: parts.senders,
             inbound: RefCell::new(parts.inbound),
             outbound: RefCell::new(parts.outbound),
-            turn: Cell::new(0),
+            ready: RefCell::default(),
+            full: RefCell::default(),
             reader: RefCell::default(),
             writers: RefCell::default(),
         }
@@ -121,9 +144,21 @@ impl<M: Send> Mailbox<M> {
     }
 
     pub(crate) fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
-        self.outbound.borrow_mut()[usize::from(to.0)].messages.push(mail)?;
+        let messages = &mut self.outbound.borrow_mut()[usize::from(to.0)].messages;
+        messages.push(mail)?;
+        self.senders[usize::from(to.0)].raise(self.shard);
         self.doorbell(to).ring();
+        if messages.is_full() && !self.full.borrow().contains(&to) {
+            self.full.borrow_mut().push(to);
+        }
         Ok(())
+    }
+
+    /// A shard whose ring takes no message now.
+    pub(crate) fn full_ring(&self) -> Option<ShardId> {
+        let mut full = self.full.borrow_mut();
+        full.retain(|to| self.room(*to) == 0);
+        full.first().copied()
     }
 
     pub(crate) fn room(&self, to: ShardId) -> usize {
@@ -156,24 +191,35 @@ impl<M: Send> Mailbox<M> {
 
     /// Whether a message has come.
     pub(crate) fn has_mail(&self) -> bool {
-        self.inbound.borrow_mut().iter_mut().any(|from| !from.messages.is_empty())
+        let (mut inbound, mut ready) = (self.inbound.borrow_mut(), self.ready.borrow_mut());
+        self.senders[self.shard].take(|from| {
+            if !std::mem::replace(&mut inbound[from].is_ready, true) {
+                ready.push_back(from);
+            }
+        });
+        while let Some(from) = ready.front().copied() {
+            if !inbound[from].messages.is_empty() {
+                return true;
+            }
+            inbound[from].is_ready = false;
+            ready.pop_front();
+        }
+        false
     }
 
     fn take(&self) -> Option<(ShardId, M)> {
-        let mut inbound = self.inbound.borrow_mut();
-        let shards = inbound.len();
-        for step in 0..shards {
-            let from = (self.turn.get() + step) % shards;
-            if let Some(mail) = inbound[from].messages.pop() {
-                self.turn.set(from + 1);
-                let from = ShardId(from as u16);
-                if inbound[usize::from(from.0)].room.strike() {
-                    self.doorbell(from).ring();
-                }
-                return Some((from, mail));
-            }
+        if !self.has_mail() {
+            return None;
         }
-        None
+        let mut ready = self.ready.borrow_mut();
+        let from = *ready.front()?;
+        ready.rotate_left(1);
+        let inbound = &mut self.inbound.borrow_mut()[from];
+        let (from, mail) = (ShardId(from as u16), inbound.messages.pop()?);
+        if inbound.room.strike() {
+            self.doorbell(from).ring();
+        }
+        Some((from, mail))
     }
 }
 

@@ -10,6 +10,7 @@ use std::thread;
 use corelane_core::base::ShardId;
 use corelane_core::limits::SHARDS_MAX;
 
+use super::cores::pin_to_core;
 use super::mailbox::{self, Doorbell, MailboxParts};
 use super::workers::Workers;
 use super::{panics, signals};
@@ -43,7 +44,7 @@ impl Node {
 pub(crate) struct Beginning<M> {
     pub(crate) node: Arc<Node>,
     pub(crate) id: ShardId,
-    pub(crate) core: usize,
+    core: usize,
     pub(crate) mailbox: MailboxParts<M>,
     pub(crate) workers: Workers,
     report: mpsc::Sender<io::Result<()>>,
@@ -51,6 +52,14 @@ pub(crate) struct Beginning<M> {
 }
 
 impl<M> Beginning<M> {
+    /// Binds the calling thread to the shard's core.
+    pub(crate) fn pin(&self) -> io::Result<()> {
+        let Self { id, core, .. } = self;
+        let explained =
+            |error: io::Error| io::Error::new(error.kind(), format!("shard {id} cannot run on core {core}: {error}"));
+        pin_to_core(*core).map_err(explained)
+    }
+
     /// Reports whether this shard can run, and waits for the others; `None` if one of them, or this one, cannot.
     pub(crate) fn report<T>(&self, made: io::Result<T>) -> Option<T> {
         let (made, report) = match made {
@@ -62,7 +71,7 @@ impl<M> Beginning<M> {
     }
 }
 
-/// Runs `run` for each of `cores` in a thread named `corelane-shard-N`, which has so many helper threads for the device. A panic
+/// Runs `run` for each of `cores` in a thread named `corelane-shard-N`, which has up to so many helper threads for the device. A panic
 /// on any of them ends the process with its message.
 ///
 /// # Errors

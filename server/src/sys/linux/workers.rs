@@ -18,9 +18,6 @@ use corelane_core::base::ShardId;
 use super::mailbox::Doorbell;
 use super::panics;
 
-/// Threads for quick jobs. Those for the device help out.
-const QUICK_THREADS: usize = 1;
-
 /// Nanoseconds of a turn that a helper asks for, the most that there are.
 const TURN_NS: u64 = 100_000_000;
 
@@ -45,6 +42,8 @@ struct Queue {
     idle: [usize; 2],
     /// Wake-ups of each lane that no thread has taken yet.
     calls: [usize; 2],
+    /// Threads for the device that may still be started.
+    unstarted: usize,
     closed: bool,
 }
 
@@ -67,8 +66,8 @@ pub(crate) struct Workers {
 pub(crate) type Outcome<T> = Arc<Mutex<Option<T>>>;
 
 impl Workers {
-    /// Starts the threads, so many of them for the device; they are not pinned, nor bound to the CPU of the thread that calls
-    /// this.
+    /// Starts one thread for each lane. They may use the cores of the thread that calls this. Up to `device_threads` wait for the
+    /// device, but only once there is work for them.
     pub(crate) fn start(shard: ShardId, doorbells: Arc<[Doorbell]>, device_threads: usize) -> std::io::Result<Self> {
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
@@ -77,14 +76,9 @@ impl Workers {
             doorbells,
             shard,
         });
-        for (lane, threads) in [(Lane::Device, device_threads), (Lane::Quick, QUICK_THREADS)] {
-            for _ in 0..threads {
-                let shared = Arc::clone(&shared);
-                // The kernel shows 15 characters of a name.
-                let name = format!("corelane-w{shard}");
-                thread::Builder::new().name(name).spawn(move || shared.run(lane))?;
-            }
-        }
+        lock(&shared.queue).unstarted = device_threads.saturating_sub(1);
+        shared.start_thread(Lane::Device)?;
+        shared.start_thread(Lane::Quick)?;
         Ok(Self { shared })
     }
 
@@ -143,9 +137,31 @@ impl Drop for Workers {
 }
 
 impl Shared {
-    fn run(&self, lane: Lane) {
+    fn start_thread(self: &Arc<Self>, lane: Lane) -> std::io::Result<()> {
+        let this = Arc::clone(self);
+        // The kernel shows 15 characters of a name.
+        thread::Builder::new().name(format!("corelane-w{}", self.shard)).spawn(move || this.run(lane)).map(drop)
+    }
+
+    /// Starts a thread for the device if none is idle. A helper does this, because a shard would pass on its one core.
+    fn keep_one_spare(self: &Arc<Self>) {
+        let mut queue = lock(&self.queue);
+        if queue.idle[Lane::Device as usize] > 0 || queue.unstarted == 0 {
+            return;
+        }
+        queue.unstarted -= 1;
+        drop(queue);
+        if let Err(error) = self.start_thread(Lane::Device) {
+            tracing::warn!(%error, "a helper thread could not be started; the others do its work");
+        }
+    }
+
+    fn run(self: &Arc<Self>, lane: Lane) {
         let_shards_go_first();
         while let Some(job) = self.next(lane) {
+            if lane == Lane::Device {
+                self.keep_one_spare();
+            }
             if let Err(panic) = catch_unwind(AssertUnwindSafe(job)) {
                 panics::abort("a helper thread", &*panic);
             }

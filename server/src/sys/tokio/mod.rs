@@ -149,6 +149,10 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         self.mailbox.room(to)
     }
 
+    fn full_ring(&self) -> Option<ShardId> {
+        self.mailbox.full_ring()
+    }
+
     fn room_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
         let mailbox = Rc::clone(&self.mailbox);
         poll_fn(move |context| if mailbox.poll_room(to, context.waker()) { Poll::Ready(()) } else { Poll::Pending })

@@ -9,7 +9,6 @@ use tokio::runtime::{Builder, LocalOptions};
 use super::TokioSys;
 use super::readable::Readable;
 use super::shard::Shard;
-use crate::sys::linux::cores::pin_to_core;
 use crate::sys::linux::mailbox::Mailbox;
 use crate::sys::linux::threads::{self, Beginning};
 use crate::sys::linux::{Resources, ShardOptions};
@@ -37,18 +36,15 @@ where
     Make: Fn(TokioSys<M>) -> Task,
     Task: Future<Output = ()> + 'static,
 {
-    let (id, core) = (beginning.id, beginning.core);
+    let id = beginning.id;
     let eventfd = Arc::clone(&beginning.node.doorbells[usize::from(id.0)].eventfd);
-    let made = pin_to_core(core)
-        .map_err(|error| io::Error::new(error.kind(), format!("shard {id} cannot run on core {core}: {error}")))
-        .and_then(|()| {
-            let runtime =
-                Builder::new_current_thread().enable_io().enable_time().build_local(LocalOptions::default())?;
-            let entered = runtime.enter();
-            let wake_ups = Readable::new(eventfd)?;
-            drop(entered);
-            Ok((runtime, wake_ups))
-        });
+    let made = beginning.pin().and_then(|()| {
+        let runtime = Builder::new_current_thread().enable_io().enable_time().build_local(LocalOptions::default())?;
+        let entered = runtime.enter();
+        let wake_ups = Readable::new(eventfd)?;
+        drop(entered);
+        Ok((runtime, wake_ups))
+    });
     let Some((runtime, wake_ups)) = beginning.report(made) else { return };
     let Beginning { node, mailbox, workers, .. } = beginning;
     let mailbox = Rc::new(Mailbox::new(mailbox));
