@@ -343,10 +343,12 @@ impl Fetcher {
         ReplicaRequest::ListOffsets(request, list_offsets_version(self.settings.metadata_version))
     }
 
-    /// No response came, or none that could be decoded.
-    pub fn failed(&mut self, now: Monotonic) {
+    /// No response came, or none that could be decoded. All fetchers lose a leader together, so `random` shortens the wait by up
+    /// to a half.
+    pub fn failed(&mut self, now: Monotonic, random: u64) {
         self.disconnected();
-        self.retry_at = Some(now.plus_ms(self.settings.backoff_ms));
+        let backoff_ms = self.settings.backoff_ms;
+        self.retry_at = Some(now.plus_ms(backoff_ms.saturating_sub(random.checked_rem(backoff_ms / 2).unwrap_or(0))));
     }
 
     /// The caller has given up the connection and any request on it. The next request may leave at once, on a new one.

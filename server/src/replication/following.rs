@@ -8,7 +8,10 @@ use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId};
-use corelane_core::limits::{REPLICA_ANSWER_MS_MAX, REPLICA_UNSTORED_BYTES_MAX, RESUME_INTERVAL_MS};
+use corelane_core::limits::{
+    REPLICA_ANSWER_MS_MAX, REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_UNSTORED_RESPONSES_MAX,
+    RESUME_INTERVAL_MS,
+};
 use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::KafkaString;
 use corelane_core::replication::{Fetcher, FetcherSettings, FollowerTask, ReplicaRequest};
@@ -46,13 +49,16 @@ impl<S: ShardSys> Shard<S> {
         let config = self.settings.config.cluster.as_ref().map(|cluster| cluster.replica_fetch);
         let config = config.expect("only brokers of a cluster follow others");
         let int = |value: u32| i32::try_from(value).unwrap_or(i32::MAX);
+        // Each shard may fetch from each other broker.
+        let fetchers = usize::from(self.sys.shards()) * catalog.image.brokers.len().saturating_sub(1).max(1);
+        let share = (REPLICA_FETCH_BYTES_MAX / fetchers).max(REPLICA_RESPONSE_BYTES_MIN);
         FetcherSettings {
             replica: node,
             broker_epoch: catalog.broker_epoch,
             metadata_version: catalog.image.feature_level(METADATA_VERSION),
             wait_ms_max: int(config.wait_ms_max),
             bytes_min: int(config.bytes_min),
-            bytes_max: int(config.response_bytes_max),
+            bytes_max: int(config.response_bytes_max.min(u32::try_from(share).unwrap_or(u32::MAX))),
             partition_bytes_max: int(config.partition_bytes_max),
             backoff_ms: config.backoff_ms,
         }
@@ -135,7 +141,7 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
                         let address = address.map_or("unknown".to_owned(), |(host, port)| format!("{host}:{port}"));
                         tracing::warn!(leader = %leader.id, %address, %error, "partitions cannot be fetched from their leader; trying again");
                     }
-                    leader.fetcher.borrow_mut().failed(shard.sys.now());
+                    leader.fetcher.borrow_mut().failed(shard.sys.now(), shard.sys.random());
                 }
             }
         }
@@ -173,7 +179,10 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
 
 /// Waits until there is something to ask of a leader. `None` if the node stops.
 async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<ReplicaRequest> {
-    leader.until(|| leader.unstored_bytes.get() < REPLICA_UNSTORED_BYTES_MAX).await;
+    let FetcherSettings { bytes_max, partition_bytes_max, .. } = shard.fetcher_settings();
+    let response_bytes =
+        usize::try_from(bytes_max.max(partition_bytes_max)).unwrap_or(0).max(REPLICA_RESPONSE_BYTES_MIN);
+    leader.until(|| leader.unstored_bytes.get() < REPLICA_UNSTORED_RESPONSES_MAX * response_bytes).await;
     while !shard.stopping.get() {
         let changed = leader.changed.next();
         leader.fetcher.borrow_mut().set_settings(shard.fetcher_settings());

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 
 use corelane_core::base::LeaderEpoch;
-use corelane_core::limits::REPLICA_STEP_WAIT_MS_MAX;
+use corelane_core::limits::{REPLICA_STEP_WAIT_MS_MAX, TASK_BUDGET_US};
 use corelane_core::log::epochs::EpochEnd;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
@@ -57,33 +57,48 @@ fn record_bytes(task: &FollowerTask) -> usize {
 pub(super) async fn perform_all<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Rc<Leader>, tasks: Vec<FollowerTask>) {
     let unstored = Rc::new(Unstored::new(leader, &tasks));
     let unfinished = Rc::new(Cell::new(tasks.len()));
-    for task in tasks {
-        let unstored = (record_bytes(&task) > 0).then(|| Rc::clone(&unstored));
-        let (this, from, unfinished) = (Rc::clone(shard), Rc::clone(leader), Rc::clone(&unfinished));
-        let mut step = Box::pin(async move {
-            perform(&this, &from, task).await;
-            drop(unstored);
-            unfinished.set(unfinished.get() - 1);
-        });
-        // Order: the step begins while the partition is followed. A change of leader then finds its append or its cut.
-        if step.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            let leader = Rc::clone(leader);
-            shard.sys.spawn("replica step", async move {
-                step.await;
-                leader.changed.raise();
+    let (this, from, count) = (Rc::clone(shard), Rc::clone(leader), Rc::clone(&unfinished));
+    // The fetch loop may be dropped, and each step must still be reported.
+    run(shard, leader, async move {
+        let mut yielded_at = this.sys.now();
+        for task in tasks {
+            if this.sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
+                this.sys.breathe().await;
+                yielded_at = this.sys.now();
+            }
+            let unstored = (record_bytes(&task) > 0).then(|| Rc::clone(&unstored));
+            let (shard, leader, count) = (Rc::clone(&this), Rc::clone(&from), Rc::clone(&count));
+            run(&this, &from, async move {
+                perform(&shard, &leader, task).await;
+                drop(unstored);
+                count.set(count.get() - 1);
             });
         }
-    }
+    });
     if unfinished.get() > 0 {
         let timeout = shard.sys.sleep_until(shard.sys.now().plus_ms(REPLICA_STEP_WAIT_MS_MAX.into()));
         first_of(leader.until(|| unfinished.get() == 0), timeout).await;
     }
 }
 
+/// Begins some work at once. If it has to wait, a task goes on with it and tells the fetch loop of its end.
+fn run<S: ShardSys>(shard: &Shard<S>, leader: &Rc<Leader>, work: impl Future<Output = ()> + 'static) {
+    let mut work = Box::pin(work);
+    if work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
+        let leader = Rc::clone(leader);
+        shard.sys.spawn("replica step", async move {
+            work.await;
+            leader.changed.raise();
+        });
+    }
+}
+
 /// Performs a step on the log of a partition, and reports it to the fetcher.
 async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: FollowerTask) {
     let FollowerTask { partition: key, leader_epoch, step } = task;
-    let Some(log) = shard.partitions.get(key).filter(|log| is_followed(log, leader_epoch)) else { return };
+    // Order: a step begins only while the partition is followed. A change of leader then finds its append or its cut.
+    let is_current = |log: &Rc<PartitionLog<S>>| is_followed(log, leader_epoch) && leader.fetcher.borrow().follows(key);
+    let Some(log) = shard.partitions.get(key).filter(is_current) else { return };
     let performed = match step {
         FollowerStep::Append { from, records, offsets } => {
             // A log that was opened again after a failed write may end elsewhere.

@@ -265,7 +265,7 @@ impl Cluster {
         let broker = &mut self.brokers[client];
         if let Some(leader) = broker.leaders.values_mut().find(|leader| leader.number == connection) {
             leader.number = next;
-            leader.fetcher.failed(self.now);
+            leader.fetcher.failed(self.now, 0);
         } else if broker.controller_connection == connection {
             broker.controller_connection = next;
             broker.isr_requests.failed(self.now);

@@ -134,7 +134,7 @@ fn after_any_failure_a_new_session_begins() {
     next_fetch(&mut fetcher, later);
     take_over(&mut fetcher, response(8, vec![quiet(0), quiet(1)]), later);
     next_fetch(&mut fetcher, later);
-    fetcher.failed(later);
+    fetcher.failed(later, 0);
     let reconnected = next_fetch(&mut fetcher, later.plus_ms(1_000));
     assert_eq!((reconnected.session_id, reconnected.session_epoch), (8, 0), "which closes the old one");
     take_over(&mut fetcher, response(9, vec![quiet(0)]), later);
@@ -292,7 +292,7 @@ fn a_new_connection_waits_for_nothing_of_the_last_one() {
     next_fetch(&mut fetcher, NOW);
     fetcher.disconnected();
     assert_eq!(asked(&next_fetch(&mut fetcher, NOW)), (vec![(0, 100)], vec![]), "its request was in flight");
-    fetcher.failed(NOW);
+    fetcher.failed(NOW, 0);
     assert_eq!(fetcher.next_request(NOW), None);
     fetcher.disconnected();
     assert_eq!(next_fetch(&mut fetcher, NOW).session_epoch, 0, "it was resting");
