@@ -12,6 +12,7 @@ use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionRes
 
 use super::access::NodeAccess;
 use super::controllers::{ControllerChannel, QuorumLeader};
+use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
 use crate::storage::log_directories::LogDirectories;
 use crate::sys::Sys;
@@ -36,6 +37,7 @@ pub(crate) struct Cluster<S: Sys> {
     pub(super) requests: ControllerChannel<S>,
     /// For changes of in-sync replicas, which producers wait for.
     alter_partition: ControllerChannel<S>,
+    isr_changes: IsrChanges,
     /// For blocks of producer ids, which new producers wait for.
     pub(super) producer_ids: ControllerChannel<S>,
     pub(super) creations: TopicCreations,
@@ -57,6 +59,7 @@ impl<S: Sys> Cluster<S> {
             offline: RefCell::default(),
             requests: ControllerChannel::new(sys, node, &leader, &access),
             alter_partition: ControllerChannel::new(sys, node, &leader, &access),
+            isr_changes: IsrChanges::default(),
             producer_ids: ControllerChannel::new(sys, node, &leader, &access),
             creations: TopicCreations::default(),
             warned: RefCell::default(),
@@ -70,10 +73,13 @@ impl<S: Sys> Cluster<S> {
     /// Has the controllers change in-sync replicas.
     pub(crate) async fn alter_partition(
         &self,
-        request: &AlterPartitionRequest,
+        request: AlterPartitionRequest,
     ) -> Result<AlterPartitionResponse, String> {
-        let answered = self.alter_partition.ask(request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code);
-        answered.await.map_err(|error| error.to_string())
+        let send = async |request: &AlterPartitionRequest| {
+            let answered = self.alter_partition.ask(request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code);
+            answered.await.map_err(|error| error.to_string())
+        };
+        self.isr_changes.ask(request, send).await
     }
 
     /// Tells the controllers, with a heartbeat at once, when a data directory has failed or works again.

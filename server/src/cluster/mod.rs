@@ -20,6 +20,7 @@ pub(crate) mod channel;
 pub(crate) mod controllers;
 pub(crate) mod forwarding;
 mod heartbeats;
+mod isr_changes;
 pub(crate) mod membership;
 mod metadata_log;
 pub(crate) mod metadata_store;

@@ -6,7 +6,7 @@ use corelane_core::base::{LeaderEpoch, Monotonic, Offset, ShardId, Timestamp};
 use corelane_core::limits::ISR_LOOK_MS;
 use corelane_core::metadata::Partition;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
+use corelane_core::protocol::messages::AlterPartitionResponse;
 use corelane_core::replication::{FollowerFetch, LeaderLog, LeaderReplicas, ReplicaRules};
 
 use crate::shard::calls::{AlterPartition, Changed, Serve};
@@ -214,9 +214,7 @@ fn take_answer<S: ShardSys>(shard: &Rc<Shard<S>>, response: AlterPartitionRespon
 
 impl<S: ShardSys> Serve<S> for AlterPartition {
     async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Changed<AlterPartitionResponse> {
-        let Self(request): Self = self;
-        let request: AlterPartitionRequest = request;
         let cluster = shard.cluster.borrow().clone().ok_or("this node is in no cluster")?;
-        cluster.alter_partition(&request).await
+        cluster.alter_partition(self.0).await
     }
 }
