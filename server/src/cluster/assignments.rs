@@ -41,9 +41,13 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
             first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
             continue;
         }
+        let begun = shard.sys.now();
         let misplaced = misplaced(&shard).await;
         if misplaced.is_empty() {
             looked_at = Some((image, refusals));
+            // The metadata may change all the time, and a look at all logs must not take a large part of that.
+            let now = shard.sys.now();
+            shard.sys.sleep_until(now.plus_ms((now.since_ns(begun) / 50_000).min(ASSIGNMENT_RETRY_MS))).await;
             continue;
         }
         let request = request(&shard, &cluster, misplaced);

@@ -19,9 +19,11 @@ use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::replication::Throttles;
 
+use super::places::Places;
 use crate::cluster::access::ClusterAccess;
 use crate::node::settings::Settings;
 use crate::storage::PartitionKey;
+use crate::storage::cleaning_turns::CleaningTurns;
 use crate::storage::log_directories::LogDirectories;
 use crate::tls::TlsListeners;
 
@@ -32,6 +34,7 @@ pub(crate) struct Topic {
     pub(crate) image: Arc<TopicImage>,
     /// What its configuration comes to. One for all topics that override nothing.
     pub(crate) settings: Arc<TopicSettings>,
+    pub(crate) places: Places,
 }
 
 /// What the configuration of a topic comes to.
@@ -77,6 +80,7 @@ pub(crate) struct StartFacts {
     pub(crate) refusal_changes: Arc<AtomicUsize>,
     /// What all shards together have copied of throttled replicas.
     pub(crate) throttles: Arc<Throttles>,
+    pub(crate) cleaning_turns: Arc<CleaningTurns>,
 }
 
 impl StartFacts {
@@ -138,7 +142,7 @@ impl Catalog {
             next.broker = broker;
             for change in &delta.topics {
                 match &change.after {
-                    Some(topic) => next.put(topic),
+                    Some(topic) => next.put(topic, before),
                     None => drop(next.topics.remove_cow(&change.id)),
                 }
             }
@@ -148,14 +152,14 @@ impl Catalog {
             next.broker = broker;
             next.topics = SharedMap::new();
             for topic in Arc::clone(&next.image).topics() {
-                next.put(topic);
+                next.put(topic, before);
             }
         }
         next
     }
 
     /// Takes a topic over as the image has it.
-    fn put(&mut self, topic: &Arc<TopicImage>) {
+    fn put(&mut self, topic: &Arc<TopicImage>, before: &Self) {
         let settings = match (self.image.topic_config(&topic.name), self.topics.get(&topic.id)) {
             (None, _) => Arc::clone(&self.defaults),
             (Some(overrides), Some(known)) if Arc::ptr_eq(overrides, &known.settings.overrides) => {
@@ -163,7 +167,9 @@ impl Catalog {
             }
             (Some(overrides), _) => Arc::new(TopicSettings::new(Arc::clone(overrides), &self.broker)),
         };
-        self.topics.insert_cow(topic.id, Arc::new(Topic { image: Arc::clone(topic), settings }));
+        let places = before.topics.get(&topic.id).map(|known| known.places.clone()).unwrap_or_default();
+        let places = places.with_partitions_of(topic);
+        self.topics.insert_cow(topic.id, Arc::new(Topic { image: Arc::clone(topic), settings, places }));
     }
 
     /// Whether topics that override nothing have the settings that they had before.

@@ -3,6 +3,7 @@
 pub(crate) mod catalog;
 pub(crate) mod controller;
 pub(crate) mod log_options;
+pub(crate) mod places;
 pub(crate) mod snapshots;
 
 use corelane_core::base::PartitionIndex;

@@ -146,6 +146,7 @@ async fn lead<S: ShardSys>(
         incarnation_id: shard.is_in_cluster().then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.ports(shard)).collect(),
         throttles: Arc::default(),
+        cleaning_turns: Arc::default(),
         refusal_changes: Arc::default(),
         // A directory of a cluster has never been in another form.
         in_place: Arc::new(AtomicBool::new(claimed.run.is_in_place || shard.is_in_cluster())),

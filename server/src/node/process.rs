@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use corelane_core::base::ShardId;
 use corelane_core::config::{AppendEngine, BrokerConfig, IoEngine, Listener};
-use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX};
+use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX, SHARD_ANSWER_MEMORY_BYTES_MIN};
 
 use crate::cluster::access::ClusterAccess;
 use crate::logging::Logging;
@@ -50,7 +50,7 @@ pub fn run(
         token_keys: TokenKeys::open(&config, |path| std::fs::read(path), download)
             .map_err(|error| StartError(error.to_string()))?,
         request_memory_bytes_max: request_memory_bytes_max(&config)?,
-        answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX,
+        answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX.max(cores.len() * SHARD_ANSWER_MEMORY_BYTES_MIN),
         log: Arc::new(log),
         boot_id: boot_id(),
         questions,

@@ -26,13 +26,15 @@ use super::calls::LowerCheckpoints;
 use super::topology::CONTROLLER_SHARD;
 use super::{Shard, ShardSys};
 use crate::storage::checkpoints::{self, LogName, LowerEntries, PartitionMarks};
-use crate::task_sync::Mutex;
+use crate::task_sync::{GroupCommit, Mutex};
 
 /// What shard 0 knows of the checkpoint files.
 #[derive(Default)]
 pub(crate) struct CheckpointWriter {
     /// One task at a time writes the files.
     pub(crate) mutex: Mutex,
+    /// Shards that ask during a write share the next one.
+    writes: GroupCommit,
     /// The highest offset that any file may have for a partition; 0 if it is missing.
     highest: RefCell<BTreeMap<LogName, Offset>>,
 }
@@ -54,6 +56,10 @@ impl CheckpointWriter {
 impl<S: ShardSys> Shard<S> {
     /// Writes down where all logs stand. When this ends well, what was true when it began is on the device.
     pub(crate) async fn write_checkpoints(self: &Rc<Self>) -> Result<(), String> {
+        self.checkpoint_writer.writes.share(|| self.gather_and_write()).await
+    }
+
+    async fn gather_and_write(self: &Rc<Self>) -> Result<(), String> {
         let writer = &self.checkpoint_writer;
         // Order: offsets that are gathered after the wait are not older than those that were written before.
         let _guard = writer.mutex.lock().await;

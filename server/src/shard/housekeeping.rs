@@ -4,8 +4,10 @@
 //! does not have them, synced and renamed off the shard, and records are looked at by a helper thread.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use corelane_core::config::LogCare;
+use corelane_core::limits::CLEANINGS_AT_ONCE_MAX;
 
 use crate::logging::loggers;
 use crate::shard::Shard;
@@ -46,6 +48,12 @@ pub(crate) async fn clean<S: ShardSys>(shard: Rc<Shard<S>>) {
 
 /// Whether a log was cleaned, so that another may be looked for at once.
 async fn clean_dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, care: &LogCare) -> bool {
+    if dirtiest(shard).await.is_none() {
+        return false;
+    }
+    let turns = Arc::clone(&shard.catalog().start.cleaning_turns);
+    let _turn = turns.take(&shard.sys).await;
+    // The logs may have changed during the wait.
     let Some((log, dirty)) = dirtiest(shard).await else { return false };
     // A start looks for gaps above the recovery point that it reads; below it they are no loss.
     if let Err(error) = shard.ask(CONTROLLER_SHARD, WriteCheckpoints).await {
@@ -53,7 +61,7 @@ async fn clean_dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, care: &LogCare) -> bo
         return false;
     }
     let limits = CleaningLimits {
-        key_bytes: care.key_bytes / usize::from(shard.sys.shards()),
+        key_bytes: care.key_bytes / usize::from(shard.sys.shards()).min(CLEANINGS_AT_ONCE_MAX as usize),
         key_load: care.key_load,
         bytes_per_second: care.bytes_per_second,
     };

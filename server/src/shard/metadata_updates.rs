@@ -21,7 +21,7 @@ use crate::metadata::catalog::{Catalog, Topic, broker_resource};
 use crate::node::first_publication;
 use crate::shard::ShardSys;
 use crate::shard::calls::{LowerCheckpoints, Publish};
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::{CONTROLLER_SHARD, owner_of};
 use crate::storage::checkpoints::{Availability, PartitionMarks};
 use crate::storage::directory::remove_tree;
 use crate::storage::open::{self, OpenOptions};
@@ -130,9 +130,10 @@ impl<S: ShardSys> Shard<S> {
         for change in &delta.topics {
             let topic = catalog.topic_by_id(change.id);
             let keys = change.partitions.iter().map(|index| PartitionKey { topic: change.id, index: *index });
-            for key in keys.filter(|key| self.owner_of(*key) == self.sys.shard()) {
+            for key in keys {
                 match topic.filter(|_| catalog.holds(key)) {
-                    None => gone.push(key),
+                    None => gone.extend((self.owner_of(key) == self.sys.shard()).then_some(key)),
+                    Some(_) if owner_of(catalog, key, self.sys.shards()) != self.sys.shard() => {}
                     Some(_) if self.partitions.open_failure(key) == Some(OpenFailure::Content) => {}
                     Some(topic) if self.partitions.get(key).is_none() => new.push((key, Arc::clone(topic))),
                     Some(_) => {}
@@ -152,7 +153,7 @@ impl<S: ShardSys> Shard<S> {
         let mut changed = Vec::new();
         let mut add = |topic: &Arc<Topic>, index| {
             let key = PartitionKey { topic: topic.image.id, index };
-            if self.owner_of(key) == self.sys.shard() && catalog.holds(key) {
+            if owner_of(catalog, key, self.sys.shards()) == self.sys.shard() && catalog.holds(key) {
                 changed.push((key, Arc::clone(topic)));
             }
         };

@@ -56,7 +56,7 @@ use crate::storage::{PartitionKey, checkpoints};
 use crate::subscription::state::{Feeds, Subscriptions};
 use crate::subscription::table::SessionKey;
 use crate::sys::{Activity, Sys};
-use crate::task_sync::{GroupCommit, Mutex, Slot};
+use crate::task_sync::{GroupCommit, Mutex, Slot, all_of};
 
 /// The catalog as one shard holds it. Requests clone the `Rc`, because all cores would write to the count of the `Arc`.
 pub(crate) type ShardCatalog = Rc<Arc<Catalog>>;
@@ -210,7 +210,7 @@ impl<S: ShardSys> Shard<S> {
 
     /// The shard that owns a partition.
     pub(crate) fn owner_of(&self, key: PartitionKey) -> ShardId {
-        owner_of(key, self.sys.shards())
+        owner_of(&self.catalog.borrow(), key, self.sys.shards())
     }
 
     /// Asks the owner, which may be this shard.
@@ -329,11 +329,7 @@ impl<S: ShardSys> Shard<S> {
         self: &Rc<Self>,
         shards: impl Iterator<Item = ShardId>,
     ) -> Vec<checkpoints::PartitionMarks> {
-        let mut marks = Vec::new();
-        for to in shards {
-            // Boxed: shard 0 asks itself too, and may have been asked for this.
-            marks.extend(Box::pin(self.ask(to, Marks)).await);
-        }
-        marks
+        // Boxed: shard 0 asks itself too, and may have been asked for this.
+        all_of(shards.map(|to| Box::pin(self.ask(to, Marks))).collect()).await.into_iter().flatten().collect()
     }
 }

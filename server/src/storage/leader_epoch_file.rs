@@ -60,7 +60,10 @@ impl LeaderEpochFile {
             known == entry
                 || (Some(entry) == first && known.epoch == entry.epoch && known.start_offset < entry.start_offset)
         };
-        let lacks = |entry: &&EpochEntry| !known.entries().iter().any(|known| covers(known, entry));
+        let lacks = |entry: &&EpochEntry| {
+            let place = known.entries().binary_search_by_key(&entry.epoch, |known| known.epoch);
+            !place.is_ok_and(|place| covers(&known.entries()[place], entry))
+        };
         epochs.entries().iter().find(lacks).map(|entry| entry.start_offset)
     }
 }

@@ -34,6 +34,7 @@
 //! | **Maintenance** | |
 //! | [`retention`] | deletes old segments |
 //! | [`cleaner`] | compacts |
+//! | [`cleaning_turns`] | bounds the cleanings of all shards |
 //! | `segment_swap` | has a cleaned segment take the place of others |
 //! | `segment_lock` | keeps readers and replaced files apart |
 //! | **Replicas** | |
@@ -51,6 +52,7 @@ mod append_queue;
 mod append_task;
 pub(crate) mod checkpoints;
 pub(crate) mod cleaner;
+pub(crate) mod cleaning_turns;
 mod direct_io;
 pub(crate) mod directory;
 mod index_search;

@@ -1,0 +1,68 @@
+//! The order in which the partitions of a topic are dealt to the shards.
+//!
+//! By their indexes, a broker that leads every fourth partition would lead them on a quarter of its 32 shards. So partitions
+//! with the same preferred leader get neighbouring places. A partition keeps its place while the broker runs, also after a
+//! reassignment. On a single node the place is the index.
+
+use std::sync::Arc;
+
+use corelane_core::base::{NodeId, PartitionIndex};
+use corelane_core::metadata::Topic;
+
+/// The place of each partition of a topic, by its index.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Places(Arc<[u32]>);
+
+impl Places {
+    /// The places once a topic is like this.
+    pub(crate) fn with_partitions_of(&self, topic: &Topic) -> Self {
+        if topic.partition_count() <= self.0.len() {
+            return self.clone();
+        }
+        self.with(topic.partitions().skip(self.0.len()).map(|(_, partition)| partition.replicas.first().copied()))
+    }
+
+    /// Adds partitions that have these preferred leaders.
+    fn with(&self, leaders: impl Iterator<Item = Option<NodeId>>) -> Self {
+        let mut new: Vec<_> = leaders.zip(self.0.len()..).collect();
+        new.sort_unstable();
+        let mut places = self.0.to_vec();
+        places.resize(self.0.len() + new.len(), 0);
+        for ((_, index), place) in new.into_iter().zip(self.0.len()..) {
+            places[index] = u32::try_from(place).unwrap_or(u32::MAX);
+        }
+        Self(places.into())
+    }
+
+    pub(crate) fn of(&self, index: PartitionIndex) -> u32 {
+        let index = index.0.unsigned_abs();
+        self.0.get(index as usize).copied().unwrap_or(index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn each_broker_of_a_regular_assignment_leads_on_all_its_shards() {
+        for (brokers, shards) in [(1, 7), (3, 24), (4, 32), (16, 64)] {
+            let places = Places::default().with((0..brokers * shards).map(|index| Some(NodeId(index % brokers))));
+            for broker in 0..brokers {
+                let led = (0..shards).map(|nth| PartitionIndex(nth * brokers + broker));
+                let owners: BTreeSet<u32> = led.map(|index| places.of(index) % shards.unsigned_abs()).collect();
+                assert_eq!(owners.len(), shards as usize, "{brokers} brokers");
+            }
+        }
+    }
+
+    #[test]
+    fn new_partitions_move_no_others() {
+        let leaders = |ids: [i32; 3]| ids.into_iter().map(|id| Some(NodeId(id)));
+        let before = Places::default().with(leaders([2, 1, 2]));
+        assert_eq!(*before.0, [1, 0, 2]);
+        assert_eq!(*before.with(leaders([3, 1, 1])).0, [1, 0, 2, 5, 3, 4]);
+    }
+}

@@ -1,0 +1,38 @@
+//! Lets only a few shards clean a log at a time, in the order in which they ask.
+//!
+//! The cleanings share one budget for their key maps. Split between all shards of a large machine, a map would be so small that
+//! a log needs many passes.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use corelane_core::limits::{CLEANINGS_AT_ONCE_MAX, HOUSEKEEPING_INTERVAL_MS};
+
+use crate::sys::Sys;
+
+/// The turns of all shards of a node.
+#[derive(Debug, Default)]
+pub(crate) struct CleaningTurns {
+    asked: AtomicU64,
+    ended: AtomicU64,
+}
+
+/// A turn, which lasts while this lives.
+pub(crate) struct CleaningTurn<'a>(&'a CleaningTurns);
+
+impl CleaningTurns {
+    /// Waits for a turn.
+    pub(crate) async fn take<S: Sys>(&self, sys: &S) -> CleaningTurn<'_> {
+        let number = self.asked.fetch_add(1, Ordering::Relaxed);
+        let turn = CleaningTurn(self);
+        while number >= self.ended.load(Ordering::Relaxed) + CLEANINGS_AT_ONCE_MAX {
+            sys.sleep_until(sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
+        }
+        turn
+    }
+}
+
+impl Drop for CleaningTurn<'_> {
+    fn drop(&mut self) {
+        self.0.ended.fetch_add(1, Ordering::Relaxed);
+    }
+}
