@@ -322,8 +322,8 @@ pub const FETCH_SESSION_ENTRY_BYTES: usize = 448;
 /// Fetch sessions of followers on one shard. They come on top of those that the settings allow.
 pub const FOLLOWER_SESSIONS_MAX: usize = 1_024;
 
-/// Partitions in the subscriptions that one shard keeps between requests. Each takes some 600 bytes there and at its owner. A
-/// reader whose subscription does not fit has each request ask about all partitions.
+/// Partitions in the subscriptions that one shard keeps for consumers, and as many for followers. Each takes some 600
+/// bytes there and at its owner. A reader whose subscription does not fit has each request ask about all partitions.
 pub const SUBSCRIPTION_ROWS_MAX: usize = 128 * 1024;
 
 /// Rows that a subscription may have beyond twice those that it uses. One with more is made anew.
@@ -539,8 +539,14 @@ pub const GROUP_MEMBERS_MAX: usize = 16 * 1024;
 /// Different patterns that the members of one group subscribe to. One heartbeat may wait for all of them.
 pub const GROUP_PATTERNS_MAX: usize = 64;
 
-/// Names that one job of a helper thread matches against a pattern. Each may take milliseconds.
-pub const PATTERN_MATCHES_AT_ONCE_MAX: usize = 64;
+/// Names that one step matches against a pattern. Each may take milliseconds.
+pub const PATTERN_MATCHES_AT_ONCE_MAX: usize = 8;
+
+/// Microseconds for which one job of a helper thread should run such steps.
+pub const PATTERN_JOB_US: u64 = 2_000;
+
+/// Milliseconds that a heartbeat waits for the patterns of its group, unless it brings a new one. Its session runs meanwhile.
+pub const PATTERN_WAIT_MS_MAX: u64 = 1_000;
 
 /// Committed offsets of one coordinator, those of open transactions and of commits on their way included.
 pub const GROUP_OFFSETS_MAX: usize = 256 * 1024;

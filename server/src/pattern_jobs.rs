@@ -1,13 +1,18 @@
 //! Runs the work on clients' patterns off the shard.
 //!
-//! The jobs of a shard are short, and take turns on one helper thread. So a slow pattern neither holds up the other patterns nor
-//! takes the threads that read records.
+//! The jobs of a shard are short, and take turns on one helper thread. So a slow pattern lets the other patterns go on, and leaves
+//! the other threads to read records.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
+use corelane_core::limits::PATTERN_JOB_US;
+
 use crate::sys::Sys;
 use crate::task_sync::{Mutex, MutexGuard};
+
+/// Steps of one job. Quick ones may be followed by slow ones.
+const STEPS_MAX: u32 = 64;
 
 /// The work on patterns of one shard.
 #[derive(Default)]
@@ -22,6 +27,31 @@ impl PatternJobs {
     pub(crate) async fn run<S: Sys, T: Send + 'static>(&self, sys: &S, job: impl FnOnce() -> T + Send + 'static) -> T {
         let _turn = self.thread.lock().await;
         sys.work(job).await
+    }
+
+    /// Repeats `step` until it says that it is done, in jobs that take turns with others. Quick steps share a job.
+    pub(crate) async fn run_steps<S: Sys, T: Send + 'static>(
+        &self,
+        sys: &S,
+        mut state: T,
+        step: fn(&mut T) -> bool,
+    ) -> T {
+        let mut steps: u32 = 2;
+        loop {
+            let _turn = self.thread.lock().await;
+            let (begun, is_done) = (sys.now(), move |state: &mut T| (0..steps).any(|_| step(state)));
+            match sys.work(move || (is_done(&mut state), state)).await {
+                (true, done) => return done,
+                (false, next) => state = next,
+            }
+            let is_quick = sys.now().since_ns(begun) < PATTERN_JOB_US * 1_000;
+            steps = if is_quick { (steps * 2).min(STEPS_MAX) } else { steps.div_ceil(2) };
+        }
+    }
+
+    /// Whether a search runs for a group.
+    pub(crate) fn is_searching(&self, group_id: &str) -> bool {
+        self.groups.borrow().get(group_id).is_some_and(Mutex::is_locked)
     }
 
     /// Waits until no other search runs for a group.

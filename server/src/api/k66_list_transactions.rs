@@ -1,7 +1,6 @@
 //! ListTransactions: lists the transactional ids of all coordinators of this broker (KIP-664, KIP-1152).
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use corelane_core::base::ProducerId;
 use corelane_core::limits::PATTERN_MATCHES_AT_ONCE_MAX;
@@ -24,7 +23,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let pattern = match asked.transactional_id_pattern.filter(|text| !text.is_empty()) {
         None => None,
         Some(text) => match shard.patterns.run(&shard.sys, move || pattern::of_request(&text)).await {
-            Ok(pattern) => Some(Arc::new(pattern)),
+            Ok(pattern) => Some(pattern),
             Err(why) => {
                 tracing::debug!(why, "a pattern of transactional ids was refused");
                 return request.respond(&failed(ErrorCode::INVALID_REGULAR_EXPRESSION));
@@ -57,16 +56,13 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let access = Access::of(shard, request);
     response.transaction_states.retain(|state| access.lists(ResourceType::TRANSACTIONAL_ID, &state.transactional_id));
     if let Some(pattern) = pattern {
-        let mut unmatched = std::mem::take(&mut response.transaction_states);
-        while !unmatched.is_empty() {
-            let mut some = unmatched.split_off(unmatched.len().saturating_sub(PATTERN_MATCHES_AT_ONCE_MAX));
-            let pattern = Arc::clone(&pattern);
-            let matching = move || {
-                some.retain(|state| pattern.is_match(&state.transactional_id));
-                some
-            };
-            response.transaction_states.extend(shard.patterns.run(&shard.sys, matching).await);
-        }
+        let search = (pattern, std::mem::take(&mut response.transaction_states), Vec::new());
+        let searched = shard.patterns.run_steps(&shard.sys, search, |(pattern, unmatched, matching)| {
+            let some = unmatched.drain(unmatched.len().saturating_sub(PATTERN_MATCHES_AT_ONCE_MAX)..);
+            matching.extend(some.filter(|state| pattern.is_match(&state.transactional_id)));
+            unmatched.is_empty()
+        });
+        (_, _, response.transaction_states) = searched.await;
     }
     response.transaction_states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     request.respond(&response)

@@ -8,9 +8,10 @@ use std::sync::Arc;
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, ProducerEpoch, ProducerId, TopicId};
 use corelane_core::coordinator::{AppendId, Claim, Now, RequestId};
 use corelane_core::group::{
-    Answer, Effect, GroupCoordinator, GroupLoader, GroupProgress, GroupSettings, LoadReport, PatternMatches, Request,
-    RequestContext,
+    Answer, Effect, GroupCoordinator, GroupLoader, GroupProgress, GroupSettings, LoadReport, PatternMatches,
+    PatternSearch, Request, RequestContext,
 };
+use corelane_core::limits::PATTERN_WAIT_MS_MAX;
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 use corelane_core::protocol::messages::ConsumerGroupHeartbeatRequest;
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -19,6 +20,7 @@ use corelane_core::record::Batch;
 use super::{Coordinator, Machine, Stage, Step};
 use crate::metadata::catalog::Topic;
 use crate::shard::{Shard, ShardSys};
+use crate::task_sync::{Either, Slot, first_of};
 
 impl<S: ShardSys> Machine<S> for GroupCoordinator {
     const KIND: &'static str = "groups";
@@ -138,26 +140,56 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
     }
 
     /// Finds the topics of the patterns that a heartbeat depends on. Most heartbeats wait for nothing here.
-    async fn match_patterns(&self, context: &RequestContext, asked: &ConsumerGroupHeartbeatRequest) -> PatternMatches {
-        let describe = || match &*self.stage.borrow() {
-            Stage::Serving(machine) => Some(machine.pattern_search(self.now(), context, asked)),
-            Stage::Loading | Stage::Failed | Stage::Resigned => None,
+    async fn match_patterns(
+        self: &Rc<Self>,
+        context: &RequestContext,
+        asked: &ConsumerGroupHeartbeatRequest,
+    ) -> PatternMatches {
+        let (Some(search), Some(shard)) = (self.pattern_search(context, asked), self.shard.upgrade()) else {
+            return PatternMatches::default();
         };
-        let (Some(search), Some(shard)) = (describe(), self.shard.upgrade()) else { return PatternMatches::default() };
         if search.is_done() {
             return search.finish();
         }
-        // The members of a group all see a new topic. The first one does the work.
-        let _turn = shard.patterns.turn_of_group(&asked.group_id).await;
-        let Some(mut search) = describe() else { return PatternMatches::default() };
-        while !search.is_done() {
-            let step = move || {
-                search.step();
-                search
-            };
-            search = shard.patterns.run(&self.sys, step).await;
+        if search.has_new_pattern() {
+            return self.search(&shard, context, asked).await;
         }
-        search.finish()
+        // The members of a group all see a new topic. The first one has it searched for.
+        if shard.patterns.is_searching(&asked.group_id) {
+            return PatternMatches::default();
+        }
+        let (this, context, asked, found) = (Rc::clone(self), context.clone(), asked.clone(), Rc::new(Slot::default()));
+        let result = Rc::clone(&found).take();
+        self.sys.spawn("pattern search", async move { found.fill(this.search(&shard, &context, &asked).await) });
+        match first_of(result, self.sys.sleep_until(self.sys.now().plus_ms(PATTERN_WAIT_MS_MAX))).await {
+            Either::First(matches) => matches,
+            Either::Second(()) => PatternMatches::default(),
+        }
+    }
+
+    fn pattern_search(&self, context: &RequestContext, asked: &ConsumerGroupHeartbeatRequest) -> Option<PatternSearch> {
+        match &*self.stage.borrow() {
+            Stage::Serving(machine) => Some(machine.pattern_search(self.now(), context, asked)),
+            Stage::Loading | Stage::Failed | Stage::Resigned => None,
+        }
+    }
+
+    /// Runs the search of a heartbeat after the others of its group, and gives the group its result.
+    async fn search(
+        self: &Rc<Self>,
+        shard: &Shard<S>,
+        context: &RequestContext,
+        asked: &ConsumerGroupHeartbeatRequest,
+    ) -> PatternMatches {
+        let _turn = shard.patterns.turn_of_group(&asked.group_id).await;
+        let Some(search) = self.pattern_search(context, asked) else { return PatternMatches::default() };
+        let step = |search: &mut PatternSearch| {
+            search.step();
+            search.is_done()
+        };
+        let matches = shard.patterns.run_steps(&self.sys, search, step).await.finish();
+        self.advance(|machine, now| machine.take_matches(now, &asked.group_id, &matches));
+        matches
     }
 
     /// How far the group behind `before` is, or the first group.

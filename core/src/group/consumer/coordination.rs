@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{ConsumerGroup, PatternSearch, check, refused_heartbeat};
+use super::pattern_search::Match;
+use super::{ConsumerGroup, PatternMatches, PatternSearch, check, refused_heartbeat};
 use crate::coordinator::{Now, RequestId};
 use crate::group::classic::State;
 use crate::group::coordinator::{Group, GroupCoordinator, Kind};
 use crate::group::log_record::group_tombstone;
-use crate::group::message::{Answer, RequestContext, detached_text};
+use crate::group::message::{Answer, Effect, RequestContext, detached_text};
 use crate::group::turn::{Step, Turn, Waiting};
 use crate::limits::GROUPS_MAX;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, consumer_group_describe_response};
@@ -23,12 +24,26 @@ impl GroupCoordinator {
         asked: &ConsumerGroupHeartbeatRequest,
     ) -> PatternSearch {
         let turn = Turn::new(now, &self.settings, &self.metadata, &self.history);
-        let searches = match self.groups.get(&asked.group_id).map(|group| &group.kind) {
-            _ if asked.member_epoch < 0 => Vec::new(),
-            Some(Kind::Consumer(group)) => group.searches_for(&turn, context, asked),
-            _ => ConsumerGroup::new(KafkaString::EMPTY).searches_for(&turn, context, asked),
+        let new_group = ConsumerGroup::new(KafkaString::EMPTY);
+        let group = match self.groups.get(&asked.group_id).map(|group| &group.kind) {
+            Some(Kind::Consumer(group)) => group,
+            _ => &new_group,
         };
-        PatternSearch::new(Arc::clone(&self.metadata), searches)
+        let searches = if asked.member_epoch < 0 { Vec::new() } else { group.searches_for(&turn, context, asked) };
+        let has_new_pattern = searches.iter().any(|search| !group.patterns.contains_key(&search.result.text));
+        PatternSearch::new(Arc::clone(&self.metadata), searches, has_new_pattern)
+    }
+
+    /// Takes over the result of a search whose heartbeat may not have waited for it. The group's next heartbeat acts on it.
+    pub fn take_matches(&mut self, now: Now, group_id: &KafkaString, matches: &PatternMatches) -> Vec<Effect> {
+        self.with_consumer(now, group_id, |group, turn| {
+            // Nobody has checked that the client of that heartbeat is a member.
+            let counts =
+                |found: &&Match| found.basis.viewer.as_ref().is_none_or(|it| group.subscribes(it, &found.text));
+            let matches = PatternMatches(matches.0.iter().filter(counts).cloned().collect());
+            group.take_matches(turn, &matches);
+        });
+        self.take_effects()
     }
 
     pub(in super::super) fn consumer_heartbeat(

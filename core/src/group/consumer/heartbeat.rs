@@ -208,8 +208,9 @@ impl ConsumerGroup {
             );
             return Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
         }
-        let found = context.matches.0.iter().find(|found| found.text == *text && matches!(found.scope, Scope::All));
-        match found.map(|found| &found.topics) {
+        let viewer = Some(Viewer::new(&member_id(context, asked), context));
+        let mut own = context.matches.0.iter().filter(|found| found.basis.viewer == viewer);
+        match own.find(|found| found.text == *text && matches!(found.scope, Scope::All)).map(|found| &found.topics) {
             Some(Ok(_)) => Ok(()),
             Some(Err(why)) => {
                 let text = beginning(text, QUOTED_PATTERN_BYTES_MAX);

@@ -65,13 +65,26 @@ pub struct PatternSearch {
     /// The last of the pending patterns, once it is compiled.
     compiled: Option<RegexSet>,
     done: Vec<Match>,
+    has_new_pattern: bool,
 }
 
 impl PatternSearch {
-    pub(super) fn new(metadata: Arc<MetadataImage>, patterns: Vec<Pending>) -> Self {
+    pub(super) fn new(metadata: Arc<MetadataImage>, patterns: Vec<Pending>, has_new_pattern: bool) -> Self {
         let has_work = |one: &Pending| matches!(one.result.scope, Scope::All) || !one.candidates.is_empty();
         let (pending, done): (Vec<_>, Vec<_>) = patterns.into_iter().partition(has_work);
-        Self { metadata, pending, compiled: None, done: done.into_iter().map(|one| one.result).collect() }
+        Self {
+            metadata,
+            pending,
+            compiled: None,
+            done: done.into_iter().map(|one| one.result).collect(),
+            has_new_pattern,
+        }
+    }
+
+    /// Whether the heartbeat brings a pattern that its group lacks. Any other one can be answered without the result.
+    #[must_use]
+    pub fn has_new_pattern(&self) -> bool {
+        self.has_new_pattern
     }
 
     /// Whether no step is left. That is so from the beginning unless a pattern, a topic or a right is new.

@@ -76,11 +76,14 @@ impl ConsumerGroup {
     /// The viewer of a pattern. A subscriber that is `offered` becomes it, unless another subscriber is.
     pub(super) fn viewer<'a>(&'a self, text: &KafkaString, offered: Option<&'a Viewer>) -> Option<&'a Viewer> {
         let current = self.patterns.get(text).and_then(|pattern| pattern.basis.as_ref()?.viewer.as_ref());
-        let subscribes = |id| self.members.get(id).is_some_and(|member| member.told.pattern.as_ref() == Some(text));
         let stays = |viewer: &&'a Viewer| {
-            offered.is_none_or(|offered| viewer.member_id != offered.member_id && subscribes(&viewer.member_id))
+            offered.is_none_or(|offered| viewer.member_id != offered.member_id && self.subscribes(viewer, text))
         };
         current.filter(stays).or(offered)
+    }
+
+    pub(super) fn subscribes(&self, viewer: &Viewer, text: &KafkaString) -> bool {
+        self.members.get(&viewer.member_id).is_some_and(|member| member.told.pattern.as_ref() == Some(text))
     }
 
     /// The topics that a pattern is known to have matched. Its record leaves them out if they are very many, but the

@@ -369,6 +369,35 @@ fn the_result_of_an_overtaken_search_is_dropped() {
 }
 
 #[test]
+fn a_search_that_no_heartbeat_has_waited_for_counts_at_the_next_one() {
+    let mut broker = Broker::new();
+    broker.topics(&[(1, 1)]);
+    let epoch = broker.beat_now(matching("a", "t.*")).member_epoch;
+    broker.topics(&[(2, 1)]);
+    let address = [127, 0, 0, 1].into();
+    let context = RequestContext {
+        version: 1,
+        client_id: "c".into(),
+        client_host: "/127.0.0.1".into(),
+        principal: Arc::new(crate::security::Principal::user("c".into())),
+        address,
+        random: 0,
+        matches: PatternMatches::default(),
+    };
+    let search = broker.coordinator.pattern_search(broker.now(), &context, &beating("a", epoch));
+    assert!(!search.is_done() && !search.has_new_pattern());
+    let without_waiting = |broker: &mut Broker| {
+        broker.pass(1_000);
+        broker.searched = Some(PatternMatches::default());
+        assigned(&broker.beat_now(beating("a", epoch)))
+    };
+    assert_eq!(without_waiting(&mut broker), None);
+    let effects = broker.coordinator.take_matches(broker.now(), &"g".into(), &search.finish());
+    broker.perform(effects);
+    assert_eq!(without_waiting(&mut broker), Some([(1, 0), (2, 0)].into()));
+}
+
+#[test]
 fn each_revocation_has_its_own_time() {
     let mut broker = Broker::new();
     broker.topics(&[(1, 6)]);
