@@ -147,4 +147,5 @@ def test_log_dump_explains_them(tmp_path):
     records = [line for line in dump.splitlines() if line.startswith("| ")]
     assert [int(line.split()[2]) for line in records] == list(range(MESSAGES))
     assert records[-1].endswith(OLD[-1].value.decode())
+    assert "baseOffset: 50 lastOffset: 54 count: 5 " in dump
     assert "magic: 0 compresscodec: gzip" in dump and "magic: 1 compresscodec: lz4" in dump

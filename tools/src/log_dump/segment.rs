@@ -118,12 +118,14 @@ fn time_name(header: &BatchHeader) -> &'static str {
 
 fn row<'a>(file: &'a str, position: u64, batch: &Batch) -> BatchRow<'a> {
     let header = batch.header();
+    // A compressed message of an old format does not say how many it holds.
+    let contents = batch.clone().upgraded().map_or(*header, |upgraded| *upgraded.header());
     BatchRow {
         file,
         position,
-        base_offset: header.base_offset().0,
+        base_offset: contents.base_offset().0,
         last_offset: header.last_offset().0,
-        count: header.record_count(),
+        count: contents.record_count(),
         base_sequence: header.base_sequence().0,
         last_sequence: if header.base_sequence().0 < 0 { -1 } else { header.last_sequence().0 },
         producer_id: header.producer_id().0,
