@@ -203,6 +203,16 @@ impl LeaderReplicas {
         Ok(())
     }
 
+    /// Whether a fetch says less of its follower than the last one did.
+    #[must_use]
+    pub fn is_setback(&self, fetch: FollowerFetch) -> bool {
+        self.follower(fetch.replica).is_some_and(|follower| {
+            follower.log_end > Some(fetch.offset)
+                || follower.log_start > Some(fetch.log_start)
+                || follower.broker_epoch > fetch.broker_epoch
+        })
+    }
+
     /// Takes note that a follower has repeated its last fetch until `at`, while the leader's log did not grow.
     pub fn still_fetched(&mut self, fetch: FollowerFetch, at: Monotonic) {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.replica) else { return };

@@ -62,7 +62,8 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     };
     // A client needs no rights to name partitions that it cannot read.
     let errors = read.iter().filter(|partition| !partition.taken.result.error.is_none()).count();
-    let is_worth_keeping = !has_long_name && errors <= FETCH_SESSION_ERRORS_MAX;
+    let errors_max = FETCH_SESSION_ERRORS_MAX.min(lease.subscription.table.borrow().len() / 2);
+    let is_worth_keeping = !has_long_name && errors <= errors_max;
     if !is_of_follower && request.meter.is_some() && quota::holds_back(shard, request, response_bytes(&read)).await {
         lease.end(is_worth_keeping);
         // As in Kafka, the session stays as it was, and none begins.

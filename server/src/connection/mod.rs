@@ -187,9 +187,9 @@ pub(crate) fn adopt<S: ShardSys>(shard: &Rc<Shard<S>>, handover: Handover<S::Soc
             Some((to, handover)) if this.sys.shard() == CONTROLLER_SHARD => {
                 this.connection_moves(CONTROLLER_SHARD, to, handover);
             }
-            Some((to, handover)) => this.pending.post(CONTROLLER_SHARD, Mail::Moves(to, handover)).await,
+            Some((to, handover)) => this.outbox.post(CONTROLLER_SHARD, Mail::Moves(to, handover)),
             None if this.sys.shard() == CONTROLLER_SHARD => this.connection_ended(CONTROLLER_SHARD, origin),
-            None => this.pending.post(CONTROLLER_SHARD, Mail::Ended(origin)).await,
+            None => this.outbox.post(CONTROLLER_SHARD, Mail::Ended(origin)),
         }
     });
 }

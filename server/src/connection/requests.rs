@@ -234,7 +234,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
         // Of a client with a limit nothing more is read until it is known whether it has to wait.
         let overlaps = matches!(request.key, ApiKey::Produce | ApiKey::Fetch) && !quota::is_limited(shard, &request);
-        if !overlaps || !responses.has_room() || !shard.pending.has_room() {
+        if !overlaps || !responses.has_room() || !shard.outbox.has_room() {
             self.wait_for_turn(overlaps).await;
         }
         if responses.is_closed() {
@@ -338,7 +338,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             responses.all_sent().await;
         }
         responses.room().await;
-        shard.pending.room().await;
+        shard.outbox.room().await;
         self.now = shard.sys.now();
     }
 }

@@ -42,7 +42,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         may_use_direct_io: false,
         write_batcher: Rc::clone(&shard.write_batcher),
         open_files: Rc::clone(&shard.open_files),
-        notify: Rc::new(|_, _| {}),
+        notify: Rc::new(|_| {}),
         // Nobody has transactions there.
         ask_coordinator: Rc::new(|_, _| Box::pin(std::future::ready(Err(ErrorCode::NOT_COORDINATOR)))),
         on_progress: None,

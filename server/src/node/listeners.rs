@@ -156,7 +156,7 @@ pub(super) async fn accept<S: ShardSys>(shard: Rc<Shard<S>>, listener: S::Listen
         if to == shard.sys.shard() {
             connection::adopt(&shard, handover);
         } else {
-            shard.pending.post(to, Mail::Adopt(Box::new(handover))).await;
+            shard.outbox.post(to, Mail::Adopt(Box::new(handover)));
         }
     }
 }

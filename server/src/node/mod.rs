@@ -121,7 +121,8 @@ pub async fn run<S: ShardSys>(
     }
     let result = lead(&shard, stop, ready).await;
     for other in (1..sys.shards()).map(ShardId) {
-        shard.pending.post(other, Mail::Exit).await;
+        shard.outbox.post(other, Mail::Exit);
+        shard.outbox.flushed(other).await;
     }
     result
 }

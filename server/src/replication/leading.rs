@@ -66,15 +66,20 @@ impl<S: ShardSys> Shard<S> {
         }
         let Some(log) = self.partitions.get(key) else { return false };
         let (log_end, catalog) = (log.machine.borrow().own_end(), self.catalog());
-        let noted = {
+        let (noted, is_setback) = {
             let mut all = self.leading.replicas.borrow_mut();
             let Some(replicas) = all.get_mut(&key) else { return false };
+            let is_setback = replicas.is_setback(fetch);
             let noted = replicas.fetched(fetch, log_end, &catalog.image, self.sys.now());
             let change = replicas.expand(fetch.replica, &catalog.image);
             self.leading.count(|changes| changes.expands += u64::from(change.is_some()));
             self.leading.ask_for(key, change);
-            noted.map(|()| replicas.isr().contains(&fetch.replica))
+            (noted.map(|()| replicas.isr().contains(&fetch.replica)), is_setback && noted.is_ok())
         };
+        if is_setback {
+            // The fetch may be a late one from a connection that the follower has given up. Its next one must be counted.
+            log.interrupt_readers();
+        }
         self.leading.fetched.raise();
         match noted {
             Ok(_) => {

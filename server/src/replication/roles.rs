@@ -83,8 +83,8 @@ pub(super) struct Leader {
     pub(super) is_forbidden: Cell<bool>,
     /// Partitions that make no progress, of which the broker's log has said why.
     pub(super) warned: RefCell<BTreeSet<PartitionKey>>,
-    /// Bytes of the responses that have appends in progress.
-    pub(super) unstored_bytes: Cell<usize>,
+    /// The responses that have appends in progress, and their bytes.
+    pub(super) unstored: Cell<(usize, usize)>,
 }
 
 impl Leader {
@@ -95,7 +95,7 @@ impl Leader {
             changed: Signal::default(),
             is_forbidden: Cell::new(false),
             warned: RefCell::default(),
-            unstored_bytes: Cell::new(0),
+            unstored: Cell::default(),
         }
     }
 

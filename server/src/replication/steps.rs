@@ -38,14 +38,14 @@ struct Unstored {
 impl Unstored {
     fn new(leader: &Rc<Leader>, tasks: &[FollowerTask]) -> Self {
         let bytes = tasks.iter().map(record_bytes).sum();
-        leader.unstored_bytes.set(leader.unstored_bytes.get() + bytes);
+        leader.unstored.update(|(responses, all)| (responses + 1, all + bytes));
         Self { leader: Rc::clone(leader), bytes }
     }
 }
 
 impl Drop for Unstored {
     fn drop(&mut self) {
-        self.leader.unstored_bytes.set(self.leader.unstored_bytes.get() - self.bytes);
+        self.leader.unstored.update(|(responses, all)| (responses - 1, all - self.bytes));
     }
 }
 

@@ -4,10 +4,8 @@
 //! forward by ownership; for a fetch only a plan of what to read travels back. Two shards receive each other's messages in
 //! the order in which they were posted, and begin calls in that order. This keeps the batches of a connection in order.
 //!
-//! Bounds: a ring holds `limits::mailbox_messages` each way. A shard reads a request from a socket only while every ring
-//! has room, and a request posts at most one call to each owner before it first waits. So [`PendingCalls::call`] normally
-//! finds room at once, and the order holds. A reply that finds no room waits in a task; there are no more of these than calls
-//! in progress. The same holds for connections that move, and for the load that a shard reports once a second at most.
+//! Bounds: a ring holds `limits::mailbox_messages` each way. A shard reads a request from a socket only while every ring has room.
+//! Messages that still find none wait in the [outbox](super::outbox).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -39,6 +37,7 @@ use corelane_core::security::acl::{Acl, AclFilter};
 use corelane_core::security::oauth::KeySet;
 use corelane_core::transaction::{self, ListFilter};
 
+use super::outbox::Outbox;
 use super::{Shard, ShardSys};
 use crate::connection::memory_budget::requests::RequestPool;
 use crate::connection::placement::Handover;
@@ -152,7 +151,7 @@ macro_rules! calls {
                 match self {
                     $(Self::$name(call) => Box::pin(async move {
                         let reply = Reply::$name(call.serve(&shard, from).await);
-                        shard.pending.post(from, Mail::Reply(ticket, reply)).await;
+                        shard.outbox.post(from, Mail::Reply(ticket, reply));
                     }),)*
                 }
             }
@@ -265,14 +264,14 @@ type ReplySlot<File> = Rc<Slot<Reply<File>>>;
 
 /// The calls of one shard that are in progress.
 pub(crate) struct PendingCalls<S: ShardSys> {
-    sys: S,
+    outbox: Rc<Outbox<S>>,
     next: Cell<u64>,
     calls: RefCell<BTreeMap<u64, ReplySlot<S::File>>>,
 }
 
 impl<S: ShardSys> PendingCalls<S> {
-    pub(crate) fn new(sys: S) -> Self {
-        Self { sys, next: Cell::new(0), calls: RefCell::default() }
+    pub(crate) fn new(outbox: Rc<Outbox<S>>) -> Self {
+        Self { outbox, next: Cell::new(0), calls: RefCell::default() }
     }
 
     fn number(&self) -> u64 {
@@ -281,34 +280,13 @@ impl<S: ShardSys> PendingCalls<S> {
         number
     }
 
-    /// Whether a message can be posted to every other shard now.
-    pub(crate) fn has_room(&self) -> bool {
-        self.sys.full_ring().is_none()
-    }
-
-    /// Waits until every ring has room for one more message of each request that may be read meanwhile.
-    pub(crate) async fn room(&self) {
-        while let Some(shard) = self.sys.full_ring() {
-            self.sys.room_freed(shard).await;
-        }
-    }
-
-    /// Asks another shard. The call is posted at the first poll if its ring has room.
+    /// Asks another shard. The call is posted at the first poll.
     pub(crate) async fn call<Q: Serve<S>>(&self, to: ShardId, question: Q) -> Q::Answer {
         let ticket = self.number();
         let slot = Rc::new(Slot::default());
         self.calls.borrow_mut().insert(ticket, Rc::clone(&slot));
-        self.post(to, Mail::Call(Ticket(ticket), question.into_question())).await;
+        self.outbox.post(to, Mail::Call(Ticket(ticket), question.into_question()));
         Q::answer_from(slot.take().await)
-    }
-
-    /// Posts a message, waiting while the ring is full.
-    pub(crate) async fn post(&self, to: ShardId, mail: S::Mail) {
-        let mut mail = mail;
-        while let Err(back) = self.sys.post(to, mail) {
-            mail = back;
-            self.sys.room_freed(to).await;
-        }
     }
 
     /// Takes a reply to the one who waits for it.

@@ -13,7 +13,7 @@ use crate::shard::topology::CONTROLLER_SHARD;
 pub(crate) async fn deliver<S: ShardSys>(shard: Rc<Shard<S>>) {
     if shard.sys.shard() == CONTROLLER_SHARD {
         for other in shard.everybody().filter(|other| *other != CONTROLLER_SHARD) {
-            shard.pending.post(other, Mail::RequestPool(shard.request_budget.pool())).await;
+            shard.outbox.post(other, Mail::RequestPool(shard.request_budget.pool()));
         }
     }
     loop {

@@ -341,9 +341,9 @@ impl<S: ShardSys> Shard<S> {
         }
         of_shard.add_log();
         let weak: Weak<Self> = Rc::downgrade(self);
-        let notify = Rc::new(move |watch, change| {
+        let notify = Rc::new(move |watch| {
             if let Some(this) = weak.upgrade() {
-                this.log_changed(watch, change);
+                this.log_changed(watch);
             }
         });
         let weak: Weak<Self> = Rc::downgrade(self);

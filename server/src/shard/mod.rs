@@ -6,6 +6,7 @@ pub(crate) mod connections;
 pub(crate) mod housekeeping;
 pub(crate) mod mail;
 mod metadata_updates;
+mod outbox;
 pub(crate) mod partitions;
 pub(crate) mod producer_ids;
 mod serve;
@@ -26,6 +27,7 @@ use corelane_core::transaction::TransactionCoordinator;
 use self::calls::{Mail, Marks, Origin, PendingCalls, Serve};
 use self::checkpoint_writer::CheckpointWriter;
 use self::connections::Connections;
+use self::outbox::Outbox;
 use self::partitions::Partitions;
 use self::producer_ids::ProducerIds;
 use self::topology::{CONTROLLER_SHARD, owner_of};
@@ -70,6 +72,7 @@ impl<S: Sys<Mail = Mail<<S as Sys>::File, <S as Sys>::Socket>>> ShardSys for S {
 pub(crate) struct Shard<S: ShardSys> {
     pub(crate) sys: S,
     pub(crate) settings: Arc<Settings>,
+    pub(crate) outbox: Rc<Outbox<S>>,
     pub(crate) pending: PendingCalls<S>,
     /// What large requests hold while they are received and served.
     pub(crate) request_budget: RequestBudget,
@@ -149,9 +152,10 @@ fn no_metadata(settings: &Settings, facts: Arc<StartFacts>) -> ShardCatalog {
 
 impl<S: ShardSys> Shard<S> {
     pub(crate) fn new(sys: S, settings: Arc<Settings>) -> Rc<Self> {
-        let shards = usize::from(sys.shards());
+        let (shards, outbox) = (usize::from(sys.shards()), Outbox::new(sys.clone()));
         Rc::new(Self {
-            pending: PendingCalls::new(sys.clone()),
+            pending: PendingCalls::new(Rc::clone(&outbox)),
+            outbox,
             request_budget: RequestBudget::new(settings.request_memory_bytes_max),
             login_budget: RequestBudget::new(corelane_core::limits::LOGIN_MEMORY_BYTES_MAX),
             response_budget: ResponseBudget::new(settings.answer_memory_bytes_max / shards),
@@ -231,14 +235,6 @@ impl<S: ShardSys> Shard<S> {
         Some((index, self.owner_of(PartitionKey { topic: topic.image.id, index })))
     }
 
-    /// Posts without waiting; a full ring is waited for in a task.
-    pub(crate) fn post(self: &Rc<Self>, to: ShardId, mail: S::Mail) {
-        if let Err(mail) = self.sys.post(to, mail) {
-            let this = Rc::clone(self);
-            self.sys.spawn("post", async move { this.pending.post(to, mail).await });
-        }
-    }
-
     /// Syncs of the directory of the metadata log.
     pub(crate) fn metadata_syncs(&self) -> &GroupCommit {
         &self.directories.first().expect("settings have a data directory").syncs
@@ -250,7 +246,7 @@ impl<S: ShardSys> Shard<S> {
         if to == self.sys.shard() {
             connection::adopt(self, *handover);
         } else {
-            self.post(to, Mail::Adopt(handover));
+            self.outbox.post(to, Mail::Adopt(handover));
         }
     }
 
@@ -267,7 +263,7 @@ impl<S: ShardSys> Shard<S> {
         };
         let Some(is_busy) = self.connections.placement.look(now, used_ns) else { return };
         for other in self.everybody().filter(|other| *other != self.sys.shard()) {
-            self.post(other, Mail::Busy(is_busy));
+            self.outbox.post(other, Mail::Busy(is_busy));
         }
     }
 
@@ -275,7 +271,7 @@ impl<S: ShardSys> Shard<S> {
     pub(crate) fn report_file_shortage(self: &Rc<Self>) {
         if self.open_files.take_shortage() {
             for other in self.everybody().filter(|other| *other != self.sys.shard()) {
-                self.post(other, Mail::CloseFiles);
+                self.outbox.post(other, Mail::CloseFiles);
             }
         }
     }

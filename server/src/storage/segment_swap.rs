@@ -101,6 +101,8 @@ impl<S: Sys> PartitionLog<S> {
         }
         self.transaction_indexes.replace(bases, base, cleaned.transaction_index_bytes);
         self.machine.borrow_mut().replace(bases, cleaned.segment);
+        // A plan keeps the old file open.
+        self.interrupt_readers();
         Ok(deleted)
     }
 

@@ -294,7 +294,7 @@ mod tests {
             may_use_direct_io: false,
             write_batcher: Rc::default(),
             open_files: Rc::default(),
-            notify: Rc::new(|_, _| {}),
+            notify: Rc::new(|_| {}),
             ask_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),
             on_progress: None,
         };

@@ -29,17 +29,8 @@ pub(crate) enum Interest {
     LogEnd,
 }
 
-/// The reason why a watch fires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogChange {
-    /// The log has grown, or begins further on.
-    Offsets,
-    /// Its state, its leader or its replicas are others, or it was cut.
-    Other,
-}
-
 /// Delivers the notice of a watch. It must not use the log's files or wait.
-pub(crate) type Notify = Rc<dyn Fn(WatchId, LogChange)>;
+pub(crate) type Notify = Rc<dyn Fn(WatchId)>;
 
 /// The facts of a log on which the result of a read depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +41,13 @@ pub(crate) struct LogView {
     visible: [Offset; 3],
     /// Only with [`Interest::LogEnd`].
     end: Option<Offset>,
+}
+
+impl LogView {
+    /// Whether the two differ at most in their offsets.
+    pub(crate) fn has_role_of(&self, other: &Self) -> bool {
+        self.role == other.role
+    }
 }
 
 /// The watches on one partition. Each fires once.
@@ -79,12 +77,12 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Leaves a watch that fires when the log's view is another than now.
-    pub(crate) fn watch(&self, watch: WatchId, interest: Interest) {
+    /// Leaves a watch that fires when the log's view is another than now. Gives that view.
+    pub(crate) fn watch(&self, watch: WatchId, interest: Interest) -> LogView {
         self.watches.watches.borrow_mut()[interest as usize].insert(watch);
-        if self.watches.known.get().is_none() {
-            self.watches.known.set(Some(self.view(Interest::LogEnd)));
-        }
+        let known = self.watches.known.get().unwrap_or_else(|| self.view(Interest::LogEnd));
+        self.watches.known.set(Some(known));
+        known
     }
 
     pub(crate) fn unwatch(&self, watch: WatchId) {
@@ -107,8 +105,7 @@ impl<S: Sys> PartitionLog<S> {
             self.watches.known.set((!of_high_watermark.is_empty()).then_some(view));
             std::mem::take(of_end).into_iter().chain(visible)
         };
-        let change = if view.role == known.role { LogChange::Offsets } else { LogChange::Other };
-        fired.for_each(|watch| (self.watches.notify)(watch, change));
+        fired.for_each(|watch| (self.watches.notify)(watch));
     }
 
     /// Fires all watches, for a change that no offset shows.

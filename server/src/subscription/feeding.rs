@@ -16,7 +16,7 @@ use super::state::{EntryState, Feed, FeedEntry};
 use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::read::{self, ReadItem, ReadResult};
-use crate::storage::watches::{Interest, LogChange, WatchId};
+use crate::storage::watches::{Interest, WatchId};
 
 impl Reader {
     fn follower_fetch(&self, wanted: &Wanted) -> Option<FollowerFetch> {
@@ -49,7 +49,8 @@ impl<S: ShardSys> Shard<S> {
                 Change::Read(RowId { row, stamp }, partition, wanted) => {
                     has_read = true;
                     feed.due.borrow_mut().push(row);
-                    let entry = FeedEntry { stamp, partition, wanted, state: EntryState::Asked, notices: (0, 0) };
+                    let entry =
+                        FeedEntry { stamp, partition, wanted, state: EntryState::Asked, seen: None, notices: (0, 0) };
                     (row, feed.entries.borrow_mut().insert(row, entry))
                 }
             };
@@ -84,14 +85,14 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Announces that a watched log has changed. This comes before any producer is told, and reads nothing yet.
-    pub(crate) fn log_changed(&self, watch: WatchId, change: LogChange) {
+    pub(crate) fn log_changed(&self, watch: WatchId) {
         let Some(feed) = self.feeds.get((watch.shard, SubscriptionId(watch.subscription))) else { return };
         {
             let mut entries = feed.entries.borrow_mut();
             let Some(entry) = entries.get_mut(&watch.row) else { return };
             let EntryState::Watched(lasts) = entry.state else { return };
             self.count_idle_fetches(&feed, entry);
-            entry.state = EntryState::Changed(lasts && change == LogChange::Offsets);
+            entry.state = EntryState::Changed(lasts);
         }
         feed.due.borrow_mut().push(watch.row);
         if watch.shard == self.sys.shard() {
@@ -131,7 +132,8 @@ impl<S: ShardSys> Shard<S> {
         let mut sending = Box::pin(async move {
             while feed.has_news() {
                 let notice = this.collect(&feed).await;
-                this.pending.post(feed.key.0, Mail::Notice(notice)).await;
+                this.outbox.post(feed.key.0, Mail::Notice(notice));
+                this.outbox.flushed(feed.key.0).await;
             }
             feed.is_active.set(false);
         });
@@ -153,7 +155,7 @@ impl<S: ShardSys> Shard<S> {
                     let (found, is_stale) = self.read_entry(&feed.board.reader, &entry).await;
                     (Some(found), is_stale)
                 }
-                EntryState::Changed(true) if notices < NOTICES_PER_FETCH_MAX => {
+                EntryState::Changed(true) if notices < NOTICES_PER_FETCH_MAX && self.has_same_role(&entry) => {
                     entry.notices = (request, notices + 1);
                     let (found, is_stale) = self.read_entry(&feed.board.reader, &entry).await;
                     // The result may wait for a later request, which must not get what is true for a moment only.
@@ -173,13 +175,20 @@ impl<S: ShardSys> Shard<S> {
         Notice { id: feed.key.1, announced, answers, findings }
     }
 
+    /// Whether only the offsets of a log have changed since it was watched. After any other change the reader has to ask, because
+    /// a follower's fetch may have to be counted again.
+    fn has_same_role(&self, entry: &FeedEntry) -> bool {
+        let now = self.partitions.get(entry.partition).map(|log| log.view(Interest::HighWatermark));
+        now.zip(entry.seen).is_some_and(|(now, seen)| now.has_role_of(&seen))
+    }
+
     /// Stores an entry after its read, and watches its log. False if the reader has replaced or removed it meanwhile.
     fn watch(&self, feed: &Feed, row: u32, entry: FeedEntry) -> bool {
         let mut entries = feed.entries.borrow_mut();
         let Some(known) = entries.get_mut(&row).filter(|known| known.stamp == entry.stamp) else { return false };
         *known = entry;
         if let (EntryState::Watched(_), Some(log)) = (entry.state, self.partitions.get(entry.partition)) {
-            log.watch(feed.watch_id(row), feed.board.reader.interest(&entry.wanted));
+            known.seen = Some(log.watch(feed.watch_id(row), feed.board.reader.interest(&entry.wanted)));
         }
         true
     }

@@ -45,12 +45,12 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         if !is_worth_keeping || has_other || subscription.is_abandoned.get() || self.peer.has_ended() {
             return;
         }
-        let of_others = || all.kept_rows.get() - subscription.kept_rows.get();
+        let of_others = || all.kept_rows(subscription).get() - subscription.kept_rows.get();
         if of_others() + rows > SUBSCRIPTION_ROWS_MAX {
             self.shard.end_idle_subscriptions();
         }
         if of_others() + rows <= SUBSCRIPTION_ROWS_MAX && rows - used <= used.max(SUBSCRIPTION_FREE_ROWS_MAX) {
-            all.kept_rows.set(of_others() + rows);
+            all.kept_rows(subscription).set(of_others() + rows);
             subscription.kept_rows.set(rows);
             subscription.is_in_use.set(false);
             self.peer.subscription.set(Some(subscription.id));
@@ -117,7 +117,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
                 shard.subscribe(owner, subscribe);
                 is_asked_here = true;
             } else {
-                shard.pending.post(owner, Mail::Subscribe(subscribe)).await;
+                shard.outbox.post(owner, Mail::Subscribe(subscribe));
             }
         }
         if is_asked_here {
@@ -172,13 +172,13 @@ impl<S: ShardSys> Shard<S> {
     fn end_subscription(self: &Rc<Self>, subscription: &Subscription<S::File>) {
         let all = &self.subscriptions;
         all.all.borrow_mut().remove(&subscription.id);
-        all.kept_rows.set(all.kept_rows.get() - subscription.kept_rows.take());
+        all.kept_rows(subscription).set(all.kept_rows(subscription).get() - subscription.kept_rows.take());
         let here: ShardId = self.sys.shard();
         for owner in subscription.feeds.take() {
             if owner == here {
                 self.unsubscribe(here, subscription.id);
             } else {
-                self.post(owner, Mail::Unsubscribe(subscription.id));
+                self.outbox.post(owner, Mail::Unsubscribe(subscription.id));
             }
         }
     }

@@ -11,6 +11,7 @@ use corelane_core::fetch_session::{SessionVersion, Wanted};
 use super::messages::{Board, Notice, Reader, SubscriptionId};
 use super::table::Table;
 use crate::storage::PartitionKey;
+use crate::storage::watches::LogView;
 use crate::task_sync::Signal;
 
 /// One subscription, on the shard of its reader.
@@ -52,13 +53,13 @@ pub(crate) struct Subscriptions<File> {
     next: Cell<u64>,
     /// Counts the changes of the metadata that may change which partitions a client can read.
     pub(super) routing: Cell<u64>,
-    /// Rows of the subscriptions that are kept between requests.
-    pub(super) kept_rows: Cell<usize>,
+    /// Rows of the subscriptions that are kept between requests: of consumers, and of followers.
+    kept_rows: [Cell<usize>; 2],
 }
 
 impl<File> Default for Subscriptions<File> {
     fn default() -> Self {
-        Self { all: RefCell::default(), next: Cell::new(0), routing: Cell::new(0), kept_rows: Cell::new(0) }
+        Self { all: RefCell::default(), next: Cell::new(0), routing: Cell::new(0), kept_rows: Default::default() }
     }
 }
 
@@ -80,6 +81,11 @@ impl<File> Subscriptions<File> {
         });
         self.all.borrow_mut().insert(subscription.id, Rc::clone(&subscription));
         subscription
+    }
+
+    /// The budget that a subscription counts against. Consumers cannot use up that of followers.
+    pub(super) fn kept_rows(&self, subscription: &Subscription<File>) -> &Cell<usize> {
+        &self.kept_rows[usize::from(subscription.board.reader.replica.is_some())]
     }
 
     pub(super) fn get(&self, id: SubscriptionId) -> Option<Rc<Subscription<File>>> {
@@ -118,6 +124,8 @@ pub(super) struct FeedEntry {
     /// Its offset is the one from which the reader is expected to go on.
     pub(super) wanted: Wanted,
     pub(super) state: EntryState,
+    /// The log when it was last watched.
+    pub(super) seen: Option<LogView>,
     /// A request of the reader, by its number, and the notices with results since it began.
     pub(super) notices: (u64, u8),
 }
@@ -128,7 +136,7 @@ pub(super) enum EntryState {
     Asked,
     /// The log is watched. The flag says whether the reader's result lasts, so that a change is worth a new one.
     Watched(bool),
-    /// The log has changed. The flag says whether the notice brings a new result.
+    /// The log has changed. The flag says whether the last result lasted, so that the notice may bring a new one.
     Changed(bool),
     /// The reader knows that it has to ask.
     Stale,

@@ -55,15 +55,17 @@ where
     let id = beginning.id;
     let eventfd = &beginning.node.doorbells[usize::from(id.0)].eventfd;
     // An executor that pins itself first reads the topology of all cores, so the start would grow with their square.
-    let made = LocalExecutorBuilder::new(Placement::Unbound)
+    let builder = LocalExecutorBuilder::new(Placement::Unbound)
         .name(&format!("corelane-shard-{id}"))
         .io_memory(EXECUTOR_IO_BYTES)
         // Never used, but it cannot be left out.
-        .blocking_thread_pool_placement(PoolPlacement::Unbound(1))
-        .make()
-        .map_err(|error| io::Error::other(format!("the executor of shard {id}: {error}")))
-        .and_then(|executor| beginning.pin().map(|()| executor))
-        .and_then(|executor| Ok((executor, Ring::new(Arc::clone(eventfd))?)));
+        .blocking_thread_pool_placement(PoolPlacement::Unbound(1));
+    // Order: the memory of the rings is to be near the shard's core.
+    let made = beginning.pin().and_then(|()| {
+        let executor =
+            builder.make().map_err(|error| io::Error::other(format!("the executor of shard {id}: {error}")))?;
+        Ok((executor, Ring::new(Arc::clone(eventfd))?))
+    });
     let Some((executor, ring)) = beginning.report(made) else { return };
     pulse.start();
     let Beginning { node, mailbox, workers, .. } = beginning;

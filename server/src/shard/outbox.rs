@@ -1,0 +1,78 @@
+//! Keeps the messages of a shard in order when a ring is full.
+//!
+//! A message that finds no room waits in a queue, and all later ones for that shard wait behind it. The shard reads no requests
+//! meanwhile. So a queue holds only the messages of requests, calls and feeds that are in progress.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use corelane_core::base::ShardId;
+
+use crate::sys::Sys;
+use crate::task_sync::Signal;
+
+/// The way from one shard to the others.
+pub(crate) struct Outbox<S: Sys> {
+    sys: S,
+    /// No queue is empty.
+    queues: RefCell<BTreeMap<ShardId, VecDeque<S::Mail>>>,
+    emptied: Signal,
+}
+
+impl<S: Sys> Outbox<S> {
+    pub(crate) fn new(sys: S) -> Rc<Self> {
+        Rc::new(Self { sys, queues: RefCell::default(), emptied: Signal::default() })
+    }
+
+    /// Posts a message behind all earlier ones for that shard.
+    pub(crate) fn post(self: &Rc<Self>, to: ShardId, mail: S::Mail) {
+        if let Some(queue) = self.queues.borrow_mut().get_mut(&to) {
+            return queue.push_back(mail);
+        }
+        if let Err(mail) = self.sys.post(to, mail) {
+            self.queues.borrow_mut().insert(to, VecDeque::from([mail]));
+            self.sys.spawn("outbox", Rc::clone(self).drain(to));
+        }
+    }
+
+    async fn drain(self: Rc<Self>, to: ShardId) {
+        loop {
+            self.sys.room_freed(to).await;
+            let mut queues = self.queues.borrow_mut();
+            let Some(queue) = queues.get_mut(&to) else { return };
+            if let Some(mail) = std::iter::from_fn(|| queue.pop_front()).find_map(|mail| self.sys.post(to, mail).err())
+            {
+                queue.push_front(mail);
+            } else {
+                queues.remove(&to);
+                drop(queues);
+                return self.emptied.raise();
+            }
+        }
+    }
+
+    /// Waits until every message for a shard is in its ring.
+    pub(crate) async fn flushed(&self, to: ShardId) {
+        while self.queues.borrow().contains_key(&to) {
+            self.emptied.next().await;
+        }
+    }
+
+    /// Whether a message to any shard would go into its ring at once.
+    pub(crate) fn has_room(&self) -> bool {
+        self.blocked().is_none()
+    }
+
+    /// Waits until that is so.
+    pub(crate) async fn room(&self) {
+        while let Some(to) = self.blocked() {
+            self.flushed(to).await;
+            self.sys.room_freed(to).await;
+        }
+    }
+
+    fn blocked(&self) -> Option<ShardId> {
+        self.queues.borrow().keys().next().copied().or_else(|| self.sys.full_ring())
+    }
+}
