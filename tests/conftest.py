@@ -19,7 +19,7 @@ from harness.paths import WORK
 from harness.secured import SECURED, WAYS
 from harness.toolbox import Toolbox
 
-CORELANE_KINDS = [kind for kind in KINDS if kind.startswith("corelane")]
+CORELANE_KINDS = ["corelane-1", "corelane-2"]
 
 
 def pytest_addoption(parser):
@@ -72,6 +72,8 @@ def pytest_generate_tests(metafunc):
         # Whole stories of clients are told on core-direct listeners as well.
         if getattr(metafunc.module, "CORE_DIRECT", False) and metafunc.config.option.full:
             kinds = [*kinds, "direct-2"]
+        if metafunc.definition.get_closest_marker("many_shards") and not metafunc.config.option.broker:
+            kinds = [*kinds, "corelane-16"]
         metafunc.parametrize("broker_kind", kinds, scope="session")
     if "client" in metafunc.fixturenames:
         metafunc.parametrize("client", CLIENTS, indirect=True, scope="session")

@@ -109,6 +109,7 @@ def test_idempotent_producer(client, broker, topic, codec):
     check(client, expected, client, broker, topic)
 
 
+@pytest.mark.many_shards
 def test_read_from_an_offset(client, broker, clients, topic):
     """Also in the middle of a batch: the broker answers with the whole batch and the client skips."""
     create_topic(broker, topic)
@@ -118,6 +119,7 @@ def test_read_from_an_offset(client, broker, clients, topic):
         assert_same(expected[0][start:], client.consume(broker.address, topic, 0, start=start))
 
 
+@pytest.mark.many_shards
 def test_read_committed(client, broker, clients, topic):
     """Nothing here is in a transaction, so everything is committed."""
     create_topic(broker, topic)

@@ -194,6 +194,7 @@ def test_commit_abort_commit(stage):
     stage.check(stage.client)
 
 
+@pytest.mark.many_shards
 def test_transactions_of_others_are_read(client, broker, clients, topic):
     stage = Stage(broker, clients, clients[WRITER], topic)
     stage.write_plain(2)

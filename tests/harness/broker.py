@@ -165,7 +165,9 @@ class Corelane(Broker):
         }
         overrides = [part for name, value in settings.items() for part in ("--override", f"{name}={value}")]
         cores = sorted(os.sched_getaffinity(0))[: self.shards]
-        return [str(self.binary), "start", "--cores", ",".join(map(str, cores)), *overrides]
+        # Older releases, which some tests start, lack the flag.
+        shards = ["--shards", str(self.shards)] if self.shards > len(cores) else []
+        return [str(self.binary), "start", "--cores", ",".join(map(str, cores)), *shards, *overrides]
 
 
 # How much longer an unoptimised program may take where a test measures. What users get is measured with --full.
@@ -234,6 +236,7 @@ class OldKafka(ApacheKafka):
 KINDS = {
     "corelane-1": lambda directory, settings=None: Corelane(directory, 1, settings),
     "corelane-2": lambda directory, settings=None: Corelane(directory, 2, settings),
+    "corelane-16": lambda directory, settings=None: Corelane(directory, 16, settings),
     "direct-2": lambda directory, settings=None: CoreDirect(directory, settings),
     "kafka": lambda directory, settings=None: ApacheKafka(directory, settings),
     "kafka-3.9": lambda directory, settings=None: OldKafka(directory, settings),

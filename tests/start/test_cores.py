@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from harness.told import told_by
+
 
 def cores_of_shards(pid: int) -> set[str]:
     """The cores that the threads of the shards may run on."""
@@ -32,3 +34,9 @@ def test_cores_that_the_process_may_not_use(brokers):
         with pytest.raises(AssertionError, match="ended with status 1") as refused:
             broker.start()
         assert f"--cores {said}, and this process may use {last} only" in str(refused.value)
+
+
+def test_more_shards_than_cores_take_the_cores_in_turn(brokers):
+    broker = brokers.create("corelane-16").start()
+    assert len([line for line in told_by(broker, 1, shards=16) if "moved_away" in line]) == 16
+    assert cores_of_shards(broker.process.pid) == {str(core) for core in sorted(os.sched_getaffinity(0))[:16]}

@@ -29,18 +29,7 @@ QUIET_SECONDS_MAX = 3
 STEADY_COMPILERS = "-XX:-UseDynamicNumberOfCompilerThreads"
 os.environ["KAFKA_JAVA_OPTIONS"] = f"{os.environ.get('KAFKA_JAVA_OPTIONS', '')} {STEADY_COMPILERS}"
 
-
-class ManyShards(Corelane):
-    """Corelane with any number of shards. They take the cores in turn."""
-
-    def command(self) -> list[str]:
-        command: list[str] = super().command()
-        at = command.index("--cores")
-        command[at : at + 2] = ["--shards", str(self.shards)]
-        return command
-
-
-KINDS.update({f"corelane-{n}": lambda directory, _, n=n: ManyShards(directory, n) for n in (32, 64, 128)})
+KINDS.update({f"corelane-{n}": lambda directory, _, n=n: Corelane(directory, n) for n in (32, 64, 128)})
 
 
 @dataclass

@@ -23,7 +23,7 @@ use corelane_server::node::settings::{ClusterAccess, Settings};
 use corelane_server::sys::Sys;
 use corelane_server::tls::TlsListeners;
 use corelane_simulation::client::Link;
-use corelane_simulation::machine::{Ended, Simulation};
+use corelane_simulation::machine::{Ended, Machine, Simulation};
 use corelane_simulation::network::{End, Network};
 
 /// Virtual time that a story may take.
@@ -87,7 +87,7 @@ fn run<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, settings: Setti
             assert!(!leads || ended.is_ok(), "the node ended: {ended:?}");
         }
     });
-    let story = story(Clients { network: simulation.network.clone(), address: ADDRESS });
+    let story = story(Clients { network: simulation.network.clone(), address: ADDRESS, machine });
     let told = simulation.run(LIMIT_MS, async move {
         story.await;
         stopping.set(true);
@@ -123,9 +123,16 @@ fn settings(configured: &[(&str, &str)]) -> Settings {
 pub struct Clients {
     network: Network,
     address: SocketAddr,
+    machine: Machine,
 }
 
 impl Clients {
+    /// Messages that the broker's shards have posted to each other so far.
+    #[must_use]
+    pub fn mail_count(&self) -> usize {
+        self.machine.mail_count()
+    }
+
     /// A client that keeps to the protocol.
     pub async fn honest(&self) -> Link {
         Link::connect(&self.network, self.address).await

@@ -61,6 +61,8 @@ impl Simulation {
             random: RefCell::new(Random::new(self.seed, name)),
             processes: RefCell::default(),
             boots: Cell::new(0),
+            mail_count: Cell::new(0),
+            stalls_mail: Cell::new(false),
             name: name.into(),
             address: IpAddr::V4(Ipv4Addr::new(10, 0, 0, number)),
         }));
@@ -105,6 +107,9 @@ pub(crate) struct MachineInner {
     pub(crate) random: RefCell<Random>,
     processes: RefCell<Vec<Process>>,
     boots: Cell<u64>,
+    /// Messages that its shards have posted.
+    pub(crate) mail_count: Cell<usize>,
+    pub(crate) stalls_mail: Cell<bool>,
     name: String,
     pub(crate) address: IpAddr,
 }
@@ -163,6 +168,17 @@ impl Machine {
             });
         }
         process
+    }
+
+    /// Messages that its shards have posted to each other so far.
+    #[must_use]
+    pub fn mail_count(&self) -> usize {
+        self.0.mail_count.get()
+    }
+
+    /// Has some messages between its shards take longer than a round trip to a client.
+    pub fn stall_mail(&self) {
+        self.0.stalls_mail.set(true);
     }
 
     /// Its name in the trace.

@@ -158,12 +158,19 @@ pub fn transactional_life(seed: u64) -> Case {
     case
 }
 
+/// A number of shards: mostly a few, because each takes time, and up to 16.
+pub fn draw_shards(random: &mut Random) -> u16 {
+    let bits = random.bits();
+    let most = if bits.is_multiple_of(4) { 16 } else { 3 };
+    u16::try_from(1 + bits / 4 % most).expect("is small")
+}
+
 /// Transactions of either kind of client, with kills wherever they fall; all of it is drawn.
 #[must_use]
 pub fn long_transactional_life(seed: u64) -> Case {
     let mut random = Random::new(seed, "plan of transactions");
     let mut case = transactional_life(seed);
-    case.shards = u16::try_from(random.between(1, 3)).expect("is small");
+    case.shards = draw_shards(&mut random);
     case.plan.transactions_are_new = random.chance(500);
     case.plan.transactions = i64::try_from(random.between(3, 20)).expect("is small");
     if random.chance(300) {
@@ -191,7 +198,7 @@ pub fn life_of_members(seed: u64) -> Case {
 pub fn long_life_of_members(seed: u64) -> Case {
     let mut random = Random::new(seed, "plan of members");
     let mut case = life_of_members(seed);
-    case.shards = u16::try_from(random.between(1, 3)).expect("is small");
+    case.shards = draw_shards(&mut random);
     case.plan.members = random.index(5) + 1;
     if random.chance(500) {
         case.settings.push(("group.consumer.assignment.interval.ms", "0"));
@@ -210,7 +217,7 @@ pub fn long_life(seed: u64) -> Case {
     let mut random = Random::new(seed, "plan");
     let mut case = short_life(seed);
     case.limit_ms = LONG_LIMIT_MS;
-    case.shards = u16::try_from(random.between(1, 3)).expect("is small");
+    case.shards = draw_shards(&mut random);
     let plan = &mut case.plan;
     let segment_ms = LONG_SEGMENTS_MS[random.index(LONG_SEGMENTS_MS.len())];
     plan.topics =

@@ -29,6 +29,7 @@ const WALL_START_MS: i64 = 1_750_000_000_000;
 const DISK_BYTES: u64 = 1 << 40;
 const BREATHE_NS: u64 = 500;
 const MAIL_NS: u64 = 5_000;
+const STALLED_MAIL_NS: u64 = 3_000_000;
 const WORK_NS: u64 = 100_000;
 const HELPER_NS: u64 = 30_000;
 const COLD_READ_NS: u64 = 200_000;
@@ -38,6 +39,8 @@ const SYNC_NS: u64 = 500_000;
 const COLD_READS_PER_MILLE: u64 = 200;
 /// Writes out of a thousand that meet a stalled device.
 const STALLED_WRITES_PER_MILLE: u64 = 50;
+/// Messages out of a thousand that are late, on a machine that stalls its mail.
+const STALLED_MAIL_PER_MILLE: u64 = 200;
 /// Most that one send_file reads from the file at a time, as a kernel does, between which the file may change.
 const SEND_FILE_PIECE_BYTES: usize = 64 * 1024;
 
@@ -236,8 +239,10 @@ impl Sys for SimulatedSys {
         if !self.process.0.alive.get() {
             return Ok(());
         }
-        let due = Monotonic(self.now().0 + self.latency_ns(MAIL_NS));
+        let is_stalled = self.machine().stalls_mail.get() && self.chance(STALLED_MAIL_PER_MILLE);
+        let due = Monotonic(self.now().0 + self.latency_ns(if is_stalled { STALLED_MAIL_NS } else { MAIL_NS }));
         let due = self.process.0.mailboxes.borrow_mut().post(self.shard, to, due, mail)?;
+        self.machine().mail_count.set(self.machine().mail_count.get() + 1);
         let receiving = self.clone();
         self.machine().executor.after(self.process.group(to), due.since_ns(self.now()), move || {
             receiving.process.0.mailboxes.borrow_mut().wake(to);

@@ -22,5 +22,6 @@ mod provoked;
 mod released_directory;
 mod scenarios;
 mod seeds;
+mod subscriptions;
 mod toy_broker;
 mod transactions;

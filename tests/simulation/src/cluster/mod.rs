@@ -152,7 +152,7 @@ impl ClusterCase {
         let mut random = Random::new(seed, "plan of the cluster");
         let mut case = Self::quiet(seed, software);
         case.controllers = random.index(3) + 1;
-        case.shards = u16::try_from(random.between(1, 2)).expect("is small");
+        case.shards = crate::plans::draw_shards(&mut random);
         for _ in 0..random.between(3, 10) {
             // Many faults come together, others find a cluster that has recovered.
             let wait_ms = if random.chance(500) { random.below(3000) } else { random.between(10_000, 60_000) };
