@@ -1,6 +1,5 @@
 //! A leader does not hear of each fetch of a follower whose partition is idle.
 
-use corelane_core::protocol::ApiKey;
 use corelane_simulation::cluster::Script;
 use corelane_simulation::cluster::faults::Fault;
 use corelane_simulation::promises::Partition;
@@ -10,22 +9,20 @@ use super::withstands;
 const ORDERS: Partition = ("orders", 0);
 const LAG_MS: u64 = 5_000;
 
-/// The followers get the first record after the pause late, but well within the time that they may lag.
+/// A follower gets the first record after the idle time late, but well within the time that it may lag.
 #[test]
-fn a_follower_was_caught_up_during_a_long_pause() {
+fn a_follower_was_caught_up_while_its_partition_was_idle() {
     withstands(&[("replica.lag.time.max.ms", "5000")], async |cluster: Script| {
         cluster.create(ORDERS.0, &[&[0, 1, 2]], &[]).await;
         cluster.settle().await;
         cluster.fill(ORDERS, 3, 0).await;
         cluster.executor().sleep_ms(3 * LAG_MS).await;
-        cluster.delay_answers(0, ApiKey::Fetch, 1_500);
+        cluster.strike(Fault::Pause { broker: 2, ms: 1_500 });
         assert!(cluster.produce(ORDERS, 1, 0).await.is_none());
         for _ in 0..LAG_MS / 50 {
             cluster.executor().sleep_ms(50).await;
             assert_eq!(cluster.in_sync(ORDERS), [0, 1, 2]);
         }
-        assert!(cluster.late_answers() > 0);
-        cluster.heal();
     });
 }
 
