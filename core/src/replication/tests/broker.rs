@@ -10,7 +10,7 @@ use super::super::{
 use super::controller::View;
 use super::memory_log::MemoryLog;
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, Timestamp, Uuid};
-use crate::fetch_session::{Outcome, SessionCache, SessionRequest, Wanted};
+use crate::fetch_session::{Finished, Outcome, SessionCache, SessionRequest, Wanted};
 use crate::metadata::BrokerEpoch;
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData};
@@ -243,6 +243,7 @@ impl Broker {
             id: request.session_id,
             epoch: request.session_epoch,
             by_id: true,
+            is_of_follower: true,
             wanted: asked.map(|wanted| (PARTITION, wanted)).collect(),
             forgotten: request.forgotten_topics_data.iter().map(|_| PARTITION).collect(),
         };
@@ -251,7 +252,8 @@ impl Broker {
             Err(code) => return FetchResponse { error_code: code, ..Default::default() },
         };
         let follower = (NodeId(request.replica_state.replica_id), BrokerEpoch(request.replica_state.replica_epoch));
-        let read = fetch.wanted.iter().map(|(_, wanted)| self.read(wanted, follower, random, now));
+        let wanted = if fetch.is_full() { fetch.wanted.clone() } else { self.sessions.partitions(&fetch) };
+        let read = wanted.iter().map(|(_, wanted)| self.read(wanted, follower, random, now));
         let read: Vec<PartitionData> = read.collect();
         let outcome = |data: &PartitionData| Outcome {
             high_watermark: data.high_watermark,
@@ -259,9 +261,9 @@ impl Broker {
             has_records: data.records.as_ref().is_some_and(|records| !records.is_empty()),
             must_tell: !data.error_code.is_none() || data.diverging_epoch.epoch >= LeaderEpoch(0),
         };
-        let told: Vec<_> = read.iter().map(|data| (PARTITION, outcome(data))).collect();
+        let told = read.iter().map(|data| (&PARTITION, outcome(data)));
         let random_id = i32::try_from(random.below(1_000_000)).unwrap();
-        let (session_id, mentioned) = self.sessions.finish(&fetch, &told, now, random_id);
+        let Finished { id: session_id, mentioned, .. } = self.sessions.finish(&fetch, told, now, random_id);
         let partitions = read.into_iter().zip(mentioned).filter(|(_, mentioned)| *mentioned).map(|(data, _)| data);
         let topic = FetchableTopicResponse {
             topic_id: PARTITION.topic,
