@@ -60,7 +60,15 @@ impl<S: ShardSys> Shard<S> {
 
     /// Takes note of what a follower says by its fetch, once the log was read for it. True if the follower is in sync, so that
     /// the same fetch would change nothing but its time.
-    pub(crate) fn followed(&self, key: PartitionKey, fetch: FollowerFetch, result: &mut ReadResult<S::File>) -> bool {
+    ///
+    /// Only a fetch that `is_fresh` brings a follower into the ISR. It may have been taken out while an older one waited.
+    pub(crate) fn followed(
+        &self,
+        key: PartitionKey,
+        fetch: FollowerFetch,
+        is_fresh: bool,
+        result: &mut ReadResult<S::File>,
+    ) -> bool {
         if result.error != ErrorCode::NONE || result.diverging.is_some() {
             return false;
         }
@@ -71,7 +79,7 @@ impl<S: ShardSys> Shard<S> {
             let Some(replicas) = all.get_mut(&key) else { return false };
             let is_setback = replicas.is_setback(fetch);
             let noted = replicas.fetched(fetch, log_end, &catalog.image, self.sys.now());
-            let change = replicas.expand(fetch.replica, &catalog.image);
+            let change = if is_fresh { replicas.expand(fetch.replica, &catalog.image) } else { None };
             self.leading.count(|changes| changes.expands += u64::from(change.is_some()));
             self.leading.ask_for(key, change);
             (noted.map(|()| replicas.isr().contains(&fetch.replica)), is_setback && noted.is_ok())

@@ -39,7 +39,7 @@ impl Feed {
 
 impl<S: ShardSys> Shard<S> {
     /// Changes the feed of a subscription of shard `from`, or opens it.
-    pub(crate) fn subscribe(self: &Rc<Self>, from: ShardId, Subscribe { id, board, changes }: Subscribe) {
+    pub(crate) fn subscribe(self: &Rc<Self>, from: ShardId, Subscribe { id, board, changes, is_fresh }: Subscribe) {
         let open = || Rc::new(Feed::new((from, id), board));
         let feed = Rc::clone(self.feeds.all.borrow_mut().entry((from, id)).or_insert_with(open));
         let mut has_read = false;
@@ -49,8 +49,14 @@ impl<S: ShardSys> Shard<S> {
                 Change::Read(RowId { row, stamp }, partition, wanted) => {
                     has_read = true;
                     feed.due.borrow_mut().push(row);
-                    let entry =
-                        FeedEntry { stamp, partition, wanted, state: EntryState::Asked, seen: None, notices: (0, 0) };
+                    let entry = FeedEntry {
+                        stamp,
+                        partition,
+                        wanted,
+                        state: EntryState::Asked(is_fresh),
+                        seen: None,
+                        notices: (0, 0),
+                    };
                     (row, feed.entries.borrow_mut().insert(row, entry))
                 }
             };
@@ -151,7 +157,7 @@ impl<S: ShardSys> Shard<S> {
             let request = feed.board.requests();
             let notices = if entry.notices.0 == request { entry.notices.1 } else { 0 };
             let (found, is_stale) = match entry.state {
-                EntryState::Asked => {
+                EntryState::Asked(_) => {
                     let (found, is_stale) = self.read_entry(&feed.board.reader, &entry).await;
                     (Some(found), is_stale)
                 }
@@ -214,8 +220,8 @@ impl<S: ShardSys> Shard<S> {
         });
         let mut lasts = !item.is_held_back;
         // Only a follower's own request says how far it is.
-        if let (Some(fetch), EntryState::Asked) = (follower, entry.state) {
-            lasts &= self.followed(partition, fetch, &mut result);
+        if let (Some(fetch), EntryState::Asked(is_fresh)) = (follower, entry.state) {
+            lasts &= self.followed(partition, fetch, is_fresh, &mut result);
         }
         if let Some(rack) = &reader.rack {
             lasts &= !self.redirect_to_rack(&item, rack, &mut result);

@@ -91,6 +91,8 @@ pub struct Subscribe {
     pub(crate) id: SubscriptionId,
     pub(crate) board: Arc<Board>,
     pub(crate) changes: Vec<Change>,
+    /// The request has just come, and has not waited yet.
+    pub(crate) is_fresh: bool,
 }
 
 /// The news of a feed. Those of one feed arrive in order.

@@ -69,13 +69,14 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         let Self { shard, peer, subscription } = self;
         self.await_announced().await;
         self.collect_here().await;
+        let mut is_fresh = true;
         loop {
             let routing = shard.subscriptions.routing.get();
             let again = std::mem::take(&mut routes_all) | (subscription.routing.replace(routing) != routing);
             if again || subscription.table.borrow().needs_route() {
                 subscription.table.borrow_mut().route(&router(), again);
             }
-            self.ask_owners().await;
+            self.ask_owners(std::mem::take(&mut is_fresh)).await;
             let may_wait = shard.sys.now() < deadline && !shard.stopping.get() && !peer.has_ended();
             if !may_wait || subscription.table.borrow().is_enough(bytes_min) {
                 return;
@@ -104,7 +105,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
     }
 
     /// Sends the owners what has changed, and waits for the results that the table lacks.
-    async fn ask_owners(&self) {
+    async fn ask_owners(&self, is_fresh: bool) {
         let Self { shard, subscription, .. } = self;
         let changes = subscription.table.borrow_mut().take_changes();
         let mut is_asked_here = false;
@@ -112,7 +113,8 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             let has_read = changes.iter().any(|change| matches!(change, Change::Read(..)));
             subscription.unanswered.set(subscription.unanswered.get() + usize::from(has_read));
             subscription.feeds.borrow_mut().insert(owner);
-            let subscribe = Subscribe { id: subscription.id, board: Arc::clone(&subscription.board), changes };
+            let subscribe =
+                Subscribe { id: subscription.id, board: Arc::clone(&subscription.board), changes, is_fresh };
             if owner == shard.sys.shard() {
                 shard.subscribe(owner, subscribe);
                 is_asked_here = true;
