@@ -177,10 +177,11 @@ class CorelaneBroker(ClusterBroker):
         self.shards = 1 + node_id % 2
         self.kind = f"corelane-{self.shards}"
         self.cores = sorted(os.sched_getaffinity(0))[: self.shards]
+        self.start_options: list[str] = []
 
     def format_directory(self, arguments: list[str], toolbox: Toolbox) -> None:
         subprocess.run([*self.before, self.binary, *arguments], check=True, stdout=subprocess.DEVNULL)
 
     def command(self) -> list[str]:
         cores = ",".join(map(str, self.cores))
-        return [str(self.binary), "start", "--config", str(self.properties_path), "--cores", cores]
+        return [str(self.binary), "start", "--config", str(self.properties_path), "--cores", cores, *self.start_options]
