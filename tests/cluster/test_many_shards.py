@@ -1,5 +1,7 @@
 """Do brokers with many shards, and not the same number of them, replicate many partitions through a kill?"""
 
+from functools import partial
+
 import pytest
 
 from harness.batch import small
@@ -26,7 +28,8 @@ def wide_cluster(cluster_toolbox, tmp_path):
 def produce_to_each(cluster, *leaders):
     for index in PARTITIONS:
         with Session(cluster.await_leader(TOPIC, *leaders, index=index).address) as session:
-            until("the record is acknowledged", lambda index=index: session.produce(TOPIC, small(b"value"), partition=index).error == 0)
+            produce = partial(session.produce, TOPIC, small(b"value"), partition=index)
+            until("the record is acknowledged", lambda produce=produce: produce().error == 0)
 
 
 def test_all_replicas_end_up_equal(wide_cluster):
