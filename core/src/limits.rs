@@ -64,10 +64,15 @@ pub const COORDINATOR_ANSWER_MS_MAX: u64 = 5_000;
 /// Milliseconds after which the answer of another broker to a coordinator is no longer waited for.
 pub const PEER_ANSWER_MS_MAX: u64 = 10_000;
 
-/// Milliseconds for which WriteTxnMarkers waits for replicas. The coordinator must still be listening then, to learn which of
-/// its markers were written.
+/// Milliseconds for which WriteTxnMarkers waits for replicas.
 pub const MARKER_WAIT_MS_MAX: u64 = 8_000;
 const _: () = assert!(MARKER_WAIT_MS_MAX < PEER_ANSWER_MS_MAX && COORDINATOR_ANSWER_MS_MAX < PEER_ANSWER_MS_MAX);
+
+/// The same if a coordinator has sent it. The other markers of the request wait that long for a slow partition.
+pub const COORDINATOR_MARKER_WAIT_MS: u64 = 200;
+
+/// Milliseconds for which the result of a marker that took longer is kept for the coordinator's next request.
+pub const LATE_MARKER_KEPT_MS: u64 = 10_000;
 
 /// Connections of a shard to one broker for markers, and as many for verifications. Each has one request in flight.
 pub const PEER_CONNECTIONS_MAX: usize = 32;
@@ -271,6 +276,9 @@ pub const CLIENT_FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Time for which our own client goes on asking for a topic that the cluster says is not there.
 pub const UNKNOWN_TOPIC_MS_MAX: u64 = 10_000;
 
+/// Time after which our own consumer says that it cannot read a partition, and still tries.
+pub const UNAVAILABLE_PARTITION_MS: u64 = 5_000;
+
 /// Bytes that the large requests of all shards together hold in memory while they are received and served, unless
 /// `queued.max.request.bytes` says otherwise. One request may go beyond it.
 pub const REQUEST_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -414,6 +422,9 @@ pub const CLEANER_PIECE_BYTES: usize = 1024 * 1024;
 
 /// Logs that a shard opens or closes at the same time, each with some files of its own.
 pub const LOGS_AT_ONCE_MAX: usize = 64;
+
+/// Milliseconds for which new metadata wait for one log that changes its role or is deleted. It then goes on by itself.
+pub const SLOW_LOG_WAIT_MS_MAX: u64 = 2_000;
 
 /// Time between two writes of the checkpoint files.
 pub const CHECKPOINT_INTERVAL_MS: u64 = 60_000;

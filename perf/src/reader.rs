@@ -1,11 +1,12 @@
 //! Reading as a member of a group: what the member is given, a consumer fetches.
 
 use std::fmt;
+use std::sync::Arc;
 
-use corelane_core::base::{Monotonic, Offset};
+use corelane_core::base::{Monotonic, Offset, PartitionIndex};
 use corelane_core::client::{
-    Consumer, ConsumerError, ConsumerOptions, FetchedBatch, GroupMember, MemberError, MemberEvent, MemberOptions,
-    StartOffset,
+    Consumer, ConsumerError, ConsumerOptions, ErrorCode, FetchedBatch, GroupMember, MemberError, MemberEvent,
+    MemberOptions, StartOffset,
 };
 
 use crate::driver::Driver;
@@ -124,6 +125,11 @@ impl GroupReader {
             return Err(ReadError::Partition(topic.to_string(), partition.0, error));
         }
         Ok(self.consumer.poll_batch())
+    }
+
+    /// See [`Consumer::poll_unavailable`].
+    pub fn poll_unavailable(&mut self) -> Option<(Arc<str>, PartitionIndex, ErrorCode)> {
+        self.consumer.poll_unavailable()
     }
 
     /// Everything of a batch below `next` was read and may be committed.

@@ -14,7 +14,7 @@ use super::fetch_session::{FetchSession, PartitionKey, Wanted};
 use super::fetched::{ConsumerError, ConsumerOptions, FetchedBatch, IsolationLevel, StartOffset};
 use super::request::{RequestError, RequestId, Target};
 use crate::base::{Monotonic, NodeId, Offset, PartitionIndex};
-use crate::limits::UNKNOWN_TOPIC_MS_MAX;
+use crate::limits::{UNAVAILABLE_PARTITION_MS, UNKNOWN_TOPIC_MS_MAX};
 use crate::protocol::messages::fetch_response::PartitionData;
 use crate::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use crate::protocol::messages::{FetchRequest, ListOffsetsRequest};
@@ -57,6 +57,8 @@ struct PartitionState {
     /// Since when the cluster says that there is no such topic. That passes while a topic is being made, and does not once
     /// it was deleted.
     unknown_since: Option<Monotonic>,
+    /// When it is reported as unavailable, unless it can be read before. `MAX` once that is done.
+    reported_at: Option<Monotonic>,
 }
 
 #[derive(Debug)]
@@ -79,6 +81,8 @@ pub struct Consumer {
     metadata_changes: u64,
     fetched: VecDeque<FetchedBatch>,
     errors: VecDeque<(Arc<str>, PartitionIndex, ConsumerError)>,
+    /// Partitions that have been unavailable for a while, until that is taken.
+    unavailable: BTreeMap<PartitionKey, ErrorCode>,
 }
 
 impl Consumer {
@@ -95,6 +99,7 @@ impl Consumer {
             metadata_changes: 0,
             fetched: VecDeque::new(),
             errors: VecDeque::new(),
+            unavailable: BTreeMap::new(),
         }
     }
 
@@ -112,6 +117,7 @@ impl Consumer {
             pending: 0,
             not_before: Monotonic::default(),
             unknown_since: None,
+            reported_at: None,
         };
         let key = (Arc::from(topic), partition);
         self.remove(&key);
@@ -139,7 +145,7 @@ impl Consumer {
             session.set(key, None);
         }
         // If it comes back, a session that still has it would not say where it ends.
-        self.sessions.values_mut().for_each(FetchSession::begin_anew);
+        self.sessions.values_mut().for_each(|session| session.requester.begin_anew());
         true
     }
 
@@ -182,6 +188,20 @@ impl Consumer {
     /// Takes the next partition that had to be given up.
     pub fn poll_error(&mut self) -> Option<(Arc<str>, PartitionIndex, ConsumerError)> {
         self.errors.pop_front()
+    }
+
+    /// Takes the next partition that has had no leader, or a retriable error, for [`UNAVAILABLE_PARTITION_MS`]. The consumer goes
+    /// on trying.
+    pub fn poll_unavailable(&mut self) -> Option<(Arc<str>, PartitionIndex, ErrorCode)> {
+        self.unavailable.pop_first().map(|((topic, index), code)| (topic, index, code))
+    }
+
+    fn note_unavailable(&mut self, now: Monotonic, key: &PartitionKey, code: ErrorCode) {
+        let Some(state) = self.partitions.get_mut(key) else { return };
+        if *state.reported_at.get_or_insert(now.plus_ms(UNAVAILABLE_PARTITION_MS)) <= now {
+            state.reported_at = Some(Monotonic(u64::MAX));
+            self.unavailable.insert(key.clone(), code);
+        }
     }
 
     /// When [`advance`](Self::advance) is to be called if no answer comes before.
@@ -246,7 +266,10 @@ impl Consumer {
                 Some((Some(leader), leader_epoch)) => {
                     return Some((leader, Wanted { topic_id: topic.id, leader_epoch, offset: Offset(0) }));
                 }
-                Some((None, _)) => None,
+                Some((None, _)) => {
+                    self.note_unavailable(now, key, ErrorCode::LEADER_NOT_AVAILABLE);
+                    None
+                }
             },
             Some(Err(_)) | None => None,
         };
@@ -397,12 +420,15 @@ impl Consumer {
             Ok(response) if response.error_code.is_none() => response,
             failed => return self.handle_failed_fetch(now, client, node, failed.map(|response| response.error_code)),
         };
-        session.answered(response.session_id);
+        session.requester.answered(response.session_id);
         let mut news = Vec::new();
         for topic in response.responses {
             let Some(name) = session.name_of(&topic) else { continue };
             let parts = topic.partitions.into_iter().map(|part| ((Arc::clone(&name), part.partition_index), part));
             news.extend(parts.filter(|(key, _)| session.takes(key)));
+        }
+        if let Some((key, _)) = news.iter().rfind(|(_, part)| part.records.as_ref().is_some_and(|it| !it.is_empty())) {
+            session.last_served = Some(key.clone());
         }
         for (key, part) in news {
             self.handle_partition(now, client, &key, part);
@@ -419,9 +445,9 @@ impl Consumer {
         failure: Result<ErrorCode, RequestError>,
     ) {
         let session = self.sessions.entry(node).or_default();
-        session.begin_anew();
+        session.requester.begin_anew();
         // The broker may evict a session at any time.
-        if !session.is_opening() && failure.as_ref().is_ok_and(|code| SESSION_ERRORS.contains(code)) {
+        if !session.requester.is_opening() && failure.as_ref().is_ok_and(|code| SESSION_ERRORS.contains(code)) {
             return;
         }
         let is_here = |key: &&PartitionKey| self.partitions.get(*key).is_some_and(|state| state.node == Some(node));
@@ -440,7 +466,7 @@ impl Consumer {
         if code != ErrorCode::NONE {
             return self.handle_error(now, client, key, code);
         }
-        state.unknown_since = None;
+        (state.unknown_since, state.reported_at) = (None, None);
         state.end = Some(match self.options.isolation {
             IsolationLevel::ReadUncommitted => part.high_watermark,
             IsolationLevel::ReadCommitted => part.last_stable_offset,
@@ -505,6 +531,7 @@ impl Consumer {
             Some(reset) if code == ErrorCode::OFFSET_OUT_OF_RANGE => state.position = Position::Start(reset),
             _ if code.is_retriable() && code != ErrorCode::OFFSET_OUT_OF_RANGE => {
                 state.not_before = now.plus_ms(client.config().retry_backoff_ms);
+                self.note_unavailable(now, key, code);
             }
             _ => self.give_up(key, ConsumerError::Refused(code)),
         }

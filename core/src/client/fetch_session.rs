@@ -5,13 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::base::{LeaderEpoch, Offset, PartitionIndex, TopicId, Uuid};
+use crate::fetch_session::requester::Requester;
 use crate::protocol::KafkaString;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use crate::protocol::messages::fetch_response::FetchableTopicResponse;
-
-/// Epoch of a request that opens a session.
-const OPENING: i32 = 0;
 
 pub(super) type PartitionKey = (Arc<str>, PartitionIndex);
 
@@ -27,12 +25,7 @@ pub(super) struct Wanted {
 /// The partitions that are fetched from one broker.
 #[derive(Debug, Default)]
 pub(super) struct FetchSession {
-    /// 0 is none.
-    id: i32,
-    /// Epoch of the request that is in flight, or of the next one.
-    epoch: i32,
-    /// The next request opens another session.
-    is_over: bool,
+    pub(super) requester: Requester,
     pub(super) is_in_flight: bool,
     wanted: BTreeMap<PartitionKey, Wanted>,
     /// What the broker was asked for and not told to forget.
@@ -41,6 +34,8 @@ pub(super) struct FetchSession {
     changed: BTreeSet<PartitionKey>,
     /// The names of the topics in the session. It names them by id unless one has none.
     names: BTreeMap<TopicId, Arc<str>>,
+    /// The last partition that had records. A full request begins behind it, so that each gets its turn in a full response.
+    pub(super) last_served: Option<PartitionKey>,
 }
 
 impl FetchSession {
@@ -65,11 +60,6 @@ impl FetchSession {
         !self.names.contains_key(&Uuid::ZERO)
     }
 
-    /// Whether the request in flight has all partitions.
-    pub(super) fn is_opening(&self) -> bool {
-        self.epoch == OPENING
-    }
-
     /// The partitions of the request in flight, and of those before it in the session.
     pub(super) fn asked(&self) -> impl Iterator<Item = &PartitionKey> {
         self.asked.keys()
@@ -80,7 +70,9 @@ impl FetchSession {
     pub(super) fn takes(&mut self, key: &PartitionKey) -> bool {
         let place = |wanted: &Wanted| (wanted.topic_id, wanted.offset);
         let takes = self.asked.get(key).is_some_and(|asked| self.wanted.get(key).map(place) == Some(place(asked)));
-        self.is_over |= !takes;
+        if !takes {
+            self.requester.begin_anew();
+        }
         takes
     }
 
@@ -98,14 +90,18 @@ impl FetchSession {
                 id_of(&self.asked, key).is_some_and(|asked| asked != id) || id == Uuid::ZERO && self.is_by_id()
             })
         };
-        if self.is_over || self.is_opening() || self.changed.iter().any(needs_another) {
-            (self.epoch, self.is_over) = (OPENING, false);
+        if self.requester.is_next_full() || self.changed.iter().any(needs_another) {
+            self.requester.begin_anew();
             self.changed = self.wanted.keys().cloned().collect();
             self.asked.clear();
             self.names.clear();
         }
-        (request.session_id, request.session_epoch, self.is_in_flight) = (self.id, self.epoch, true);
-        for key in std::mem::take(&mut self.changed) {
+        self.requester.fill_in(request);
+        self.is_in_flight = true;
+        let mut changed: Vec<PartitionKey> = std::mem::take(&mut self.changed).into_iter().collect();
+        let served = changed.partition_point(|key| Some(key) <= self.last_served.as_ref());
+        changed.rotate_left(served);
+        for key in changed {
             match self.wanted.get(&key) {
                 Some(wanted) if self.asked.insert(key.clone(), *wanted) != Some(*wanted) => {
                     self.names.entry(wanted.topic_id).or_insert_with(|| Arc::clone(&key.0));
@@ -119,19 +115,6 @@ impl FetchSession {
                 }
             }
         }
-    }
-
-    /// The broker has answered a request, and named this session.
-    pub(super) fn answered(&mut self, session_id: i32) {
-        let continues = session_id != 0 && (self.is_opening() || session_id == self.id);
-        // Without a session, each request is a full one.
-        self.epoch = if continues { self.epoch.checked_add(1).unwrap_or(1) } else { OPENING };
-        self.id = session_id;
-    }
-
-    /// The next request opens a new session, and closes this one if the broker still has it.
-    pub(super) fn begin_anew(&mut self) {
-        self.is_over = true;
     }
 }
 
@@ -156,5 +139,22 @@ fn forget(topics: &mut Vec<ForgottenTopic>, (name, index): &PartitionKey, topic_
     match topics.last_mut().filter(|topic| topic.topic == **name && topic.topic_id == topic_id) {
         Some(topic) => topic.partitions.push(index.0),
         None => topics.push(ForgottenTopic { topic: KafkaString::copied(name), topic_id, partitions: vec![index.0] }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_request_begins_behind_the_partition_that_was_served_last() {
+        let key = |index| (Arc::from("t"), PartitionIndex(index));
+        let wanted = Wanted { topic_id: Uuid([1; 16]), leader_epoch: LeaderEpoch(0), offset: Offset(0) };
+        let mut session = FetchSession { last_served: Some(key(1)), ..FetchSession::default() };
+        (0..4).for_each(|index| session.set(&key(index), Some(wanted)));
+        let mut request = FetchRequest::default();
+        session.ask(&mut request, 1);
+        let asked = request.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition);
+        assert_eq!(asked.collect::<Vec<_>>(), [2, 3, 0, 1]);
     }
 }

@@ -182,7 +182,7 @@ impl Fetcher {
         }
         // A session tells a high watermark once. The step that was to take it over may have come too late for the old epoch.
         if self.session.wanted(partition).is_some() {
-            self.session.begin_anew();
+            self.session.requester.begin_anew();
         }
         self.enter(partition, Phase::Fetching);
         self.partitions.insert(
@@ -307,7 +307,7 @@ impl Fetcher {
                 ReplicaState { replica_id: settings.replica.0, replica_epoch: settings.broker_epoch.0 };
         }
         let mut changed: Vec<PartitionKey> = std::mem::take(&mut self.changed).into_iter().collect();
-        if self.session.is_next_full() {
+        if self.session.requester.is_next_full() {
             changed = self.partitions.keys().copied().collect();
             changed.sort_by_key(|key| self.partitions.get(key).map(|followed| followed.served));
         }
@@ -354,7 +354,7 @@ impl Fetcher {
     /// The caller has given up the connection and any request on it. The next request may leave at once, on a new one.
     pub fn disconnected(&mut self) {
         self.in_flight = None;
-        self.session.begin_anew();
+        self.session.requester.begin_anew();
         self.retry_at = None;
     }
 
@@ -364,12 +364,12 @@ impl Fetcher {
             return Vec::new();
         }
         self.in_flight = None;
-        let was_full = self.session.is_opening();
+        let was_full = self.session.requester.is_opening();
         let error = response.error_code;
         if !error.is_none() {
             match error {
-                ErrorCode::FETCH_SESSION_ID_NOT_FOUND => self.session.evicted(),
-                _ => self.session.begin_anew(),
+                ErrorCode::FETCH_SESSION_ID_NOT_FOUND => self.session.requester.evicted(),
+                _ => self.session.requester.begin_anew(),
             }
             // Only a session that is gone is cured by asking at once.
             let is_evicted =
@@ -379,7 +379,7 @@ impl Fetcher {
             }
             return Vec::new();
         }
-        self.session.answered(response.session_id);
+        self.session.requester.answered(response.session_id);
         self.responses = self.responses.saturating_add(1);
         let mut tasks = Vec::new();
         let mut answered: usize = 0;
@@ -394,7 +394,7 @@ impl Fetcher {
             }
         }
         if was_full && answered != self.session.len() {
-            self.session.begin_anew();
+            self.session.requester.begin_anew();
         }
         tasks
     }
@@ -416,7 +416,7 @@ impl Fetcher {
                     return Some(self.refused(key, ErrorCode::UNKNOWN_SERVER_ERROR, now));
                 }
                 // The high watermark in this answer does not count, and Kafka's leaders do not tell it again in the session.
-                self.session.begin_anew();
+                self.session.requester.begin_anew();
                 self.enter(key, Phase::Performing);
                 Some(FollowerStep::Truncate(diverging))
             }

@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 
 use super::PartitionKey;
 use crate::base::{LeaderEpoch, Offset};
+use crate::fetch_session::requester::Requester;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
-
-/// Epoch of a request that opens a session.
-const OPENING: i32 = 0;
 
 /// What a fetch asks of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,27 +30,12 @@ impl Wanted {
 /// The session of one connection.
 #[derive(Debug, Default)]
 pub(super) struct FollowerSession {
-    /// 0 is none.
-    id: i32,
-    /// Epoch of the request that is in flight, or of the next one.
-    epoch: i32,
-    /// The next request opens another session.
-    is_over: bool,
+    pub(super) requester: Requester,
     /// What the leader was asked for and not told to forget.
     wanted: BTreeMap<PartitionKey, Wanted>,
 }
 
 impl FollowerSession {
-    /// Whether the next request must have all partitions.
-    pub(super) fn is_next_full(&self) -> bool {
-        self.is_over || self.epoch == OPENING
-    }
-
-    /// Whether the request in flight has all partitions.
-    pub(super) fn is_opening(&self) -> bool {
-        self.epoch == OPENING
-    }
-
     pub(super) fn wanted(&self, partition: PartitionKey) -> Option<&Wanted> {
         self.wanted.get(&partition)
     }
@@ -69,13 +52,10 @@ impl FollowerSession {
         request: &mut FetchRequest,
         changed: impl Iterator<Item = (PartitionKey, Option<Wanted>)>,
     ) {
-        if self.is_next_full() {
+        if self.requester.is_next_full() {
             self.wanted.clear();
-            self.epoch = OPENING;
-            self.is_over = false;
         }
-        request.session_id = self.id;
-        request.session_epoch = self.epoch;
+        self.requester.fill_in(request);
         for (key, wanted) in changed {
             let Some(wanted) = wanted else {
                 if self.wanted.remove(&key).is_some() {
@@ -87,31 +67,6 @@ impl FollowerSession {
                 add(&mut request.topics, key, &wanted);
             }
         }
-    }
-
-    /// The leader has answered a request, and named this session.
-    pub(super) fn answered(&mut self, session_id: i32) {
-        if self.is_opening() {
-            self.id = session_id;
-            // Without a session, each request is a full one.
-            self.epoch = if session_id == 0 { OPENING } else { 1 };
-        } else if session_id == self.id {
-            self.epoch = self.epoch.checked_add(1).unwrap_or(1);
-        } else {
-            self.id = 0;
-            self.epoch = OPENING;
-        }
-    }
-
-    /// The next request opens a new session, and closes this one if the leader still has it.
-    pub(super) fn begin_anew(&mut self) {
-        self.is_over = true;
-    }
-
-    /// The leader does not know the session.
-    pub(super) fn evicted(&mut self) {
-        self.id = 0;
-        self.is_over = true;
     }
 }
 

@@ -8,7 +8,7 @@ use corelane_core::client::{ConsumerOptions, MemberOptions, StartOffset};
 use corelane_perf::driver::Driver;
 use corelane_perf::reader::{GroupReader, ReadError};
 
-use super::{Consume, OUTPUT_BYTES, interrupt};
+use super::{Consume, OUTPUT_BYTES, interrupt, note_unavailable};
 use crate::failure::Failure;
 
 /// Milliseconds for the last commit and the goodbye.
@@ -88,6 +88,7 @@ fn read_on(
         if (consume.exit && reader.is_at_end(now)) || gives_up.is_some_and(|at| at <= now) {
             return Ok(());
         }
+        std::iter::from_fn(|| reader.poll_unavailable()).for_each(note_unavailable);
         reader.wait(driver, gives_up);
     }
     Ok(())

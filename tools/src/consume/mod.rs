@@ -4,6 +4,7 @@ mod group;
 mod interrupt;
 
 use std::io::{BufWriter, Write};
+use std::sync::Arc;
 
 use clap::{ArgGroup, Args, ValueEnum};
 use corelane_core::base::{Offset, PartitionIndex, Timestamp};
@@ -243,6 +244,7 @@ impl Consume {
                 break;
             }
             consumer.advance(now, &mut driver.client);
+            std::iter::from_fn(|| consumer.poll_unavailable()).for_each(note_unavailable);
             let wake = [consumer.poll_timeout(now), gives_up].into_iter().flatten().min();
             driver.turn(wake);
         }
@@ -294,6 +296,10 @@ impl Consume {
         }
         consumer
     }
+}
+
+fn note_unavailable((topic, partition, code): (Arc<str>, PartitionIndex, ErrorCode)) {
+    note(format!("Waiting for topic {topic}, partition {partition}: {code}. The logs of its brokers name the cause."));
 }
 
 /// What the cluster knows of a topic, once it answers.
