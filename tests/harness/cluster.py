@@ -253,6 +253,13 @@ class Cluster:
         self.settle()
         return str(output)
 
+    def elect(self, topic: str, *replicas: int) -> None:
+        """Has the first of the replicas lead partition 0. Returns when all brokers have applied that."""
+        order = [{"name": topic, "partitions": [{"index": 0, "replicas": list(replicas)}]}]
+        assert self.change("AlterPartitionReassignments", 0, topics=order).topics[0].partitions[0].error == 0
+        answer = self.change("ElectLeaders", 2, election_type=0, topics=[{"name": topic, "partitions": [0]}])
+        assert answer.topics[0].partitions[0].error in (0, ELECTION_NOT_NEEDED), answer
+
     def elect_preferred_leaders(self) -> None:
         """Of all partitions. The answer lists those whose leader changed or could not."""
 

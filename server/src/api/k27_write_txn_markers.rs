@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use corelane_core::base::{ProducerEpoch, ProducerId};
-use corelane_core::limits::MARKER_WAIT_MS_MAX;
+use corelane_core::limits::{COORDINATOR_MARKER_WAIT_MS, MARKER_WAIT_MS_MAX};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::write_txn_markers_request::WritableTxnMarker;
 use corelane_core::protocol::messages::write_txn_markers_response::{
@@ -23,6 +23,9 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::MarkerItem;
 
+/// Both Apache Kafka and Corelane begin the client id of a coordinator so.
+const BROKER_CLIENT_ID_PREFIX: &str = "broker-";
+
 pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
     let asked: WriteTxnMarkersRequest = request.decode()?;
     let question = |key: Result<PartitionKey, ErrorCode>, marker: &WritableTxnMarker| {
@@ -38,8 +41,10 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let topics = marker.topics.iter();
         topics.map(move |topic| (&topic.name, topic.partition_indexes.iter().map(move |index| (*index, marker))))
     });
-    // Replicas may take for ever.
-    let deadline = shard.is_in_cluster().then(|| shard.sys.now().plus_ms(MARKER_WAIT_MS_MAX));
+    // Replicas may take for ever. A coordinator asks again, and other markers share its request. An operator's tool does not.
+    let is_coordinator = request.client_id.as_deref().is_some_and(|id| id.starts_with(BROKER_CLIENT_ID_PREFIX));
+    let wait_ms = if is_coordinator { COORDINATOR_MARKER_WAIT_MS } else { MARKER_WAIT_MS_MAX };
+    let deadline = shard.is_in_cluster().then(|| shard.sys.now().plus_ms(wait_ms));
     let ask = |owner, items| shard.ask(owner, WriteMarkers(items, deadline));
     let access = Access::of(shard, request);
     let allowed = if access.has_cluster(Operation::ALTER) { Ok(()) } else { access.cluster(Operation::CLUSTER_ACTION) };

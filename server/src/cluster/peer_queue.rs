@@ -1,8 +1,9 @@
 //! Decides which of the requests for one broker are sent next, and which of them together.
 //!
 //! A broker answers a marker when all in-sync replicas have it, and answers the requests of a connection in order. So one slow
-//! follower would delay everything that shares a request or a connection with a marker of its partitions. Requests therefore
-//! wait in lanes, one for each set of replicas, and a batch never mixes lanes.
+//! follower would delay everything that shares a request or a connection with a marker of its partitions: briefly if the leader
+//! runs Corelane, and until the request times out if it runs Apache Kafka. Requests therefore wait in lanes, one for each set of
+//! replicas, and a batch never mixes lanes.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, ProducerId, ShardId};
 use corelane_core::coordinator::{AppendId, Claim, Now, RequestId};
 use corelane_core::group::OFFSETS_TOPIC_NAME;
+use corelane_core::limits::LATE_MARKER_KEPT_MS;
 use corelane_core::metadata::TRANSACTION_VERSION;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::{Batch, EndMarker};
@@ -177,19 +178,40 @@ impl<S: ShardSys> Shard<S> {
         items: Vec<MarkerItem>,
         deadline: Option<Monotonic>,
     ) -> Vec<Result<(), ErrorCode>> {
-        let written = items.into_iter().map(|item| {
-            let mut written = Box::pin(self.write_marker(item));
-            async move {
-                let Some(deadline) = deadline else { return written.await };
-                if let Either::First(result) = first_of(written.as_mut(), self.sys.sleep_until(deadline)).await {
-                    return result;
+        match deadline {
+            Some(deadline) => {
+                all_of(items.into_iter().map(|item| self.write_marker_by(item, deadline)).collect()).await
+            }
+            None => all_of(items.into_iter().map(|item| self.write_marker(item)).collect()).await,
+        }
+    }
+
+    /// Writes a marker, or waits for the one that it repeats.
+    async fn write_marker_by(self: &Rc<Self>, item: MarkerItem, deadline: Monotonic) -> Result<(), ErrorCode> {
+        let log = self.partitions.served(item.partition)?;
+        let marker = log.markers.find(&item).unwrap_or_else(|| {
+            let written = self.write_marker(item);
+            let marker = log.markers.add(item);
+            let (log, kept) = (Rc::clone(&log), Rc::clone(&marker));
+            self.sys.spawn("marker", async move {
+                kept.end(written.await);
+                if kept.is_late.get() {
+                    log.sys.sleep_until(log.sys.now().plus_ms(LATE_MARKER_KEPT_MS)).await;
                 }
-                // The coordinator of groups must still hear of it.
-                self.sys.spawn("late marker", async move { written.await.unwrap_or_default() });
+                log.markers.remove(&kept);
+            });
+            marker
+        });
+        match first_of(marker.result(), self.sys.sleep_until(deadline)).await {
+            Either::First(result) => {
+                log.markers.remove(&marker);
+                result
+            }
+            Either::Second(()) => {
+                marker.is_late.set(true);
                 Err(ErrorCode::REQUEST_TIMED_OUT)
             }
-        });
-        all_of(written.collect()).await
+        }
     }
 
     /// The marker takes its place in the partition's queue with this call.

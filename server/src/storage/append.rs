@@ -51,7 +51,7 @@ pub enum Acks {
 }
 
 /// The end of a transaction, on its way to a partition.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MarkerItem {
     /// The partition.
     pub partition: PartitionKey,
@@ -140,6 +140,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Puts a batch into the queue, and starts the task that takes from it unless it runs or the write batcher defers it.
     pub(super) fn enqueue(self: &Rc<Self>, queued: QueuedBatch) {
+        self.markers.supersede(|| queued.batch.header().map(|header| header.producer_id()));
         // Order: producers look for the leader after this error, but not after NOT_ENOUGH_REPLICAS.
         if !matches!(queued.batch, Incoming::Replicated(..))
             && let Err(error) = self.check_leads()

@@ -11,6 +11,7 @@
 //! | `append_task` | takes batches from the queue, has their offsets assigned and writes them |
 //! | `pending_appends` | holds written appends until they are acknowledged |
 //! | [`write_batching`] | writes appends together that follow each other at once |
+//! | [`markers_in_progress`] | lets a repeated transaction marker wait for the first |
 //! | [`transaction_verification`] | holds batches until their transaction is verified (KIP-890) |
 //! | `direct_io` | writes past the page cache |
 //! | `write_failure` | goes on after a failed write |
@@ -59,6 +60,7 @@ mod index_search;
 mod leader_epoch_file;
 pub(crate) mod log_directories;
 mod log_files;
+mod markers_in_progress;
 pub(crate) mod open;
 pub(crate) mod open_files;
 mod pending_appends;
@@ -102,6 +104,7 @@ use self::cleaner::CleaningState;
 use self::direct_io::DirectIo;
 use self::leader_epoch_file::LeaderEpochFile;
 use self::log_files::LogFiles;
+use self::markers_in_progress::MarkersInProgress;
 use self::open_files::OpenFiles;
 use self::pending_appends::PendingAppends;
 use self::producers::ProducerSnapshots;
@@ -159,6 +162,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     write_batcher: Rc<WriteBatcher<S>>,
     verification: TransactionVerification,
     pending: PendingAppends,
+    pub(crate) markers: MarkersInProgress,
     write_failure: WriteFailure,
     cut: Cell<Cut>,
     cuts_in_progress: CutsInProgress,

@@ -17,6 +17,7 @@ use super::cleaner::CleaningState;
 use super::direct_io::DirectIo;
 use super::leader_epoch_file::LeaderEpochFile;
 use super::log_files::LogFiles;
+use super::markers_in_progress::MarkersInProgress;
 use super::open_files::OpenFiles;
 use super::pending_appends::PendingAppends;
 use super::producer_recovery::restore_batches;
@@ -121,6 +122,7 @@ pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Re
         is_refused: Cell::new(false),
         queue: AppendQueue::default(),
         write_batcher: options.write_batcher,
+        markers: MarkersInProgress::default(),
         verification: TransactionVerification::new(options.ask_coordinator),
         pending: PendingAppends::default(),
         write_failure: WriteFailure::none(sys.now()),
