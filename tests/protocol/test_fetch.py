@@ -151,6 +151,11 @@ def test_the_limit_of_the_whole_answer_holds_for_its_first_partition(session, br
     assert fetch(1 << 20, 1 << 20) == [5, 5]
 
 
+def test_a_fetch_waits_for_no_more_bytes_than_its_response_can_have(session, made):
+    session.produce(made, small(bytes(3_500)))
+    assert session.fetch(made, 0, max_wait_ms=FOR_EVER_MS, min_bytes=5_000, max_bytes=3_000).records
+
+
 def test_a_reader_that_is_behind_does_not_wait_at_the_end_of_a_segment(session, broker, topic):
     """However much it asks for: what its segment lacks will never come."""
     create_topic(broker, topic, segment_bytes=1 << 20)

@@ -1,6 +1,7 @@
 """What a client with few rights or none gets from patterns, and what it can write into the log."""
 
 import select
+import time
 
 import pytest
 from test_acls import DESCRIBE, GROUP, PREFIXED, READ, TOPIC, Secured, acl
@@ -12,7 +13,7 @@ from harness.waiting import until
 pytestmark = pytest.mark.in_turn
 
 ASKS_KAFKA = False
-GROUP_AUTHORIZATION_FAILED, INVALID_REGULAR_EXPRESSION = 30, 128
+TOPIC_AUTHORIZATION_FAILED, GROUP_AUTHORIZATION_FAILED, INVALID_REGULAR_EXPRESSION = 29, 30, 128
 COSTLY_PATTERNS = ["(?i)" + r"\p{Any}" * 20, "a" * 5_000, "a)|(b"]
 
 
@@ -62,6 +63,17 @@ def test_a_slow_pattern_holds_up_no_other_client_of_its_shard(brokers):
             other.call("ApiVersions", 0)
         assert not select.select([slow.socket], [], [], 0)[0], "the shard served nobody until the pattern was matched"
         assert slow.receive("ConsumerGroupHeartbeat", 1, asked).error == 0
+
+
+def test_a_denied_topic_does_not_end_the_wait_for_another(secured):
+    """A client that goes on asking for it would spin."""
+    with Session(secured.broker.address) as owner, secured.connect() as session:
+        offsets = {"thin": 0, "there": owner.end_offset("there")}
+        topics = [{"name": name, "partitions": [{"index": 0, "fetch_offset": at}]} for name, at in offsets.items()]
+        begun = time.monotonic()
+        answer = session.call("Fetch", 12, max_wait_ms=300, min_bytes=1, topics=topics)
+        assert time.monotonic() - begun >= 0.29
+    assert {topic.name: topic.partitions[0].error for topic in answer.topics} == {"thin": TOPIC_AUTHORIZATION_FAILED, "there": 0}
 
 
 def test_a_name_begins_no_line_of_the_log_and_is_cut(secured):

@@ -44,9 +44,9 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 
     let deadline = now.plus_ms(u64::try_from(asked.max_wait_ms).unwrap_or(0));
     let quota_bytes = if is_of_follower { usize::MAX } else { quota::fetch_bytes_max(shard, request) };
-    let bytes_min = u64::try_from(asked.min_bytes).unwrap_or(0).min(quota_bytes as u64);
     let bytes_max =
         usize::try_from(asked.max_bytes).unwrap_or(0).min(shard.settings.fetch_bytes_max()).min(quota_bytes);
+    let bytes_min = u64::try_from(asked.min_bytes).unwrap_or(0).min(bytes_max as u64);
     let lease = Lease::take(shard, &request.peer, reader(shard, request, &asked, bytes_max));
     let router = || FetchRouter::new(shard, request, is_of_follower);
     let (mut read, reservation) = loop {

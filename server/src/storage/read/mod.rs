@@ -105,8 +105,9 @@ pub(crate) fn is_enough<'a, File: 'a>(
 ) -> bool {
     let (mut bytes, mut unknown) = (0, 0);
     for result in results {
-        // An unknown partition does not end the wait, unless all are unknown.
-        if matches!(result.error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID) {
+        // A partition that is unknown or denied does not end the wait, unless all are.
+        let is_unknown = matches!(result.error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID);
+        if is_unknown || result.error == ErrorCode::TOPIC_AUTHORIZATION_FAILED {
             unknown += 1;
             continue;
         }
