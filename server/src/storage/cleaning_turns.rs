@@ -36,3 +36,27 @@ impl Drop for CleaningTurn<'_> {
         self.0.ended.fetch_add(1, Ordering::Relaxed);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use super::*;
+    use crate::sys::linux::ShardOptions;
+    use crate::sys::tokio::{TokioSys, run_shards};
+
+    #[test]
+    fn a_shard_waits_while_all_turns_are_taken() {
+        let ran = run_shards(&[0], ShardOptions::default(), |sys: TokioSys<()>| async move {
+            let (turns, mut taken) = (CleaningTurns::default(), Vec::new());
+            for _ in 0..CLEANINGS_AT_ONCE_MAX {
+                taken.push(turns.take(&sys).await);
+            }
+            let mut next = Box::pin(turns.take(&sys));
+            assert!(next.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            taken.pop();
+            next.await;
+        });
+        ran.unwrap();
+    }
+}
