@@ -65,8 +65,10 @@ def of_replicas() -> Iterator[Goal]:
 def of_full_speed() -> Iterator[Goal]:
     for client in CLIENTS:
         for metric, what in (("produce_cpu_s_gib", "producing"), ("consume_cpu_s_gib", "reading")):
-            many, one = (Figure(cases.full_speed(client), shards(count), metric) for count in (32, 1))
-            yield Goal(f"{what} at full speed, 64 partitions, {client}: CPU s/GiB, 32 shards to one", many, one, None)
+            for count in (2, 32, 64, 128) if client == OWN else (32,):
+                many, one = (Figure(cases.full_speed(client), shards(each), metric) for each in (count, 1))
+                name = f"{what} at full speed, 64 partitions, {client}: CPU s/GiB, {count} shards to one"
+                yield Goal(name, many, one, None)
 
 
 def of_previous() -> Iterator[Goal]:
