@@ -14,6 +14,7 @@ mod quota;
 mod replication;
 mod security;
 pub mod shard;
+mod shared_set;
 mod storage;
 mod subscription;
 pub mod sys;

@@ -5,7 +5,7 @@
 //! produce path relies on it.
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -168,6 +168,51 @@ impl Signal {
             }
             Poll::Pending
         })
+    }
+}
+
+/// Work of which one piece runs for each key. A piece that is asked for while it runs is done once more.
+pub(crate) struct InProgress<K> {
+    /// Whether each was asked for again.
+    running: RefCell<BTreeMap<K, bool>>,
+    ended: Signal,
+}
+
+impl<K> Default for InProgress<K> {
+    fn default() -> Self {
+        Self { running: RefCell::default(), ended: Signal::default() }
+    }
+}
+
+impl<K: Ord> InProgress<K> {
+    /// Whether the caller is to do the work. If not, the task that does it now repeats it.
+    pub(crate) fn begin(&self, key: K) -> bool {
+        !*self.running.borrow_mut().entry(key).and_modify(|is_due| *is_due = true).or_insert(false)
+    }
+
+    /// Whether the work has ended. If not, the caller must repeat it and call this again.
+    pub(crate) fn end(&self, key: K) -> bool {
+        let was_asked_again = self.running.borrow_mut().remove(&key) == Some(true);
+        if was_asked_again {
+            self.running.borrow_mut().insert(key, false);
+        } else {
+            self.ended.raise();
+        }
+        !was_asked_again
+    }
+
+    /// Waits until nothing runs for this key.
+    pub(crate) async fn ended(&self, key: &K) {
+        while self.running.borrow().contains_key(key) {
+            self.ended.next().await;
+        }
+    }
+
+    /// Waits until nothing runs.
+    pub(crate) async fn all_ended(&self) {
+        while !self.running.borrow().is_empty() {
+            self.ended.next().await;
+        }
     }
 }
 

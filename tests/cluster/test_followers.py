@@ -1,29 +1,29 @@
 """Do followers leave to leaders what is theirs, and does one slow partition, cleaning or peer delay only itself?"""
 
-import fcntl
 import os
-import signal
 import time
-from contextlib import contextmanager
 
 import pytest
 
 from harness.batch import small
 from harness.cluster import Cluster
 from harness.errors import (
-    ELECTION_NOT_NEEDED,
+    KAFKA_STORAGE_ERROR,
     LEADER_NOT_AVAILABLE,
     NOT_LEADER_OR_FOLLOWER,
     OFFSET_NOT_AVAILABLE,
     REQUEST_TIMED_OUT,
 )
 from harness.session import PRODUCE_VERSION, Session
+from harness.slow_disk import stalling
 from harness.waiting import until
 
 CLUSTERS = ["corelane"]
 ASKS_KAFKA = False
 HOUR_MS = 3_600_000
 SEGMENT_BYTES = 1 << 20
+MAGIC_POSITION = 16
+EPOCHS_IN_WRITING = "leader-epoch-checkpoint.tmp"
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
 
 
@@ -65,14 +65,6 @@ def delete_records(cluster, number, topic, offset):
     return ask(cluster, number, "call", "DeleteRecords", 2, topics=topics).topics[0].partitions[0]
 
 
-def elect(cluster, topic, *replicas):
-    """Has the first of the replicas lead. Returns when all brokers have applied that."""
-    order = [{"name": topic, "partitions": [{"index": 0, "replicas": list(replicas)}]}]
-    assert cluster.change("AlterPartitionReassignments", 0, topics=order).topics[0].partitions[0].error == 0
-    answer = cluster.change("ElectLeaders", 2, election_type=0, topics=[{"name": topic, "partitions": [0]}])
-    assert answer.topics[0].partitions[0].error in (0, ELECTION_NOT_NEEDED), answer
-
-
 def folder(cluster, number, topic):
     return cluster.brokers[number].directory / f"{topic}-0"
 
@@ -96,7 +88,7 @@ def test_a_former_leader_sends_producers_away(cluster):
     cluster.links.silence(1, 3)
     produce(cluster, 1, "former", acks=1)
     cluster.await_isr("former", 1, 2)
-    elect(cluster, "former", 2, 1, 3)
+    cluster.elect("former", 2, 1, 3)
     assert ask(cluster, 1, "produce", "former", small(b"value")).error == NOT_LEADER_OR_FOLLOWER
 
 
@@ -118,7 +110,7 @@ def test_a_new_leader_does_not_deny_records_that_it_cannot_show_yet(cluster):
     cluster.links.silence(3, 2)
     produce(cluster, 1, "elected", acks=1, base_timestamp=now + 1)
     until("it has the second", lambda: cluster.log(2, "elected") == cluster.log(1, "elected"))
-    elect(cluster, "elected", 2, 1, 3)
+    cluster.elect("elected", 2, 1, 3)
 
     def listed(timestamp, version=7):
         answer = ask(cluster, 2, "list_offset", "elected", timestamp, version=version)
@@ -155,42 +147,74 @@ def test_a_cleaning_delays_nothing_else(cluster):
     until("retention goes on", lambda: ask(cluster, 2, "fetch", "beside", 1).log_start_offset == 1)
 
     # A leadership without records is cut off again, which ends the cleaning.
-    elect(cluster, "cleaned", 2, 1)
-    elect(cluster, "cleaned", 1, 2)
+    cluster.elect("cleaned", 2, 1)
+    cluster.elect("cleaned", 1, 2)
     produce(cluster, 1, "cleaned")
     until("the deleted segment is gone", lambda: not (folder(cluster, 2, "cleaned") / f"{0:020}.log").exists())
     cluster.delete_topic("cleaned")
-
-
-@contextmanager
-def stalling(path):
-    """A process that opens this new file for writing has to wait, as for a slow disk (fcntl(2), leases). Gives a
-    function that says whether one has tried."""
-    before = signal.signal(signal.SIGIO, signal.SIG_IGN)
-    descriptor = os.open(path, os.O_RDONLY | os.O_CREAT | os.O_EXCL)
-    try:
-        fcntl.fcntl(descriptor, fcntl.F_SETLEASE, fcntl.F_RDLCK)
-        yield lambda: fcntl.fcntl(descriptor, fcntl.F_GETLEASE) == fcntl.F_UNLCK
-        assert path.exists(), "the kernel has ended the lease, so something has waited for it"
-    finally:
-        os.close(descriptor)
-        signal.signal(signal.SIGIO, before)
 
 
 def test_a_slow_cut_delays_neither_other_partitions_nor_metadata(cluster):
     cluster.create_topic("unhindered", [1, 2], min_insync_replicas=2)
     cluster.create_topic("stalled", [1, 2], min_insync_replicas=2)
     produce(cluster, 1, "stalled")
-    elect(cluster, "stalled", 2, 1)
-    with stalling(folder(cluster, 2, "stalled") / "leader-epoch-checkpoint.tmp") as is_stalled:
-        elect(cluster, "stalled", 1, 2)
+    cluster.elect("stalled", 2, 1)
+    with stalling(folder(cluster, 2, "stalled") / EPOCHS_IN_WRITING) as is_stalled:
+        cluster.elect("stalled", 1, 2)
         until("the follower cuts its log", is_stalled)
         produce(cluster, 1, "unhindered")
-        elect(cluster, "stalled", 2, 1)
+        cluster.elect("stalled", 2, 1)
         cluster.create_topic("meanwhile", [2, 1])
     cluster.await_leader("stalled", 2)
     produce(cluster, 2, "stalled")
     cluster.await_equal_logs("stalled")
+
+
+def test_a_slow_election_delays_no_metadata_and_is_overtaken_by_the_next(cluster):
+    cluster.create_topic("hesitant", [1, 2], min_insync_replicas=2)
+    produce(cluster, 1, "hesitant")
+    until("the follower shows the record", lambda: ask(cluster, 2, "fetch", "hesitant", 0).records)
+    with stalling(folder(cluster, 2, "hesitant") / EPOCHS_IN_WRITING) as is_stalled:
+        cluster.elect("hesitant", 2, 1)
+        assert is_stalled()
+        cluster.create_topic("during-election", [2, 1], min_insync_replicas=2)
+        produce(cluster, 2, "during-election")
+        assert ask(cluster, 2, "produce", "hesitant", small(b"early"), acks=1).error == NOT_LEADER_OR_FOLLOWER
+        cluster.elect("hesitant", 1, 2)
+    until("both have a new record", lambda: ask(cluster, 1, "produce", "hesitant", small(b"new")).error == 0)
+    assert ask(cluster, 2, "produce", "hesitant", small(b"late"), acks=1).error == NOT_LEADER_OR_FOLLOWER
+    cluster.await_equal_logs("hesitant")
+
+
+def test_a_leader_steps_down_although_its_disk_is_slow(cluster):
+    cluster.create_topic("deposed", [2, 1, 3])
+    produce(cluster, 2, "deposed")
+    with stalling(folder(cluster, 2, "deposed") / EPOCHS_IN_WRITING) as is_stalled:
+        # The removal of a replica begins a new epoch under the same leader.
+        cluster.elect("deposed", 2, 1)
+        assert is_stalled()
+        cluster.elect("deposed", 1, 2)
+        assert ask(cluster, 2, "produce", "deposed", small(b"late"), acks=1).error == NOT_LEADER_OR_FOLLOWER
+    produce(cluster, 1, "deposed")
+    cluster.await_isr("deposed", 1, 2)
+    cluster.await_equal_logs("deposed")
+
+
+def test_a_slow_deletion_delays_only_the_next_topic_of_its_name(cluster):
+    cluster.create_topic("reborn", [1, 2], min_insync_replicas=2)
+    produce(cluster, 1, "reborn", b"old")
+    with stalling(folder(cluster, 2, "reborn") / EPOCHS_IN_WRITING) as is_stalled:
+        cluster.elect("reborn", 2, 1)
+        assert is_stalled()
+        cluster.delete_topic("reborn")
+        again = {"name": "reborn", "assignments": [{"index": 0, "broker_ids": [2]}]}
+        assert cluster.change("CreateTopics", 7, topics=[again]).topics[0].error == 0
+        cluster.create_topic("during-deletion", [2, 1], min_insync_replicas=2)
+        produce(cluster, 2, "during-deletion")
+        assert ask(cluster, 2, "produce", "reborn", small(b"early")).error == KAFKA_STORAGE_ERROR
+    until("the new log is open", lambda: ask(cluster, 2, "produce", "reborn", small(b"new")).error == 0)
+    assert ask(cluster, 2, "end_offset", "reborn") == 1
+    assert (folder(cluster, 2, "reborn") / "leader-epoch-checkpoint").read_text() == "0\n1\n0 0\n"
 
 
 @pytest.mark.parametrize("records", [0, 1])
@@ -207,16 +231,36 @@ def test_a_cut_does_not_read_the_segment_from_its_start(cluster, records):
         cluster.await_isr(topic, 1, 2)
     with open(folder(cluster, 2, topic) / f"{0:020}.log", "r+b") as segment:
         os.pwrite(segment.fileno(), b"w", 1_000)
-    elect(cluster, topic, 2, 1)
+    cluster.elect(topic, 2, 1)
     if records:
         cluster.links.silence(1, 2)
         produce(cluster, 2, topic, b"lost" * 5_000, acks=1)
-    elect(cluster, topic, 1, 2)
+    cluster.elect(topic, 1, 2)
     cluster.links.heal()
     until("both have a new record", lambda: ask(cluster, 1, "produce", topic, small(b"new")).error == 0)
     leaders, followers = cluster.log(1, topic), cluster.log(2, topic)
     assert followers == leaders[:1_000] + b"w" + leaders[1_001:]
     assert b"lost" not in followers
+
+
+def test_a_follower_that_finds_damage_during_a_cut_refuses_the_log(cluster):
+    cluster.create_topic("damaged", [2, 1])
+    for _ in range(3):
+        produce(cluster, 2, "damaged")
+    cluster.links.silence(1, 2)
+    produce(cluster, 2, "damaged", b"lost", acks=1)
+    segment = folder(cluster, 2, "damaged") / f"{0:020}.log"
+    with open(segment, "r+b") as file:
+        os.pwrite(file.fileno(), b"\x07", MAGIC_POSITION)
+    kept = segment.read_bytes()[: len(cluster.log(1, "damaged"))]
+    cluster.elect("damaged", 1, 2)
+    cluster.links.heal()
+    until("it is offline", lambda: cluster.partition("damaged", told_by=cluster.brokers[2]).offline_replicas == [2])
+    cluster.await_isr("damaged", 1)
+    assert segment.read_bytes().startswith(kept)
+    cluster.create_topic("beside-damaged", [2, 1], min_insync_replicas=2)
+    produce(cluster, 2, "beside-damaged")
+    cluster.delete_topic("damaged")
 
 
 def test_a_follower_that_begins_anew_forgets_its_leader_epochs(cluster):
@@ -225,7 +269,7 @@ def test_a_follower_that_begins_anew_forgets_its_leader_epochs(cluster):
     cluster.brokers[2].stop()
     produce(cluster, 1, "anew")
     for replicas in ([3, 1, 2], [1, 3, 2]):
-        elect(cluster, "anew", *replicas)
+        cluster.elect("anew", *replicas)
         for _ in range(2):
             produce(cluster, replicas[0], "anew")
     assert delete_records(cluster, 1, "anew", 5).error == 0
@@ -251,7 +295,7 @@ def test_followers_do_not_ask_the_last_run_of_a_leader(cluster, how):
     cluster.await_isr(how, 2, 3)
     output = cluster.brokers[2].log_path
     before = output.stat().st_size
-    elect(cluster, how, 3, 2)
+    cluster.elect(how, 3, 2)
     with Session(cluster.brokers[3].address, timeout_seconds=60) as session:
         until("both have a new record", lambda: session.produce(how, small(b"new")).error == 0)
     assert b"cannot be fetched" not in output.read_bytes()[before:]

@@ -137,7 +137,7 @@ def test_a_refused_log_gives_way_to_an_eligible_leader_replica(cluster):
         cluster.start_broker(number)
     cluster.await_leader("eligible", TWO_SHARDS)
     cluster.delete_topic("eligible")
-    shutil.rmtree(refused)
+    until("its files are gone", lambda: not refused.exists())
 
 
 def test_a_start_that_reaches_no_controller_keeps_the_clean_stop(cluster):

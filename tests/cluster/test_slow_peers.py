@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from itertools import product
 from threading import Barrier
 
 import pytest
@@ -11,6 +12,7 @@ from harness.errors import COORDINATOR_LOAD_IN_PROGRESS, REQUEST_TIMED_OUT, UNKN
 from harness.nodes import CONTROLLER_ID
 from harness.patient_cluster import GROUP_REPLICAS
 from harness.session import Session, until_ready
+from harness.slow_disk import stalling
 from harness.transactor import END_KEEPING, END_RAISING, PRODUCE_ADDED, PRODUCE_ADDING, Transactor
 from harness.waiting import until, until_equal
 
@@ -62,6 +64,54 @@ def test_markers_that_wait_for_a_follower_delay_no_other_transaction(patient_clu
     assert {cluster.transaction_state(producer.id) for producer in waiting} == {"PrepareCommit"}
     cluster.resume(SLOW)
     until_equal(lambda: {cluster.transaction_state(producer.id) for producer in waiting}, {"CompleteCommit"})
+
+
+def test_markers_of_a_slow_partition_delay_no_others_with_the_same_replicas(patient_cluster):
+    cluster = patient_cluster
+    for topic in ("slow-disk", "same-replicas"):
+        cluster.create_topic(topic, [1, 2])
+    waiting = [transactor(cluster, f"disk{number}", [4, 2]) for number in range(SLOW_TRANSACTIONS)]
+    other = transactor(cluster, "same-replicas", [4, 2])
+    with Session(cluster.brokers[1].address) as session:
+        assert session.produce("slow-disk", small(b"first")).error == 0
+    cluster.elect("slow-disk", 2, 1)
+    # The follower must forget its own leader epoch before it fetches again.
+    with stalling(cluster.brokers[2].directory / "slow-disk-0" / "leader-epoch-checkpoint.tmp") as is_stalled:
+        cluster.elect("slow-disk", 1, 2)
+        until("the follower waits for its disk", is_stalled)
+        for producer in waiting:
+            producer.add("slow-disk")
+            assert producer.write(cluster.brokers[1].address, PRODUCE_ADDED, "slow-disk") == {0}
+            producer.end(END_KEEPING, committed=True)
+        run_transactions(cluster, (other, "same-replicas", 1))
+        assert {cluster.transaction_state(producer.id) for producer in waiting} == {"PrepareCommit"}
+    until_equal(lambda: {cluster.transaction_state(producer.id) for producer in waiting}, {"CompleteCommit"})
+    with Session(cluster.brokers[1].address) as session:
+        # One record and one marker each, although the coordinator has sent the markers many times.
+        assert session.list_offset("slow-disk", -1, isolation_level=READ_COMMITTED).offset == 1 + 2 * SLOW_TRANSACTIONS
+
+
+def test_the_marker_of_a_later_transaction_is_not_taken_for_a_repetition(patient_cluster):
+    cluster, topic = patient_cluster, "look-alike"
+    cluster.create_topic(topic, [1, SLOW])
+    producer = transactor(cluster, topic, [4, 2])
+    producer.add(topic)
+    cluster.pause(SLOW)
+    marker = {
+        "producer_id": producer.producer_id,
+        "producer_epoch": producer.epoch,
+        "topics": [{"name": topic, "partitions": [0]}],
+    }
+    with Session(cluster.brokers[1].address, client_id="broker-4") as session:
+
+        def mark():
+            return session.call("WriteTxnMarkers", 1, markers=[marker]).markers[0].topics[0].partitions[0].error
+
+        assert mark() == REQUEST_TIMED_OUT
+        assert producer.write(cluster.brokers[1].address, PRODUCE_ADDED, topic) == {0}
+        cluster.resume(SLOW)
+        until_equal(mark, 0)
+        assert session.list_offset(topic, -1, isolation_level=READ_COMMITTED).offset == 3
 
 
 def test_a_coordinator_that_waits_for_a_follower_delays_no_other(patient_cluster):
@@ -123,6 +173,27 @@ def test_a_new_coordinator_says_that_it_loads_while_it_waits_for_followers(patie
         finally:
             cluster.resume(SLOW)
             elect(*GROUP_REPLICAS)
+
+
+def test_a_broker_that_hears_late_of_a_topic_made_anew_keeps_its_records(patient_cluster):
+    """It learns of the deletion and the creation at once. The two partitions of one name may lie on different shards."""
+    cluster, names = patient_cluster, [f"twice-{number}" for number in range(12)]
+    broker = cluster.brokers[SLOW]
+    assignments = [{"index": index, "broker_ids": [SLOW]} for index in range(4)]
+    topics = [{"name": name, "assignments": assignments} for name in names]
+    assert {topic.error for topic in cluster.change("CreateTopics", 7, topics=topics).topics} == {0}
+    cluster.pause(SLOW)
+    # The first change answers the fetch that the broker has sent before its pause.
+    cluster.create_topic("twice-before", [1])
+    deleted = cluster.change("DeleteTopics", 6, topics=[{"name": name} for name in names]).topics
+    assert {topic.error for topic in deleted + cluster.change("CreateTopics", 7, topics=topics).topics} == {0}
+    cluster.resume(SLOW)
+    cluster.settle()
+    with Session(broker.address) as session:
+        for name, index in product(names, range(len(assignments))):
+            assert session.produce(name, small(b"kept"), partition=index).error == 0
+            assert b"kept" in cluster.log(SLOW, name, index)
+    assert not list(broker.directory.glob("twice-*-stray"))
 
 
 def test_without_a_controller_an_unknown_topic_blocks_no_connection(patient_cluster):

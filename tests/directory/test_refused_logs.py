@@ -2,15 +2,18 @@
 
 import shutil
 import socket
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from harness.batch import Batch, decode_all, with_crc
-from harness.errors import KAFKA_STORAGE_ERROR
+from harness.broker import Corelane
+from harness.errors import KAFKA_STORAGE_ERROR, LEADER_NOT_AVAILABLE
 from harness.old_logs import replace_segments
 from harness.session import Session
 from harness.topics import create_topic
+from harness.waiting import until
 
 ASKS_KAFKA = False
 pytestmark = pytest.mark.in_turn
@@ -95,6 +98,43 @@ def test_damage_that_no_crash_explains_is_refused(brokers, broker_kind, ending, 
     broker.start()
     with Session(broker.address) as session:
         assert session.produce("t", batch()).base_offset == 3
+
+
+def with_a_refused_log(brokers, broker_kind):
+    broker = with_records(brokers, broker_kind)
+    broker.stop()
+    (broker.directory / "t-0" / "partition.metadata").write_text("damaged")
+    return broker.start()
+
+
+def test_clients_and_tools_see_that_a_refused_log_is_offline(brokers, broker_kind, tmp_path):
+    broker = with_a_refused_log(brokers, broker_kind)
+    with Session(broker.address) as session:
+        topics = session.call("Metadata", 12, topics=[{"name": "t"}, {"name": "other"}]).topics
+    refused, other = (topic.partitions[0] for topic in topics)
+    assert (refused.error, refused.leader_id, refused.isr) == (LEADER_NOT_AVAILABLE, -1, [])
+    assert refused.offline_replicas == refused.replicas
+    assert (other.error, other.isr, other.offline_replicas) == (0, other.replicas, [])
+
+    with open(tmp_path / "errors", "w") as errors:
+        consumer = subprocess.Popen([Corelane.binary, "consume", "-t", "t", "-b", broker.address], stderr=errors)
+    try:
+        told = until("the consumer says why it waits", (tmp_path / "errors").read_text)
+    finally:
+        consumer.kill()
+        consumer.wait()
+    assert told.startswith("Waiting for topic t, partition 0: ") and "LEADER_NOT_AVAILABLE" in told
+
+
+def test_a_refused_log_is_deleted_with_its_topic(brokers, broker_kind):
+    broker = with_a_refused_log(brokers, broker_kind)
+    with Session(broker.address) as session:
+        assert session.call("DeleteTopics", 6, topics=[{"name": "t"}]).topics[0].error == 0
+        until("its files are gone", lambda: not list(broker.directory.glob("t-0*")))
+        create_topic(broker, "t")
+        assert session.produce("t", batch()).base_offset == 0
+    broker.stop()
+    assert (broker.directory / ".kafka_cleanshutdown").exists()
 
 
 def test_a_log_that_was_cut_by_hand_forgets_the_batches_that_are_gone(brokers, broker_kind):

@@ -64,15 +64,20 @@ pub(super) struct PartitionFields {
 impl PartitionFields {
     pub(super) fn new<S: ShardSys>(view: &ListenerView<'_, S>, key: PartitionKey, partition: &Partition) -> Self {
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| view.replica(key, *node)).collect();
+        let refused = view.refused_replica(key);
+        let leader = partition.leader.filter(|leader| Some(*leader) != refused);
+        let mut offline = view.offline_replicas(partition);
+        offline.extend(refused.filter(|node| !offline.contains(node)));
+        let isr = partition.isr.iter().filter(|node| Some(**node) != refused);
         Self {
-            error_code: if partition.leader.is_some() { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE },
-            leader_id: partition.leader.map_or(NodeId::NONE, |leader| view.replica(key, leader)),
+            error_code: if leader.is_some() { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE },
+            leader_id: leader.map_or(NodeId::NONE, |leader| view.replica(key, leader)),
             leader_epoch: partition.leader_epoch,
             replicas: ids(&partition.replicas),
-            isr: ids(&partition.isr),
+            isr: isr.map(|node| view.replica(key, *node)).collect(),
             eligible_leader_replicas: ids(&partition.eligible_leader_replicas),
             last_known_elr: ids(&partition.last_known_elr),
-            offline_replicas: ids(&view.offline_replicas(partition)),
+            offline_replicas: ids(&offline),
         }
     }
 }

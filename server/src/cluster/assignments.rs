@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use corelane_core::base::{NodeId, PartitionIndex, TopicId, Uuid};
 use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_ANSWER_MS_MAX};
@@ -33,7 +32,7 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
     while !shard.stopping.get() {
         let published = cluster.published.next();
         let image = Arc::clone(&shard.catalog().image);
-        let refusals = start.refusal_changes.load(Ordering::Relaxed);
+        let refusals = start.refused_logs.changes();
         // New partitions of a broker with one directory are assigned by the controllers themselves.
         let ignores_image = refusals == 0 && start.directories.of_partitions().count() == 1;
         if looked_at.as_ref().is_some_and(|(seen, at)| *at == refusals && (ignores_image || Arc::ptr_eq(seen, &image)))

@@ -112,6 +112,11 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
         if self.shard.is_in_cluster() { self.shard.catalog().image.offline_replicas(partition) } else { Vec::new() }
     }
 
+    /// This node, if it has refused the log of a partition. Other brokers do not know that of a sole replica.
+    pub(crate) fn refused_replica(&self, partition: PartitionKey) -> Option<NodeId> {
+        self.shard.catalog().start.refused_logs.contains(&partition).then_some(self.shard.settings.config.node_id)
+    }
+
     /// The leader of a partition, and its epoch.
     pub(crate) fn leader(&self, partition: PartitionKey) -> Option<(NodeId, LeaderEpoch)> {
         let catalog = self.shard.catalog();

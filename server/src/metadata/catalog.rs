@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, Uuid};
@@ -22,6 +22,7 @@ use corelane_core::replication::Throttles;
 use super::places::Places;
 use crate::cluster::access::ClusterAccess;
 use crate::node::settings::Settings;
+use crate::shared_set::SharedSet;
 use crate::storage::PartitionKey;
 use crate::storage::cleaning_turns::CleaningTurns;
 use crate::storage::log_directories::LogDirectories;
@@ -76,8 +77,10 @@ pub(crate) struct StartFacts {
     pub(crate) ports: Vec<Vec<u16>>,
     /// The records of coordinators are in the partitions that their ids map to. Raised once, by shard 0.
     pub(crate) in_place: Arc<AtomicBool>,
-    /// Raised whenever a shard has more or fewer logs that are refused for their content.
-    pub(crate) refusal_changes: Arc<AtomicUsize>,
+    /// Logs that are [refused](crate::storage::refusal) for their content.
+    pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
+    /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.
+    pub(crate) names_in_deletion: Arc<SharedSet<String>>,
     /// What all shards together have copied of throttled replicas.
     pub(crate) throttles: Arc<Throttles>,
     pub(crate) cleaning_turns: Arc<CleaningTurns>,

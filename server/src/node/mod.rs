@@ -148,7 +148,8 @@ async fn lead<S: ShardSys>(
         ports: listeners.iter().map(|listener| listener.ports(shard)).collect(),
         throttles: Arc::default(),
         cleaning_turns: Arc::default(),
-        refusal_changes: Arc::default(),
+        refused_logs: Arc::default(),
+        names_in_deletion: Arc::default(),
         // A directory of a cluster has never been in another form.
         in_place: Arc::new(AtomicBool::new(claimed.run.is_in_place || shard.is_in_cluster())),
     };
@@ -291,23 +292,13 @@ fn look_at_directories<S: ShardSys>(shard: &Shard<S>, logs: &[Rc<PartitionLog<S>
     let directories = &catalog.start.directories;
     let mut failing = vec![0; directories.0.len()];
     // A log that is refused for its content says nothing about the device. Only its own partition is handed over.
-    let mut refused = 0;
-    for log in logs {
-        if log.is_refused() {
-            refused += 1;
-        } else if log.is_failing() || shard.leading.delayed.borrow().contains(&log.key) {
+    for log in logs.iter().filter(|log| !log.is_refused()) {
+        if log.is_failing() || shard.leading.delayed.borrow().contains(&log.key) {
             failing[directories.place_of(log)] += 1;
         }
     }
-    for log in shard.partitions.open_failures() {
-        match log.cause {
-            OpenFailure::Device => failing[log.place] += 1,
-            OpenFailure::Content => refused += 1,
-            OpenFailure::Descriptors => {}
-        }
-    }
-    if shard.partitions.refusals_seen.replace(refused) != refused {
-        catalog.start.refusal_changes.fetch_add(1, Ordering::Relaxed);
+    for log in shard.partitions.open_failures().iter().filter(|log| log.cause == OpenFailure::Device) {
+        failing[log.place] += 1;
     }
     directories.note_failing(&shard.directories, &failing);
     if let Some(cluster) = &*shard.cluster.borrow() {
@@ -320,7 +311,12 @@ async fn run_housekeeping<S: ShardSys>(shard: Rc<Shard<S>>) {
     loop {
         shard.sys.sleep_until(shard.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
         let logs = shard.partitions.all();
-        logs.iter().for_each(PartitionLog::run_housekeeping);
+        for log in &logs {
+            log.run_housekeeping();
+            if log.is_refused() {
+                shard.catalog().start.refused_logs.add(log.key);
+            }
+        }
         if shard.is_in_cluster() {
             look_at_directories(&shard, &logs);
         }

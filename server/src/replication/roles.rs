@@ -69,8 +69,6 @@ impl Leading {
 #[derive(Default)]
 pub(crate) struct Following {
     pub(super) leaders: RefCell<BTreeMap<NodeId, Rc<Leader>>>,
-    /// Partitions that take over a new leadership once the cut of their log has ended.
-    pub(crate) awaiting_cut: RefCell<BTreeSet<PartitionKey>>,
 }
 
 /// A broker that leads partitions of this shard.

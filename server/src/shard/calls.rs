@@ -229,6 +229,8 @@ calls! { <File>
     Forward(Bytes, IpAddr, Arc<Principal>) -> Result<Bytes, ErrorCode>;
     /// Has the controllers change in-sync replicas.
     AlterPartition(AlterPartitionRequest) -> Changed<AlterPartitionResponse>;
+    /// Deletes the logs that a new state of the metadata no longer has. [`Publish`] follows.
+    DeleteLogs(Arc<Catalog>, Arc<MetadataDelta>) -> ();
     /// Takes over a new state of the metadata, which differs from the last one by the delta: makes the partitions that are
     /// new, drops those that are gone.
     Publish(Arc<Catalog>, Arc<MetadataDelta>) -> ();

@@ -5,14 +5,11 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use corelane_core::base::Offset;
-use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
-use corelane_core::partition::Leadership;
 use corelane_core::protocol::{ErrorCode, KafkaString};
-use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::Shard;
 use super::partitions::{OpenFailure, UnopenedLog};
@@ -20,10 +17,9 @@ use crate::error_hints::{WithRemedy, lacks_descriptors};
 use crate::metadata::catalog::{Catalog, Topic, broker_resource};
 use crate::node::first_publication;
 use crate::shard::ShardSys;
-use crate::shard::calls::{LowerCheckpoints, Publish};
+use crate::shard::calls::{DeleteLogs, LowerCheckpoints, Publish};
 use crate::shard::topology::{CONTROLLER_SHARD, owner_of};
 use crate::storage::checkpoints::{Availability, PartitionMarks};
-use crate::storage::directory::remove_tree;
 use crate::storage::open::{self, OpenOptions};
 use crate::storage::refusal::{self, is_refusal, log_refusal};
 use crate::storage::transaction_verification::AskCoordinator;
@@ -53,10 +49,22 @@ impl<S: ShardSys> Shard<S> {
             }
         }
         let catalog = Arc::new(catalog);
+        let mut deleted = delta.topics.iter().filter(|change| change.after.is_none());
+        if deleted.any(|gone| catalog.topic_by_name(&gone.name).is_some()) {
+            // Order: a partition of the new topic may lie on another shard than the old one whose directory it gets.
+            let delete = |to| Box::pin(self.ask(to, DeleteLogs(Arc::clone(&catalog), Arc::clone(&delta))));
+            all_of(self.everybody().map(delete).collect()).await;
+        }
         // Boxed: this shard takes the image over too, within the call that changes it.
         let taken_over =
             self.everybody().map(|to| Box::pin(self.ask(to, Publish(Arc::clone(&catalog), Arc::clone(&delta)))));
         all_of(taken_over.collect()).await;
+    }
+
+    /// Deletes the logs that are gone in a new state of the metadata, ahead of [`take_over`](Self::take_over).
+    pub(super) async fn delete_ahead(self: &Rc<Self>, catalog: &Catalog, delta: &MetadataDelta) {
+        let _guard = self.publishing.lock().await;
+        self.delete_logs(&self.catalog(), self.gone_and_new(catalog, delta).0).await;
     }
 
     /// Takes over a new state of the metadata: opens or makes the partitions that are now here, drops those that are
@@ -66,12 +74,7 @@ impl<S: ShardSys> Shard<S> {
         let before = self.catalog();
         // First what goes, so that a topic made anew under an old name finds the name free.
         let (gone, new) = self.gone_and_new(&catalog, delta);
-        // Order: all leave before anything waits, so that none gets into the checkpoints after its successor was opened.
-        let gone: Vec<_> = gone.into_iter().filter_map(|key| self.partitions.remove(key)).collect();
-        for log in gone {
-            self.give_up_roles(&log);
-            self.delete_log(&log).await;
-        }
+        self.delete_logs(&before, gone).await;
         self.take_over_settings(&before, &catalog, delta);
         let unopened = &self.partitions.unopened_logs;
         unopened.set(new.len());
@@ -97,11 +100,9 @@ impl<S: ShardSys> Shard<S> {
                 self.producer_ids.fetch_ahead(self);
             }
             // Requests see the new leaders first: they are refused here until the logs have followed.
-            for part in roles.chunks(LOGS_AT_ONCE_MAX) {
-                all_of(part.iter().map(|(key, topic)| self.take_role(&catalog, *key, topic)).collect()).await;
-            }
+            self.change_roles(&roles).await;
         } else {
-            self.start_coordinators(&new);
+            new.iter().for_each(|(key, topic)| self.start_coordinator(*key, topic));
         }
         for coordinator in self.groups.all() {
             coordinator.metadata_changed(&metadata, delta);
@@ -143,113 +144,6 @@ impl<S: ShardSys> Shard<S> {
         (gone, new)
     }
 
-    /// The partitions here whose place in the cluster has changed, those that this node leads first.
-    fn changed_roles(
-        &self,
-        before: &Catalog,
-        catalog: &Catalog,
-        delta: &MetadataDelta,
-    ) -> Vec<(PartitionKey, Arc<Topic>)> {
-        let mut changed = Vec::new();
-        let mut add = |topic: &Arc<Topic>, index| {
-            let key = PartitionKey { topic: topic.image.id, index };
-            if owner_of(catalog, key, self.sys.shards()) == self.sys.shard() && catalog.holds(key) {
-                changed.push((key, Arc::clone(topic)));
-            }
-        };
-        if before.is_registered() == catalog.is_registered() {
-            for change in &delta.topics {
-                let Some(topic) = catalog.topic_by_id(change.id) else { continue };
-                change.partitions.iter().for_each(|index| add(topic, *index));
-            }
-        } else {
-            // All roles begin and end with the registration of this process.
-            for topic in catalog.topics() {
-                topic.image.partitions().for_each(|(index, _)| add(topic, index));
-            }
-        }
-        changed.sort_by_key(|(key, _)| matches!(catalog.leadership(*key), Leadership::Theirs(_)));
-        changed
-    }
-
-    /// Has the log of a partition take over its place in the cluster: led here, or fetched from its leader.
-    async fn take_role(self: &Rc<Self>, catalog: &Catalog, key: PartitionKey, topic: &Arc<Topic>) {
-        let (Some(log), Some(partition)) = (self.partitions.get(key), topic.image.partition(key.index)) else { return };
-        if log.is_refused() {
-            return self.give_up_roles(&log);
-        }
-        let leadership = catalog.leadership(key);
-        let has_changed = log.machine.borrow().leadership() != leadership;
-        if has_changed {
-            self.following.unfollow(key);
-            // A coordinator belongs to one leader epoch: others may have decided in between.
-            self.stop_coordinating(&log);
-            if log.is_being_cut() {
-                return self.take_role_after_cut(log);
-            }
-            let written = log.set_leadership(leadership).await;
-            let is_delayed = log.machine.borrow().leadership() != leadership;
-            let mut delayed = self.leading.delayed.borrow_mut();
-            let was_delayed = if is_delayed { !delayed.insert(key) } else { delayed.remove(&key) };
-            if let Err(error) = written
-                && !was_delayed
-            {
-                tracing::error!(partition = %log.name, %error, "the new leadership could not be taken over");
-            }
-        }
-        match leadership {
-            Leadership::Ours(_) => {
-                self.lead(&log, partition);
-                let is_led = matches!(log.machine.borrow().leadership(), Leadership::Ours(_));
-                if is_led && !self.stopping.get() {
-                    self.start_coordinators(&[(key, Arc::clone(topic))]);
-                }
-            }
-            Leadership::Theirs(epoch) => {
-                self.leading.resign(key);
-                match partition.leader.filter(|_| catalog.is_registered()) {
-                    // Nothing waits for the disk of a partition whose leadership is as before.
-                    Some(_) if !has_changed && self.following.follows(key) => {}
-                    Some(leader) if log.can_be_continued().await => self.follow(&log, leader, epoch),
-                    _ => self.following.unfollow(key),
-                }
-            }
-        }
-    }
-
-    /// Has a log take over its place once its cut has ended. A cut may read a whole segment, and other partitions must not wait.
-    fn take_role_after_cut(self: &Rc<Self>, log: Rc<PartitionLog<S>>) {
-        if !self.following.awaiting_cut.borrow_mut().insert(log.key) {
-            return;
-        }
-        let this = Rc::clone(self);
-        self.sys.spawn("role after cut", async move {
-            log.cuts_ended().await;
-            let _guard = this.publishing.lock().await;
-            this.following.awaiting_cut.borrow_mut().remove(&log.key);
-            let catalog = this.catalog();
-            if let Some(topic) = catalog.topic_by_id(log.key.topic).filter(|_| !this.stopping.get()) {
-                this.take_role(&catalog, log.key, topic).await;
-            }
-        });
-    }
-
-    /// Stops to lead, follow and coordinate a partition.
-    fn give_up_roles(&self, log: &PartitionLog<S>) {
-        self.stop_coordinating(log);
-        self.following.unfollow(log.key);
-        self.leading.resign(log.key);
-        self.leading.delayed.borrow_mut().remove(&log.key);
-    }
-
-    fn stop_coordinating(&self, log: &PartitionLog<S>) {
-        match log.topic.as_str() {
-            OFFSETS_TOPIC_NAME => self.groups.remove(log.key.index),
-            TRANSACTION_TOPIC_NAME => self.transactions.remove(log.key.index),
-            _ => {}
-        }
-    }
-
     /// Tells the logs of this shard whose topics have other settings now.
     fn take_over_settings(&self, before: &Catalog, catalog: &Catalog, delta: &MetadataDelta) {
         let take_over = |topic: &Arc<Topic>| {
@@ -264,6 +158,7 @@ impl<S: ShardSys> Shard<S> {
                     if is_tiered {
                         log.refuse(&refusal::tiered_storage());
                         self.give_up_roles(&log);
+                        catalog.start.refused_logs.add(log.key);
                     } else {
                         log.set_settings(topic.settings.log.clone());
                     }
@@ -274,19 +169,6 @@ impl<S: ShardSys> Shard<S> {
             delta.topics.iter().filter_map(|change| catalog.topic_by_id(change.id)).for_each(take_over);
         } else {
             catalog.topics().for_each(take_over);
-        }
-    }
-
-    /// Has these partitions coordinate if they are of internal topics. They look at the metadata that has them.
-    fn start_coordinators(self: &Rc<Self>, opened: &[(PartitionKey, Arc<Topic>)]) {
-        for (key, topic) in opened {
-            // One that could not be opened is tried again.
-            let Some(log) = self.partitions.get(*key) else { continue };
-            match &*topic.image.name {
-                OFFSETS_TOPIC_NAME => self.groups.start(self, log, topic),
-                TRANSACTION_TOPIC_NAME => self.transactions.start(self, log, topic),
-                _ => {}
-            }
         }
     }
 
@@ -328,6 +210,10 @@ impl<S: ShardSys> Shard<S> {
             partition.directories.get(replica).copied()
         });
         let (directories, name) = (&catalog.start.directories, topic.partition_name(key.index));
+        if catalog.start.names_in_deletion.contains(&name) {
+            let message = "the log of a deleted topic still has this name; the broker tries again each second";
+            return Err((0, io::Error::new(io::ErrorKind::ResourceBusy, message)));
+        }
         let place = directories.choose(&self.sys, &self.directories, &name, wanted).await?;
         if topic.settings.is_tiered {
             return Err((place, refusal::tiered_storage()));
@@ -384,12 +270,13 @@ impl<S: ShardSys> Shard<S> {
         self.open_files.make_room_after(error);
         let cause = match error {
             error if is_refusal(error) => OpenFailure::Content,
-            error if lacks_descriptors(error) => OpenFailure::Descriptors,
+            error if lacks_descriptors(error) || error.kind() == io::ErrorKind::ResourceBusy => OpenFailure::Busy,
             _ => OpenFailure::Device,
         };
         let is_first = self.partitions.not_opened(key, UnopenedLog { place, cause });
         if cause == OpenFailure::Content {
             log_refusal(name, error);
+            self.catalog().start.refused_logs.add(key);
         } else if is_first {
             let error = WithRemedy(error);
             tracing::error!(partition = %name, %error, "log could not be opened");
@@ -426,52 +313,17 @@ impl<S: ShardSys> Shard<S> {
             self.open_logs(&catalog, one).await;
         }
         if self.is_in_cluster() {
-            for (key, topic) in &unopened {
-                self.take_role(&catalog, *key, topic).await;
-            }
+            self.change_roles(&unopened.iter().map(|(key, _)| *key).collect::<Vec<_>>()).await;
         } else {
-            self.start_coordinators(&unopened);
-        }
-    }
-
-    /// Tries again to take over each leadership that a log has refused, because it could not write the leader epoch or finish a
-    /// cut. The controllers do not repeat an election.
-    pub(crate) async fn lead_delayed(self: &Rc<Self>) {
-        if self.leading.delayed.borrow().is_empty() {
-            return;
-        }
-        let _guard = self.publishing.lock().await;
-        let (catalog, delayed) = (self.catalog(), self.leading.delayed.borrow().clone());
-        for key in delayed {
-            if let Some(topic) = catalog.topic_by_id(key.topic).filter(|_| !self.stopping.get()) {
-                self.take_role(&catalog, key, topic).await;
-            }
-        }
-    }
-
-    /// Puts the log of a deleted topic out of the way, and removes its files in the background.
-    async fn delete_log(&self, log: &PartitionLog<S>) {
-        self.directories[self.catalog().start.directories.place_of(log)].remove_log();
-        let name = log.name.clone();
-        let failed = move |error: std::io::Error| {
-            tracing::error!(partition = %name, %error, "files of a deleted topic could not be removed");
-        };
-        match log.retire().await {
-            Ok(directory) => {
-                let sys = self.sys.clone();
-                self.sys.spawn("delete log", async move {
-                    if let Err(error) = remove_tree(&sys, directory).await {
-                        failed(error);
-                    }
-                });
-            }
-            Err(error) => failed(error),
+            unopened.iter().for_each(|(key, topic)| self.start_coordinator(*key, topic));
         }
     }
 
     pub(super) async fn close_logs(&self) -> Result<Vec<PartitionMarks>, String> {
         // Behind a log that is just being opened.
         let _guard = self.publishing.lock().await;
+        self.partitions.role_changes.all_ended().await;
+        self.partitions.deletions.all_ended().await;
         let logs = self.partitions.all();
         self.open_files.close_unneeded();
         // A log that is fenced or refused must not keep the others from being synced.

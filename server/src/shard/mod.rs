@@ -4,11 +4,13 @@ pub mod calls;
 mod checkpoint_writer;
 pub(crate) mod connections;
 pub(crate) mod housekeeping;
+mod log_deletion;
 pub(crate) mod mail;
 mod metadata_updates;
 mod outbox;
 pub(crate) mod partitions;
 pub(crate) mod producer_ids;
+mod role_changes;
 mod serve;
 pub(crate) mod topology;
 

@@ -12,7 +12,7 @@ use crate::metadata::catalog::{Catalog, StartFacts};
 use crate::storage::append::{AppendError, AppendItem, AppendResult};
 use crate::storage::checkpoints::{Availability, PartitionMarks};
 use crate::storage::{PartitionKey, PartitionLog};
-use crate::task_sync::all_until;
+use crate::task_sync::{InProgress, all_until};
 
 /// Where a log stands, and in which data directory.
 fn marks_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> PartitionMarks {
@@ -32,8 +32,8 @@ pub(crate) struct UnopenedLog {
 pub(crate) enum OpenFailure {
     /// An error of the device, which fails the data directory.
     Device,
-    /// The process has too many open files.
-    Descriptors,
+    /// The process has too many open files, or a log that is being deleted has the same name.
+    Busy,
     /// The log is [refused](crate::storage::refusal). It is not tried again.
     Content,
 }
@@ -43,8 +43,10 @@ pub(crate) struct Partitions<S: ShardSys> {
     logs: RefCell<BTreeMap<PartitionKey, Rc<PartitionLog<S>>>>,
     /// Partitions whose logs could not be opened.
     unopened: RefCell<BTreeMap<PartitionKey, UnopenedLog>>,
-    /// How many logs were refused when that was last looked at.
-    pub(crate) refusals_seen: Cell<usize>,
+    /// Logs that are taking over a role in the cluster.
+    pub(super) role_changes: InProgress<PartitionKey>,
+    /// Deleted logs whose directories are not renamed yet.
+    pub(super) deletions: InProgress<PartitionKey>,
     /// Logs that are still to be opened for the state of the metadata that is being taken over.
     pub(crate) unopened_logs: Cell<usize>,
 }
@@ -54,7 +56,8 @@ impl<S: ShardSys> Default for Partitions<S> {
         Self {
             logs: RefCell::default(),
             unopened: RefCell::default(),
-            refusals_seen: Cell::new(0),
+            role_changes: InProgress::default(),
+            deletions: InProgress::default(),
             unopened_logs: Cell::new(0),
         }
     }
@@ -106,10 +109,10 @@ impl<S: ShardSys> Partitions<S> {
         self.unopened.borrow().values().copied().collect()
     }
 
-    /// Forgets a partition, and returns its log if it is open.
-    pub(super) fn remove(&self, key: PartitionKey) -> Option<Rc<PartitionLog<S>>> {
-        self.unopened.borrow_mut().remove(&key);
-        self.logs.borrow_mut().remove(&key)
+    /// Forgets a partition, and returns its log or why it is not open.
+    pub(super) fn remove(&self, key: PartitionKey) -> Option<Result<Rc<PartitionLog<S>>, UnopenedLog>> {
+        let unopened = self.unopened.borrow_mut().remove(&key);
+        self.logs.borrow_mut().remove(&key).map(Ok).or(unopened.map(Err))
     }
 
     /// Where the logs stand. A log that could not be opened stands where it did at the start: a mark that is not written down
@@ -122,7 +125,7 @@ impl<S: ShardSys> Partitions<S> {
             let mut known = start.directories.of_partitions().filter(|(_, it)| it.checkpoints.has(name, key.index));
             let (place, availability) = match log.cause {
                 OpenFailure::Content => (log.place, Availability::Refused),
-                OpenFailure::Device | OpenFailure::Descriptors => (known.next()?.0, Availability::Failed),
+                OpenFailure::Device | OpenFailure::Busy => (known.next()?.0, Availability::Failed),
             };
             let marks = start.directories.0.get(place)?.checkpoints.marks(name, key.index, availability);
             Some(PartitionMarks { directory: place, ..marks })

@@ -12,9 +12,9 @@ use corelane_core::protocol::messages::list_transactions_response::TransactionSt
 use corelane_core::transaction;
 
 use super::calls::{
-    Append, CloseLogs, DeleteRecords, EpochEnds, Group, GroupCall, List, ListGroups, ListTransactions, LogStats,
-    LowerCheckpoints, Marks, Producers, Publish, Read, Segments, Serve, StopServing, Transaction, TransactionCall,
-    WriteCheckpoints, WriteMarkers,
+    Append, CloseLogs, DeleteLogs, DeleteRecords, EpochEnds, Group, GroupCall, List, ListGroups, ListTransactions,
+    LogStats, LowerCheckpoints, Marks, Producers, Publish, Read, Segments, Serve, StopServing, Transaction,
+    TransactionCall, WriteCheckpoints, WriteMarkers,
 };
 use super::{Shard, ShardSys};
 use crate::storage::append::AppendResult;
@@ -144,6 +144,12 @@ impl<S: ShardSys> Serve<S> for ListTransactions {
             listed.extend(coordinator.ask_typed(&(), self.0.clone()).await?);
         }
         Ok(listed)
+    }
+}
+
+impl<S: ShardSys> Serve<S> for DeleteLogs {
+    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) {
+        shard.delete_ahead(&self.0, &self.1).await;
     }
 }
 

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use corelane_core::base::PartitionIndex;
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
 use corelane_core::log::partition_metadata::PartitionMetadata;
 use corelane_core::protocol::ErrorCode;
@@ -61,6 +62,19 @@ fn unique<S: Sys>(sys: &S) -> String {
     format!("{:016x}{:016x}", sys.random(), sys.random())
 }
 
+/// Gives the directory of a partition in `root` a name that marks it for removal, and returns its new path.
+pub(crate) async fn rename_as_deleted<S: Sys>(
+    sys: &S,
+    root: &Path,
+    topic: &str,
+    index: PartitionIndex,
+) -> io::Result<PathBuf> {
+    let live = PartitionDirectory::live(topic, index);
+    let from = root.join(live.name());
+    let to = root.join(PartitionDirectory { stage: DirectoryStage::Deleted(unique(sys)), ..live }.name());
+    sys.rename(from, to.clone()).await.map(|()| to)
+}
+
 /// Removes a partition's directory and the files in it.
 pub(crate) async fn remove_tree<S: Sys>(sys: &S, directory: PathBuf) -> io::Result<()> {
     // Another task may remove some of the files at the same time, such as those of deleted segments.
@@ -70,23 +84,25 @@ pub(crate) async fn remove_tree<S: Sys>(sys: &S, directory: PathBuf) -> io::Resu
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Closes the log of a deleted topic and renames its directory, so that a topic of the same name can be created at once.
-    /// Returns the directory to remove; after a crash, the next start removes it.
-    pub(crate) async fn retire(&self) -> io::Result<PathBuf> {
+    /// Has the log of a deleted topic take no more appends.
+    pub(crate) fn close_as_deleted(&self) {
         self.state.set(State::Closed);
         self.tell_readers();
         self.queue.wake_roll_requesters();
+    }
+
+    /// Closes the log of a deleted topic and renames its directory, so that a topic of the same name can be created at once.
+    /// Returns the directory to remove; after a crash, the next start removes it.
+    pub(crate) async fn retire(&self) -> io::Result<PathBuf> {
+        self.close_as_deleted();
         self.queue.drained().await;
         let _guard = self.maintenance.lock().await;
         self.sync_task.ended().await;
         self.unsynced.close_logs();
         self.pending.refuse_all(&AppendError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted"));
         self.acknowledge();
-        let stage = DirectoryStage::Deleted(unique(&self.sys));
-        let deleted = PartitionDirectory { topic: self.topic.clone(), partition: self.key.index, stage }.name();
         let root = self.directory.parent().map(Path::to_owned).unwrap_or_default();
-        let deleted = root.join(deleted);
-        self.sys.rename(self.directory.clone(), deleted.clone()).await?;
+        let deleted = rename_as_deleted(&self.sys, &root, &self.topic, self.key.index).await?;
         self.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
         Ok(deleted)
     }

@@ -46,8 +46,12 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Takes over who leads the partition. The epoch of a new leadership of this node is in the checkpoint file before the
-    /// first batch of it is written.
-    pub(crate) async fn set_leadership(self: &Rc<Self>, leadership: Leadership) -> io::Result<()> {
+    /// first batch of it is written. Changes nothing in memory once `is_current` says that newer metadata have come.
+    pub(crate) async fn set_leadership(
+        self: &Rc<Self>,
+        leadership: Leadership,
+        is_current: impl Fn() -> bool,
+    ) -> io::Result<()> {
         self.cuts_ended().await;
         self.check_cut()?;
         if let Leadership::Ours(epoch) = leadership {
@@ -55,16 +59,32 @@ impl<S: Sys> PartitionLog<S> {
             epochs.assign(epoch, self.machine.borrow().log_end());
             self.retry_opening(|| self.leader_epoch_file.update(&self.sys, &self.directory, epochs.clone())).await?;
         }
-        self.machine.borrow_mut().set_leadership(leadership);
-        self.tell_readers();
+        if !is_current() {
+            return Ok(());
+        }
+        self.switch_to(leadership);
         if let Leadership::Theirs(_) = leadership {
-            // The new leader may have them or not: their producers ask it.
-            self.pending.refuse_all(&self.led_elsewhere());
             // What is being written ends this log as its next leader will find it.
             self.queue.drained().await;
         }
         self.high_watermark_moved();
         self.write_leader_epochs().await
+    }
+
+    /// Ends the leadership of this node without a wait for the disk. False if it does not lead.
+    pub(crate) fn step_down(&self) -> bool {
+        let Leadership::Ours(epoch) = self.machine.borrow().leadership() else { return false };
+        self.switch_to(Leadership::Theirs(epoch));
+        true
+    }
+
+    fn switch_to(&self, leadership: Leadership) {
+        self.machine.borrow_mut().set_leadership(leadership);
+        self.tell_readers();
+        if let Leadership::Theirs(_) = leadership {
+            // The new leader may have them or not: their producers ask it.
+            self.pending.refuse_all(&self.led_elsewhere());
+        }
     }
 
     /// Notes up to where the records are on as many replicas as the cluster wants.

@@ -115,7 +115,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Waits until no cut is in progress.
-    pub(crate) async fn cuts_ended(&self) {
+    pub(super) async fn cuts_ended(&self) {
         while self.is_being_cut() {
             self.cuts_in_progress.ended.next().await;
         }

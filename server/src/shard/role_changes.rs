@@ -1,0 +1,209 @@
+//! Has the logs of a shard take over their roles in the cluster: led here, or fetched from a leader.
+//!
+//! A change of role may wait for the disk: for a cut, the file of the leader epochs, or the sync of a strict topic. A publication
+//! of metadata waits [`SLOW_LOG_WAIT_MS_MAX`] for it. Then the change goes on by itself, and later metadata may overtake it.
+//!
+//! | the partition is | the log | who was told |
+//! | --- | --- | --- |
+//! | to be led, and its epoch is not in the file yet | has its old role; a follower's fetches have stopped | clients, which get an error and retry |
+//! | led elsewhere by newer metadata | refuses producers at once, and never takes the outdated role | the same |
+//! | to be followed, and its last appends are not stored yet | refuses producers, and does not fetch | the new leader, which has no fetch and removes it from the ISR |
+
+use std::io;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelane_core::base::Monotonic;
+use corelane_core::group::OFFSETS_TOPIC_NAME;
+use corelane_core::limits::{LOGS_AT_ONCE_MAX, SLOW_LOG_WAIT_MS_MAX};
+use corelane_core::metadata::MetadataDelta;
+use corelane_core::partition::Leadership;
+use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
+
+use super::topology::owner_of;
+use super::{Shard, ShardSys};
+use crate::metadata::catalog::{Catalog, Topic};
+use crate::storage::{PartitionKey, PartitionLog};
+use crate::task_sync::{Either, all_of, first_of};
+
+impl<S: ShardSys> Shard<S> {
+    /// The partitions here whose place in the cluster has changed, those that this node leads first.
+    pub(super) fn changed_roles(
+        &self,
+        before: &Catalog,
+        catalog: &Catalog,
+        delta: &MetadataDelta,
+    ) -> Vec<PartitionKey> {
+        let mut changed = Vec::new();
+        let mut add = |topic: &Topic, index| {
+            let key = PartitionKey { topic: topic.image.id, index };
+            if owner_of(catalog, key, self.sys.shards()) == self.sys.shard() && catalog.holds(key) {
+                changed.push(key);
+            }
+        };
+        if before.is_registered() == catalog.is_registered() {
+            for change in &delta.topics {
+                let Some(topic) = catalog.topic_by_id(change.id) else { continue };
+                change.partitions.iter().for_each(|index| add(topic, *index));
+            }
+        } else {
+            // All roles begin and end with the registration of this process.
+            for topic in catalog.topics() {
+                topic.image.partitions().for_each(|(index, _)| add(topic, index));
+            }
+        }
+        changed.sort_by_key(|key| matches!(catalog.leadership(*key), Leadership::Theirs(_)));
+        changed
+    }
+
+    /// Has these logs take the roles that the shard's catalog gives them. Slow ones do so after this has returned.
+    pub(super) async fn change_roles(self: &Rc<Self>, keys: &[PartitionKey]) {
+        for part in keys.chunks(LOGS_AT_ONCE_MAX) {
+            all_of(part.iter().map(|key| self.change_role(*key)).collect()).await;
+        }
+    }
+
+    async fn change_role(self: &Rc<Self>, key: PartitionKey) {
+        let Some(log) = self.partitions.get(key) else { return };
+        if !self.partitions.role_changes.begin(key) {
+            let leadership = self.catalog().leadership(key);
+            if matches!(leadership, Leadership::Theirs(_)) && log.step_down() {
+                self.give_up_roles(&log);
+            }
+            return;
+        }
+        // A cut may read a whole segment.
+        let wait_ms = if log.is_being_cut() { 0 } else { SLOW_LOG_WAIT_MS_MAX };
+        let this = Rc::clone(self);
+        let change = async move {
+            this.take_role(&log).await;
+            while !this.partitions.role_changes.end(key) {
+                this.take_role(&log).await;
+            }
+        };
+        self.finish_by(self.sys.now().plus_ms(wait_ms), "change of role", Box::pin(change)).await;
+    }
+
+    /// Does some work. If it has not ended by the deadline, it goes on as a task of its own.
+    pub(super) async fn finish_by(
+        &self,
+        deadline: Monotonic,
+        name: &'static str,
+        mut work: Pin<Box<impl Future<Output = ()> + 'static>>,
+    ) {
+        if let Either::Second(()) = first_of(work.as_mut(), self.sys.sleep_until(deadline)).await {
+            self.sys.spawn(name, work);
+        }
+    }
+
+    /// Gives up if the role changes again meanwhile. Another call follows then.
+    async fn take_role(self: &Rc<Self>, log: &Rc<PartitionLog<S>>) {
+        if log.is_refused() {
+            return self.give_up_roles(log);
+        }
+        let (key, leadership) = (log.key, self.catalog().leadership(log.key));
+        let is_current =
+            || self.catalog().leadership(key) == leadership && self.partitions.get(key).is_some() && !log.is_refused();
+        if !is_current() {
+            return;
+        }
+        let has_changed = log.machine.borrow().leadership() != leadership;
+        if has_changed {
+            self.following.unfollow(key);
+            // A coordinator belongs to one leader epoch: others may have decided in between.
+            self.stop_coordinating(log);
+            if matches!(leadership, Leadership::Theirs(_)) {
+                self.leading.resign(key);
+            }
+            let written = log.set_leadership(leadership, &is_current).await;
+            if !is_current() {
+                return;
+            }
+            self.note_leadership(log, leadership, written);
+        }
+        let is_followed = !has_changed && self.following.follows(key);
+        // Nothing waits for the disk of a partition whose leadership is as before.
+        let may_follow = matches!(leadership, Leadership::Theirs(_))
+            && self.has_leader_to_follow(key)
+            && (is_followed || log.can_be_continued().await);
+        let catalog = self.catalog();
+        let Some(topic) = catalog.topic_by_id(key.topic).filter(|_| is_current()) else { return };
+        let Some(partition) = topic.image.partition(key.index) else { return };
+        match leadership {
+            Leadership::Ours(_) => {
+                self.lead(log, partition);
+                let is_led = matches!(log.machine.borrow().leadership(), Leadership::Ours(_));
+                if is_led && !self.stopping.get() {
+                    self.start_coordinator(key, topic);
+                }
+            }
+            Leadership::Theirs(epoch) => {
+                self.leading.resign(key);
+                match partition.leader.filter(|_| may_follow && catalog.is_registered()) {
+                    Some(_) if is_followed => {}
+                    Some(leader) => self.follow(log, leader, epoch),
+                    None => self.following.unfollow(key),
+                }
+            }
+        }
+    }
+
+    fn has_leader_to_follow(&self, key: PartitionKey) -> bool {
+        let catalog = self.catalog();
+        let partition = catalog.topic_by_id(key.topic).and_then(|topic| topic.image.partition(key.index));
+        catalog.is_registered() && partition.is_some_and(|partition| partition.leader.is_some())
+    }
+
+    /// Notes whether a log has taken over a leadership, and says once why it has not.
+    fn note_leadership(&self, log: &PartitionLog<S>, leadership: Leadership, written: io::Result<()>) {
+        let is_delayed = log.machine.borrow().leadership() != leadership;
+        let mut delayed = self.leading.delayed.borrow_mut();
+        let was_delayed = if is_delayed { !delayed.insert(log.key) } else { delayed.remove(&log.key) };
+        if let Err(error) = written
+            && !was_delayed
+        {
+            tracing::error!(partition = %log.name, %error, "the new leadership could not be taken over");
+        }
+    }
+
+    /// Tries again to take over each leadership that a log has refused, because it could not write the leader epoch or finish a
+    /// cut. The controllers do not repeat an election.
+    pub(crate) async fn lead_delayed(self: &Rc<Self>) {
+        if self.leading.delayed.borrow().is_empty() {
+            return;
+        }
+        let _guard = self.publishing.lock().await;
+        if !self.stopping.get() {
+            let delayed: Vec<PartitionKey> = self.leading.delayed.borrow().iter().copied().collect();
+            self.change_roles(&delayed).await;
+        }
+    }
+
+    /// Stops to lead, follow and coordinate a partition.
+    pub(super) fn give_up_roles(&self, log: &PartitionLog<S>) {
+        self.stop_coordinating(log);
+        self.following.unfollow(log.key);
+        self.leading.resign(log.key);
+        self.leading.delayed.borrow_mut().remove(&log.key);
+    }
+
+    /// Has a partition coordinate if it is of an internal topic.
+    pub(super) fn start_coordinator(self: &Rc<Self>, key: PartitionKey, topic: &Arc<Topic>) {
+        // One that could not be opened is tried again.
+        let Some(log) = self.partitions.get(key) else { return };
+        match &*topic.image.name {
+            OFFSETS_TOPIC_NAME => self.groups.start(self, log, topic),
+            TRANSACTION_TOPIC_NAME => self.transactions.start(self, log, topic),
+            _ => {}
+        }
+    }
+
+    fn stop_coordinating(&self, log: &PartitionLog<S>) {
+        match log.topic.as_str() {
+            OFFSETS_TOPIC_NAME => self.groups.remove(log.key.index),
+            TRANSACTION_TOPIC_NAME => self.transactions.remove(log.key.index),
+            _ => {}
+        }
+    }
+}
