@@ -2,7 +2,7 @@
 settings of Corelane beside each other.
 
 Writes a report with plots, and every single figure, to tests/.work/reports/. Use `run` beside this file, which makes what is
-needed first. README.md beside the folder says what is measured, docs/benchmarks/README.md how a figure gets there.
+needed first. README.md beside the folder says what is measured. The figures of docs/benchmarks come from published/.
 """
 
 import argparse
