@@ -2,7 +2,6 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from itertools import product
 from threading import Barrier
 
 import pytest
@@ -177,10 +176,10 @@ def test_a_new_coordinator_says_that_it_loads_while_it_waits_for_followers(patie
 
 def test_a_broker_that_hears_late_of_a_topic_made_anew_keeps_its_records(patient_cluster):
     """It learns of the deletion and the creation at once. The two partitions of one name may lie on different shards."""
-    cluster, names = patient_cluster, [f"twice-{number}" for number in range(12)]
+    cluster, names = patient_cluster, [f"twice-{number}" for number in range(81)]
     broker = cluster.brokers[SLOW]
-    assignments = [{"index": index, "broker_ids": [SLOW]} for index in range(4)]
-    topics = [{"name": name, "assignments": assignments} for name in names]
+    # One partition each, so that the shards have unequal shares and one is done with its deletions first.
+    topics = [{"name": name, "assignments": [{"index": 0, "broker_ids": [SLOW]}]} for name in names]
     assert {topic.error for topic in cluster.change("CreateTopics", 7, topics=topics).topics} == {0}
     cluster.pause(SLOW)
     # The first change answers the fetch that the broker has sent before its pause.
@@ -190,9 +189,9 @@ def test_a_broker_that_hears_late_of_a_topic_made_anew_keeps_its_records(patient
     cluster.resume(SLOW)
     cluster.settle()
     with Session(broker.address) as session:
-        for name, index in product(names, range(len(assignments))):
-            assert session.produce(name, small(b"kept"), partition=index).error == 0
-            assert b"kept" in cluster.log(SLOW, name, index)
+        for name in names:
+            assert session.produce(name, small(b"kept")).error == 0
+            assert b"kept" in cluster.log(SLOW, name)
     assert not list(broker.directory.glob("twice-*-stray"))
 
 
