@@ -6,7 +6,7 @@ from threading import Barrier
 
 import pytest
 
-from harness.batch import small
+from harness.batch import decode_all, small
 from harness.errors import COORDINATOR_LOAD_IN_PROGRESS, REQUEST_TIMED_OUT, UNKNOWN_TOPIC_OR_PARTITION
 from harness.nodes import CONTROLLER_ID
 from harness.patient_cluster import GROUP_REPLICAS
@@ -21,6 +21,8 @@ READ_COMMITTED = 1
 SLOW_TRANSACTIONS = 40
 # So many that `until` runs out if each of them waits until a slow request is given up.
 ROUNDS = 15
+# Longer than a leader lets a coordinator wait for a marker.
+DISTANT_SECONDS = 0.6
 # More than a shard has, with the block that it fetches ahead.
 PRODUCER_IDS = 1_200
 
@@ -88,6 +90,20 @@ def test_markers_of_a_slow_partition_delay_no_others_with_the_same_replicas(pati
     with Session(cluster.brokers[1].address) as session:
         # One record and one marker each, although the coordinator has sent the markers many times.
         assert session.list_offset("slow-disk", -1, isolation_level=READ_COMMITTED).offset == 1 + 2 * SLOW_TRANSACTIONS
+
+
+def test_a_commit_ends_behind_a_distant_follower_although_its_producer_goes_on(patient_cluster):
+    cluster, topic = patient_cluster, "distant"
+    cluster.create_topic(topic, [1, SLOW])
+    producer, leader = transactor(cluster, topic, [4, 2]), cluster.brokers[1].address
+    until("it has written", lambda: producer.write(leader, PRODUCE_ADDING, topic) == {0})
+    cluster.links.delay(SLOW, DISTANT_SECONDS)
+    try:
+        producer.end(END_RAISING, committed=True)
+        until("the next transaction has begun", lambda: producer.write(leader, PRODUCE_ADDING, topic) == {0})
+    finally:
+        cluster.links.delay(SLOW, 0)
+    assert len(decode_all(cluster.log(1, topic))) == 3
 
 
 def test_the_marker_of_a_later_transaction_is_not_taken_for_a_repetition(patient_cluster):

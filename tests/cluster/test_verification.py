@@ -1,7 +1,13 @@
 """Is a write refused whose transaction ends while the coordinator's confirmation is on its way (KIP-890)?"""
 
 from harness.batch import small
-from harness.errors import CONCURRENT_TRANSACTIONS, INVALID_TXN_STATE, NOT_ENOUGH_REPLICAS, TRANSACTION_ABORTABLE
+from harness.errors import (
+    CONCURRENT_TRANSACTIONS,
+    INVALID_TXN_STATE,
+    NOT_ENOUGH_REPLICAS,
+    REQUEST_TIMED_OUT,
+    TRANSACTION_ABORTABLE,
+)
 from harness.session import NOT_READY, Session, until_ready
 from harness.transactor import END_KEEPING, END_RAISING, PRODUCE_ADDED, PRODUCE_ADDING, Transactor
 from harness.waiting import until
@@ -14,7 +20,7 @@ def transactor(cluster, name):
     return Transactor(cluster.brokers[COORDINATOR].address, cluster.transactional_id(name, [COORDINATOR, 2]))
 
 
-def write_marker(session, producer, topic, transaction_version=1):
+def write_marker(session, producer, topic, transaction_version=1, error=0):
     """An abort marker, as the coordinator sends it. The coordinator's own is held up on the silent link."""
     marker = {
         "producer_id": producer.producer_id,
@@ -23,7 +29,7 @@ def write_marker(session, producer, topic, transaction_version=1):
         "topics": [{"name": topic, "partitions": [0]}],
         "transaction_version": transaction_version,
     }
-    assert session.call("WriteTxnMarkers", 2, markers=[marker]).markers[0].topics[0].partitions[0].error == 0
+    assert session.call("WriteTxnMarkers", 2, markers=[marker]).markers[0].topics[0].partitions[0].error == error
 
 
 def send_and_await_arrival(session, other, producer, topic, version):
@@ -47,6 +53,26 @@ def test_a_batch_is_refused_if_its_marker_overtakes_the_confirmation(patient_clu
         cluster.links.heal()
         assert session.receive("Produce", PRODUCE_ADDED, sent).topics[0].partitions[0].error == INVALID_TXN_STATE
         assert other.list_offset(topic, -1, isolation_level=READ_COMMITTED).offset == other.end_offset(topic) == 2
+    producer.end(END_KEEPING, committed=False)
+
+
+def test_a_batch_is_refused_if_a_repeated_marker_overtakes_the_confirmation(patient_cluster):
+    """The repetition is not appended, because it waits for the first marker."""
+    cluster, topic, slow = patient_cluster, "overtaken-by-repetition", 3
+    cluster.create_topic(topic, [LEADER, slow])
+    producer, leader = transactor(cluster, topic), cluster.brokers[LEADER].address
+    producer.add(topic)
+    cluster.pause(slow)
+    with Session(leader) as session, Session(leader, client_id=f"broker-{COORDINATOR}") as other:
+        write_marker(other, producer, topic, error=REQUEST_TIMED_OUT)
+        cluster.links.silence(COORDINATOR, LEADER)
+        sent = session.send("Produce", PRODUCE_ADDED, **producer.produce_request(topic))
+        session.send_produce(topic, small(b"behind it"), acks=1)
+        until("the leader has both", lambda: b"behind it" in cluster.log(LEADER, topic))
+        write_marker(other, producer, topic, error=REQUEST_TIMED_OUT)
+        cluster.links.heal()
+        assert session.receive("Produce", PRODUCE_ADDED, sent).topics[0].partitions[0].error == INVALID_TXN_STATE
+    cluster.resume(slow)
     producer.end(END_KEEPING, committed=False)
 
 

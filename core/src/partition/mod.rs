@@ -22,6 +22,7 @@
 mod replica;
 #[cfg(test)]
 mod tests;
+mod verification;
 
 pub use self::replica::Leadership;
 
@@ -29,18 +30,18 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use crate::base::{FilePosition, LeaderEpoch, Offset, ProducerEpoch, ProducerId, Timestamp};
+use crate::base::{FilePosition, LeaderEpoch, Offset, Timestamp};
 use crate::limits::RECENT_BATCHES_MAX;
 use crate::log::aborted::AbortedTransaction;
 use crate::log::compaction::{CompactedLog, CompactedSegment, CompactionRules, LastBatches};
 use crate::log::epochs::LeaderEpochs;
 use crate::log::index::{IndexBuilder, IndexOptions, TimeEntry};
-use crate::log::producers::{EndedTransaction, ProducerStates, ProducerVerdict, VerificationGuard};
+use crate::log::producers::{EndedTransaction, ProducerStates, ProducerVerdict};
 use crate::log::read_plan::BatchAt;
 use crate::log::retention::{Expired, LogEnds, RetainedSegment, RetentionRules};
 use crate::log::roll::{ActiveSegment, IncomingBatch, RollRules};
 use crate::protocol::{ErrorCode, Refusal};
-use crate::record::{BatchHeader, EndMarker, ValidBatch};
+use crate::record::{EndMarker, ValidBatch};
 
 /// What of a topic's configuration the log follows.
 #[derive(Clone, Debug, PartialEq)]
@@ -420,42 +421,6 @@ impl Partition {
             return Admission::Refused(Refusal::new(ErrorCode(rejection.code()), rejection.to_string()));
         }
         self.place(batch, Some(marker), wall)
-    }
-
-    /// Whether a transaction of its producer begins here with this batch, and the coordinator has not said that it may. With
-    /// `adds` the coordinator learns by being asked that the partition takes part: then it is asked whatever the settings say.
-    #[must_use]
-    pub fn must_verify(&self, header: &BatchHeader, adds: bool) -> bool {
-        (adds || self.settings.verifies_transactions)
-            && self.producers.begins_transaction(header)
-            && !self.producers.is_verified(header)
-    }
-
-    /// The same for what a producer will write next, whatever that is.
-    #[must_use]
-    pub fn must_verify_producer(&self, producer: ProducerId, epoch: ProducerEpoch, adds: bool) -> bool {
-        (adds || self.settings.verifies_transactions) && self.producers.may_begin_transaction(producer, epoch)
-    }
-
-    /// See [`ProducerStates::guard_verification`].
-    pub fn guard_verification(
-        &mut self,
-        producer: ProducerId,
-        epoch: ProducerEpoch,
-        adds: bool,
-        fresh: VerificationGuard,
-    ) -> Option<VerificationGuard> {
-        self.producers.guard_verification(producer, epoch, adds, fresh)
-    }
-
-    /// The coordinator is being asked about a batch. None behind it may come first.
-    pub fn await_verification(&mut self, header: &BatchHeader, adds: bool) {
-        self.producers.await_verification(header, adds);
-    }
-
-    /// The coordinator says that the transaction of a producer may begin here.
-    pub fn verify(&mut self, producer: ProducerId, epoch: ProducerEpoch) {
-        self.producers.verify(producer, epoch);
     }
 
     /// Takes out what is to be written to the active segment's `.txnindex`, behind the log and before anything of it is

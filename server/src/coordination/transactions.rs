@@ -189,13 +189,18 @@ impl<S: ShardSys> Shard<S> {
     /// Writes a marker, or waits for the one that it repeats.
     async fn write_marker_by(self: &Rc<Self>, item: MarkerItem, deadline: Monotonic) -> Result<(), ErrorCode> {
         let log = self.partitions.served(item.partition)?;
-        let marker = log.markers.find(&item).unwrap_or_else(|| {
+        log.check_leads().map_err(|error| error.code)?;
+        let repeated = log.markers.find(&item);
+        if repeated.is_some() {
+            log.machine.borrow_mut().end_verification(item.producer, item.epoch);
+        }
+        let marker = repeated.unwrap_or_else(|| {
             let written = self.write_marker(item);
             let marker = log.markers.add(item);
             let (log, kept) = (Rc::clone(&log), Rc::clone(&marker));
             self.sys.spawn("marker", async move {
                 kept.end(written.await);
-                if kept.is_late.get() {
+                if kept.is_late() {
                     log.sys.sleep_until(log.sys.now().plus_ms(LATE_MARKER_KEPT_MS)).await;
                 }
                 log.markers.remove(&kept);
@@ -208,7 +213,7 @@ impl<S: ShardSys> Shard<S> {
                 result
             }
             Either::Second(()) => {
-                marker.is_late.set(true);
+                marker.time_out();
                 Err(ErrorCode::REQUEST_TIMED_OUT)
             }
         }

@@ -4,8 +4,8 @@
 //! delay the others, its marker soon gets REQUEST_TIMED_OUT and stays on its way. The coordinator sends it again. That repetition
 //! waits for the first marker, so the log gets one marker, however long the replicas take.
 //!
-//! A marker of the producer's next transaction may look the same. So a marker is forgotten when anything else of its producer
-//! reaches the partition. A marker that finds nothing here is appended.
+//! A marker of the producer's next transaction may look the same. So a marker is forgotten when a batch of its producer is
+//! queued, and a repetition ends a verification as an appended marker would. A marker that finds nothing here is appended.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -22,8 +22,7 @@ pub(crate) struct MarkerInProgress {
     item: MarkerItem,
     result: Cell<Option<Result<(), ErrorCode>>>,
     ended: Signal,
-    /// A request was answered without the result, so a repetition may come after the end.
-    pub(crate) is_late: Cell<bool>,
+    is_late: Cell<bool>,
 }
 
 impl MarkerInProgress {
@@ -31,6 +30,18 @@ impl MarkerInProgress {
     pub(crate) fn end(&self, result: Result<(), ErrorCode>) {
         self.result.set(Some(result));
         self.ended.raise();
+    }
+
+    /// Notes that a request no longer waits.
+    pub(crate) fn time_out(&self) {
+        self.is_late.set(true);
+        // This drops the waker of that request.
+        self.ended.raise();
+    }
+
+    /// Whether a request was answered without the result, so that a repetition may come after the end.
+    pub(crate) fn is_late(&self) -> bool {
+        self.is_late.get()
     }
 
     /// Waits for the [`end`](Self::end).
@@ -71,7 +82,7 @@ impl MarkersInProgress {
         }
     }
 
-    /// Forgets the marker of a producer of which a batch or a verification has come. `producer` is called only if necessary.
+    /// Forgets the marker of a producer of which a batch is queued. `producer` is called only if necessary.
     pub(super) fn supersede(&self, producer: impl FnOnce() -> Option<ProducerId>) {
         let mut all = self.0.borrow_mut();
         if !all.is_empty()

@@ -125,7 +125,6 @@ impl<S: Sys> PartitionLog<S> {
 
     fn take_guard(&self, claim: &Claim) -> Guarded {
         let Claim { producer, epoch, adds, .. } = *claim;
-        self.markers.supersede(|| Some(producer));
         let fresh = VerificationGuard(self.verification.last_guard.get() + 1);
         self.verification.last_guard.set(fresh.0);
         Guarded { producer, epoch, guard: self.machine.borrow_mut().guard_verification(producer, epoch, adds, fresh) }

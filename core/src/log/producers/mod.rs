@@ -501,6 +501,13 @@ impl ProducerStates {
         });
     }
 
+    /// Forgets the verification of a transaction that a marker with this epoch ends.
+    pub fn end_verification(&mut self, producer: ProducerId, epoch: ProducerEpoch) {
+        if self.verifications.get(&producer).is_some_and(|asked| asked.is_ended_by(epoch)) {
+            self.verifications.remove(&producer);
+        }
+    }
+
     /// Takes note of a marker that is going to be stored at `offset` with `timestamp`; gives the transaction that it ends,
     /// if there are records of one.
     pub fn end_transaction(
@@ -512,9 +519,7 @@ impl ProducerStates {
     ) -> Option<EndedTransaction> {
         let producer = batch.producer_id();
         let first_offset = self.entries.get(&producer).and_then(|entry| entry.transaction_start);
-        if self.verifications.get(&producer).is_some_and(|asked| asked.is_ended_by(batch.producer_epoch())) {
-            self.verifications.remove(&producer);
-        }
+        self.end_verification(producer, batch.producer_epoch());
         self.update(producer, batch.producer_epoch(), |entry| {
             entry.set_epoch(batch.producer_epoch());
             entry.coordinator_epoch = marker.coordinator_epoch;
