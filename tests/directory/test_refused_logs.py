@@ -237,7 +237,8 @@ def test_a_start_trims_the_leader_epochs_to_the_start_of_the_log(brokers, broker
 def test_a_start_that_fails_before_it_writes_keeps_the_clean_stop(brokers, broker_kind):
     broker = with_records(brokers, broker_kind)
     broker.stop()
-    with socket.create_server(("127.0.0.1", broker.port)):
+    # The kernel closes the sockets of an io_uring some time after the end of its process.
+    with until("the port is free", lambda: socket.create_server(("127.0.0.1", broker.port))):
         broker.spawn()
         assert broker.process.wait(60) != 0
     broker.process = None
