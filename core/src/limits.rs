@@ -423,7 +423,7 @@ pub const CLEANER_PIECE_BYTES: usize = 1024 * 1024;
 /// Logs that a shard opens or closes at the same time, each with some files of its own.
 pub const LOGS_AT_ONCE_MAX: usize = 64;
 
-/// Milliseconds for which new metadata wait for one log that changes its role or is deleted. It then goes on by itself.
+/// Milliseconds for which new metadata wait for slow logs that change their roles or are deleted. These then go on by themselves.
 pub const SLOW_LOG_WAIT_MS_MAX: u64 = 2_000;
 
 /// Time between two writes of the checkpoint files.

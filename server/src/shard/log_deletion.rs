@@ -1,67 +1,73 @@
 //! Removes the logs that a shard no longer holds: those of deleted topics, and replicas that have moved away.
 //!
 //! The directory is renamed first, and its files are removed in the background. The rename waits for whatever writes to the log. A
-//! publication of metadata waits [`SLOW_LOG_WAIT_MS_MAX`] for that. Until the rename, no other log of that name is opened.
+//! publication of metadata waits only [a while](super::slow_logs) for that. Until the rename, no other log of that name is opened.
 
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use corelane_core::limits::SLOW_LOG_WAIT_MS_MAX;
-
 use super::partitions::{OpenFailure, UnopenedLog};
+use super::slow_logs::while_progressing;
 use super::{Shard, ShardSys};
 use crate::metadata::catalog::Catalog;
-use crate::storage::directory::{remove_tree, rename_as_deleted};
+use crate::storage::directory::{remove_tree, retire_refused};
 use crate::storage::{PartitionKey, PartitionLog};
+
+/// A log that has left its shard, and whose directory is still to be renamed.
+struct Deletion<S: ShardSys> {
+    key: PartitionKey,
+    name: String,
+    files: Files<S>,
+}
+
+enum Files<S: ShardSys> {
+    Open(Rc<PartitionLog<S>>),
+    Refused { root: PathBuf, topic: String },
+}
 
 impl<S: ShardSys> Shard<S> {
     /// Deletes the logs of partitions that `before` still has.
     pub(super) async fn delete_logs(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
         // Order: all leave before anything waits, so that none gets into the checkpoints after its successor was opened.
-        let gone: Vec<_> = keys.into_iter().map(|key| (key, self.partitions.remove(key))).collect();
-        for (key, log) in gone {
-            before.start.refused_logs.remove(&key);
-            match log {
-                Some(Ok(log)) => self.delete_open_log(log).await,
-                Some(Err(UnopenedLog { place, cause: OpenFailure::Content })) => {
-                    self.delete_refused_log(before, key, place).await;
-                }
-                Some(Err(_)) | None => {}
-            }
-        }
-    }
-
-    async fn delete_open_log(self: &Rc<Self>, log: Rc<PartitionLog<S>>) {
-        self.give_up_roles(&log);
-        self.directories[self.catalog().start.directories.place_of(&log)].remove_log();
-        log.close_as_deleted();
-        self.partitions.deletions.begin(log.key);
-        self.catalog().start.names_in_deletion.add(log.name.clone());
+        let gone = keys.into_iter().filter_map(|key| self.begin_deletion(before, key)).collect();
         let this = Rc::clone(self);
-        let deletion = async move {
-            // Order: a change of role may still replace a file by its path.
-            this.partitions.role_changes.ended(&log.key).await;
-            let renamed = log.retire().await;
-            this.catalog().start.names_in_deletion.remove(&log.name);
-            this.partitions.deletions.end(log.key);
-            this.remove_files(log.name.clone(), renamed);
-        };
-        self.finish_by(self.sys.now().plus_ms(SLOW_LOG_WAIT_MS_MAX), "deletion", Box::pin(deletion)).await;
+        while_progressing(&self.sys, "deletions", gone, move |deletion| Rc::clone(&this).delete(deletion)).await;
     }
 
-    /// The next topic of that name would be refused for the same files.
-    async fn delete_refused_log(&self, before: &Catalog, key: PartitionKey, place: usize) {
-        let Some(topic) = before.topic_by_id(key.topic) else { return };
-        let root = &before.start.directories.0[place].path;
-        let renamed = async {
-            let directory = rename_as_deleted(&self.sys, root, &topic.image.name, key.index).await?;
-            self.sys.sync_directory(root.clone()).await.map(|()| directory)
+    fn begin_deletion(&self, before: &Catalog, key: PartitionKey) -> Option<Deletion<S>> {
+        let (log, start) = (self.partitions.remove(key)?, &before.start);
+        start.refused_logs.remove(&key);
+        let (name, files) = match log {
+            Ok(log) => {
+                self.give_up_roles(&log);
+                self.directories[start.directories.place_of(&log)].remove_log();
+                log.close_as_deleted();
+                (log.name.clone(), Files::Open(log))
+            }
+            // The next topic of that name would be refused for the same files.
+            Err(UnopenedLog { place, cause: OpenFailure::Content }) => {
+                let (topic, root) = (before.topic_by_id(key.topic)?, start.directories.0[place].path.clone());
+                (topic.partition_name(key.index), Files::Refused { root, topic: topic.image.name.to_string() })
+            }
+            Err(_) => return None,
         };
-        match renamed.await {
-            // A topic that was tiered from its beginning has no files here.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            renamed => self.remove_files(topic.partition_name(key.index), renamed),
+        self.partitions.deletions.begin(key);
+        start.names_in_deletion.add(name.clone());
+        Some(Deletion { key, name, files })
+    }
+
+    async fn delete(self: Rc<Self>, Deletion { key, name, files }: Deletion<S>) {
+        // Order: a change of role may still replace a file by its path.
+        self.partitions.role_changes.ended(&key).await;
+        let renamed = match files {
+            Files::Open(log) => Some(log.retire().await),
+            Files::Refused { root, topic } => retire_refused(&self.sys, &root, &topic, key).await.transpose(),
+        };
+        self.catalog().start.names_in_deletion.remove(&name);
+        self.partitions.deletions.end(key);
+        if let Some(renamed) = renamed {
+            self.remove_files(name, renamed);
         }
     }
 

@@ -12,6 +12,7 @@ pub(crate) mod partitions;
 pub(crate) mod producer_ids;
 mod role_changes;
 mod serve;
+mod slow_logs;
 pub(crate) mod topology;
 
 use std::cell::{Cell, RefCell};

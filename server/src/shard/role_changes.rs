@@ -1,31 +1,29 @@
 //! Has the logs of a shard take over their roles in the cluster: led here, or fetched from a leader.
 //!
 //! A change of role may wait for the disk: for a cut, the file of the leader epochs, or the sync of a strict topic. A publication
-//! of metadata waits [`SLOW_LOG_WAIT_MS_MAX`] for it. Then the change goes on by itself, and later metadata may overtake it.
+//! of metadata waits only [a while](super::slow_logs) for it. Then the change goes on by itself, and later metadata may overtake it.
 //!
 //! | the partition is | the log | who was told |
 //! | --- | --- | --- |
-//! | to be led, and its epoch is not in the file yet | has its old role; a follower's fetches have stopped | clients, which get an error and retry |
+//! | to be led, and its epoch is not in the file yet | refuses producers, and does not fetch | clients, which get an error and retry |
+//! | led as before, in a new epoch | takes records; its recovery point stays below the epoch until the file has it | nobody |
 //! | led elsewhere by newer metadata | refuses producers at once, and never takes the outdated role | the same |
 //! | to be followed, and its last appends are not stored yet | refuses producers, and does not fetch | the new leader, which has no fetch and removes it from the ISR |
 
 use std::io;
-use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::Monotonic;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
-use corelane_core::limits::{LOGS_AT_ONCE_MAX, SLOW_LOG_WAIT_MS_MAX};
 use corelane_core::metadata::MetadataDelta;
 use corelane_core::partition::Leadership;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
+use super::slow_logs::while_progressing;
 use super::topology::owner_of;
 use super::{Shard, ShardSys};
 use crate::metadata::catalog::{Catalog, Topic};
 use crate::storage::{PartitionKey, PartitionLog};
-use crate::task_sync::{Either, all_of, first_of};
 
 impl<S: ShardSys> Shard<S> {
     /// The partitions here whose place in the cluster has changed, those that this node leads first.
@@ -59,41 +57,30 @@ impl<S: ShardSys> Shard<S> {
 
     /// Has these logs take the roles that the shard's catalog gives them. Slow ones do so after this has returned.
     pub(super) async fn change_roles(self: &Rc<Self>, keys: &[PartitionKey]) {
-        for part in keys.chunks(LOGS_AT_ONCE_MAX) {
-            all_of(part.iter().map(|key| self.change_role(*key)).collect()).await;
-        }
-    }
-
-    async fn change_role(self: &Rc<Self>, key: PartitionKey) {
-        let Some(log) = self.partitions.get(key) else { return };
-        if !self.partitions.role_changes.begin(key) {
-            let leadership = self.catalog().leadership(key);
-            if matches!(leadership, Leadership::Theirs(_)) && log.step_down() {
+        let (catalog, mut logs) = (self.catalog(), Vec::new());
+        for log in keys.iter().filter_map(|key| self.partitions.get(*key)) {
+            // Order: no former leader takes records while another log waits for its disk.
+            if matches!(catalog.leadership(log.key), Leadership::Theirs(_)) && log.step_down() {
                 self.give_up_roles(&log);
             }
-            return;
-        }
-        // A cut may read a whole segment.
-        let wait_ms = if log.is_being_cut() { 0 } else { SLOW_LOG_WAIT_MS_MAX };
-        let this = Rc::clone(self);
-        let change = async move {
-            this.take_role(&log).await;
-            while !this.partitions.role_changes.end(key) {
-                this.take_role(&log).await;
+            if !self.partitions.role_changes.begin(log.key) {
+                continue;
             }
-        };
-        self.finish_by(self.sys.now().plus_ms(wait_ms), "change of role", Box::pin(change)).await;
+            if log.is_being_cut() {
+                // A cut may read a whole segment.
+                self.sys.spawn("role after cut", Rc::clone(self).change_role(log));
+            } else {
+                logs.push(log);
+            }
+        }
+        let this = Rc::clone(self);
+        while_progressing(&self.sys, "changes of role", logs, move |log| Rc::clone(&this).change_role(log)).await;
     }
 
-    /// Does some work. If it has not ended by the deadline, it goes on as a task of its own.
-    pub(super) async fn finish_by(
-        &self,
-        deadline: Monotonic,
-        name: &'static str,
-        mut work: Pin<Box<impl Future<Output = ()> + 'static>>,
-    ) {
-        if let Either::Second(()) = first_of(work.as_mut(), self.sys.sleep_until(deadline)).await {
-            self.sys.spawn(name, work);
+    async fn change_role(self: Rc<Self>, log: Rc<PartitionLog<S>>) {
+        self.take_role(&log).await;
+        while !self.partitions.role_changes.end(log.key) {
+            self.take_role(&log).await;
         }
     }
 
@@ -113,9 +100,6 @@ impl<S: ShardSys> Shard<S> {
             self.following.unfollow(key);
             // A coordinator belongs to one leader epoch: others may have decided in between.
             self.stop_coordinating(log);
-            if matches!(leadership, Leadership::Theirs(_)) {
-                self.leading.resign(key);
-            }
             let written = log.set_leadership(leadership, &is_current).await;
             if !is_current() {
                 return;

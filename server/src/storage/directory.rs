@@ -63,16 +63,31 @@ fn unique<S: Sys>(sys: &S) -> String {
 }
 
 /// Gives the directory of a partition in `root` a name that marks it for removal, and returns its new path.
-pub(crate) async fn rename_as_deleted<S: Sys>(
-    sys: &S,
-    root: &Path,
-    topic: &str,
-    index: PartitionIndex,
-) -> io::Result<PathBuf> {
+async fn rename_as_deleted<S: Sys>(sys: &S, root: &Path, topic: &str, index: PartitionIndex) -> io::Result<PathBuf> {
     let live = PartitionDirectory::live(topic, index);
     let from = root.join(live.name());
     let to = root.join(PartitionDirectory { stage: DirectoryStage::Deleted(unique(sys)), ..live }.name());
     sys.rename(from, to.clone()).await.map(|()| to)
+}
+
+/// Renames the directory of a deleted log that was never opened, and returns its new path. `None` if there is no directory, or if
+/// it belongs to another topic of that name.
+pub(crate) async fn retire_refused<S: Sys>(
+    sys: &S,
+    root: &Path,
+    topic: &str,
+    key: PartitionKey,
+) -> io::Result<Option<PathBuf>> {
+    let directory = root.join(PartitionDirectory::live(topic, key.index).name());
+    let metadata = sys.read_file(directory.join(PARTITION_METADATA)).await?.unwrap_or_default();
+    if PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|found| found.topic_id != key.topic) {
+        return Ok(None);
+    }
+    match rename_as_deleted(sys, root, topic, key.index).await {
+        Ok(deleted) => sys.sync_directory(root.to_owned()).await.map(|()| Some(deleted)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
 }
 
 /// Removes a partition's directory and the files in it.

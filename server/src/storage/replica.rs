@@ -45,8 +45,8 @@ impl<S: Sys> PartitionLog<S> {
         all_of(appended).await.into_iter().try_for_each(|result| result.map(drop))
     }
 
-    /// Takes over who leads the partition. The epoch of a new leadership of this node is in the checkpoint file before the
-    /// first batch of it is written. Changes nothing in memory once `is_current` says that newer metadata have come.
+    /// Takes over who leads the partition. A follower that is elected has its epoch in the checkpoint file before
+    /// it writes a batch. Changes nothing in memory once `is_current` says that newer metadata have come.
     pub(crate) async fn set_leadership(
         self: &Rc<Self>,
         leadership: Leadership,
@@ -54,7 +54,8 @@ impl<S: Sys> PartitionLog<S> {
     ) -> io::Result<()> {
         self.cuts_ended().await;
         self.check_cut()?;
-        if let Leadership::Ours(epoch) = leadership {
+        // A log that is led already takes appends during a wait, so the start of its new epoch is known only at the switch.
+        if let (Leadership::Ours(epoch), Err(_)) = (leadership, self.check_leads()) {
             let mut epochs = self.machine.borrow().epochs().clone();
             epochs.assign(epoch, self.machine.borrow().log_end());
             self.retry_opening(|| self.leader_epoch_file.update(&self.sys, &self.directory, epochs.clone())).await?;

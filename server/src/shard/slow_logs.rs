@@ -1,0 +1,40 @@
+//! Work on many logs that new metadata wait for, but not for ever: one log may have a slow disk.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use corelane_core::limits::{LOGS_AT_ONCE_MAX, SLOW_LOG_WAIT_MS_MAX};
+
+use crate::sys::Sys;
+use crate::task_sync::{Either, all_of, first_of};
+
+/// Does `work` for each item, in order and several at a time. Returns when all have ended, or when none has for
+/// [`SLOW_LOG_WAIT_MS_MAX`]. The rest then goes on as a task.
+pub(super) async fn while_progressing<S: Sys, T: 'static, F: Future<Output = ()> + 'static>(
+    sys: &S,
+    name: &'static str,
+    items: Vec<T>,
+    work: impl Fn(T) -> F + 'static,
+) {
+    let progressed_at = Rc::new(Cell::new(sys.now()));
+    let (clock, noted) = (sys.clone(), Rc::clone(&progressed_at));
+    let mut all = Box::pin(async move {
+        let workers = items.len().min(LOGS_AT_ONCE_MAX);
+        let items = RefCell::new(items.into_iter());
+        let next = || items.borrow_mut().next();
+        let worker = |_| async {
+            while let Some(item) = next() {
+                work(item).await;
+                noted.set(clock.now());
+            }
+        };
+        all_of((0..workers).map(worker).collect()).await;
+    });
+    let deadline = || progressed_at.get().plus_ms(SLOW_LOG_WAIT_MS_MAX);
+    while sys.now() < deadline() {
+        if let Either::First(()) = first_of(all.as_mut(), sys.sleep_until(deadline())).await {
+            return;
+        }
+    }
+    sys.spawn(name, all);
+}
