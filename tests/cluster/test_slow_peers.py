@@ -191,7 +191,7 @@ def test_a_new_coordinator_says_that_it_loads_while_it_waits_for_followers(patie
 
 
 def test_a_broker_that_hears_late_of_a_topic_made_anew_keeps_its_records(patient_cluster):
-    """It learns of the deletion and the creation at once. The two partitions of one name may lie on different shards."""
+    """It learns of the deletion and the creation at once. The old and the new log may lie on different shards."""
     cluster, names = patient_cluster, [f"twice-{number}" for number in range(81)]
     broker = cluster.brokers[SLOW]
     # One partition each, so that the shards have unequal shares and one is done with its deletions first.

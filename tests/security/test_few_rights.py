@@ -73,7 +73,8 @@ def test_a_denied_topic_does_not_end_the_wait_for_another(secured):
         begun = time.monotonic()
         answer = session.call("Fetch", 12, max_wait_ms=300, min_bytes=1, topics=topics)
         assert time.monotonic() - begun >= 0.29
-    assert {topic.name: topic.partitions[0].error for topic in answer.topics} == {"thin": TOPIC_AUTHORIZATION_FAILED, "there": 0}
+    errors = {topic.name: topic.partitions[0].error for topic in answer.topics}
+    assert errors == {"thin": TOPIC_AUTHORIZATION_FAILED, "there": 0}
 
 
 def test_a_name_begins_no_line_of_the_log_and_is_cut(secured):
