@@ -270,7 +270,9 @@ impl<S: ShardSys> Shard<S> {
         self.open_files.make_room_after(error);
         let cause = match error {
             error if is_refusal(error) => OpenFailure::Content,
-            error if lacks_descriptors(error) || error.kind() == io::ErrorKind::ResourceBusy => OpenFailure::Busy,
+            error if lacks_descriptors(error) => OpenFailure::Busy,
+            // Our own error for a name in deletion. EBUSY from the system is a failure of the device.
+            error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
             _ => OpenFailure::Device,
         };
         let is_first = self.partitions.not_opened(key, UnopenedLog { place, cause });

@@ -7,7 +7,7 @@
 //! | --- | --- | --- |
 //! | to be led, and its epoch is not in the file yet | refuses producers, and does not fetch | clients, which get an error and retry |
 //! | led as before, in a new epoch | takes records; its recovery point stays below the epoch until the file has it | nobody |
-//! | led elsewhere by newer metadata | refuses producers at once, and never takes the outdated role | the same |
+//! | led elsewhere by newer metadata | refuses producers at once, and never takes the outdated role | clients, which get an error and retry |
 //! | to be followed, and its last appends are not stored yet | refuses producers, and does not fetch | the new leader, which has no fetch and removes it from the ISR |
 
 use std::io;
