@@ -49,9 +49,7 @@ impl<S: ShardSys> Shard<S> {
         let config = self.settings.config.cluster.as_ref().map(|cluster| cluster.replica_fetch);
         let config = config.expect("only brokers of a cluster follow others");
         let int = |value: u32| i32::try_from(value).unwrap_or(i32::MAX);
-        // Each shard may fetch from each other broker.
-        let fetchers = usize::from(self.sys.shards()) * catalog.image.brokers.len().saturating_sub(1).max(1);
-        let share = (REPLICA_FETCH_BYTES_MAX / fetchers).max(REPLICA_RESPONSE_BYTES_MIN);
+        let share = fetcher_share_bytes(self.sys.shards(), catalog.image.brokers.len());
         FetcherSettings {
             replica: node,
             broker_epoch: catalog.broker_epoch,
@@ -94,6 +92,12 @@ impl<S: ShardSys> Shard<S> {
         let endpoint = endpoint.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "it is not registered now"))?;
         Ok((endpoint.host.clone(), endpoint.port))
     }
+}
+
+/// One fetcher's part of the broker's budget. Each shard may fetch from each other broker.
+fn fetcher_share_bytes(shards: u16, brokers: usize) -> usize {
+    let fetchers = usize::from(shards) * brokers.saturating_sub(1).max(1);
+    (REPLICA_FETCH_BYTES_MAX / fetchers).max(REPLICA_RESPONSE_BYTES_MIN)
 }
 
 /// Fetches from one leader until the node stops.
@@ -203,4 +207,16 @@ async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fetchers_of_a_broker_share_one_budget_down_to_a_minimum() {
+        assert_eq!(fetcher_share_bytes(1, 1), 256 << 20);
+        assert_eq!(fetcher_share_bytes(64, 3), 2 << 20);
+        assert_eq!(fetcher_share_bytes(64, 50), 128 << 10);
+    }
 }

@@ -1,0 +1,175 @@
+"""The costs that many shards add: idle timers, wake-ups of owners, connections between brokers, and checkpoints.
+
+Prints the median of five rounds for each. Needs what cluster.py needs, and the machine for itself.
+"""
+
+import json
+import os
+import statistics
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+
+from brokers import one_record
+from published import process
+
+from harness.broker import Corelane, free_port
+from harness.cluster import Cluster
+from harness.links import NoLinks
+from harness.nodes import CorelaneBroker
+from harness.paths import WORK
+from harness.session import Session
+from harness.toolbox import Toolbox
+from harness.waiting import until
+
+ROUNDS = 5
+IDLE_SECONDS = 0.5
+RECORDS, RECORD_BYTES = 131_072, 1024
+GIB = RECORDS * RECORD_BYTES / (1 << 30)
+CLUSTER_SHARDS = 64
+MANY_PARTITIONS = 3000
+
+# Shards, partitions, the producer's batch.size, and the broker's settings.
+LOADS: list[tuple[int, int, int, dict[str, object]]] = [
+    (1, 64, 16384, {}),
+    (64, 64, 16384, {}),
+    (128, 64, 16384, {}),
+    (2, 2, 16384, {}),
+    (128, 2, 16384, {}),
+    (64, 64, 16384, {"corelane.spin.us": 50}),
+    (64, 64, 16384, {"corelane.io.engine": "epoll"}),
+    (64, 64, 16384, {"corelane.core.direct.listeners": "PLAINTEXT"}),
+    (1, 64, 262144, {}),
+    (64, 64, 262144, {}),
+]
+
+
+def cpu_seconds(pid: int) -> float:
+    return float(process.cpu_seconds(pid))
+
+
+def idle_cores(pid: int) -> float:
+    before, begun = cpu_seconds(pid), time.monotonic()
+    time.sleep(IDLE_SECONDS)
+    return (cpu_seconds(pid) - before) / (time.monotonic() - begun)
+
+
+def corelane(broker: Corelane, *arguments: object) -> str:
+    command = [Corelane.binary, *arguments, "-b", broker.address]
+    return subprocess.check_output(list(map(str, command)), text=True, timeout=90)
+
+
+def load_cost(broker: Corelane, idle: float, *arguments: object) -> float:
+    """CPU seconds for each GiB, less what the broker uses in that time without a load."""
+    assert broker.process
+    before, begun = cpu_seconds(broker.process.pid), time.monotonic()
+    output = corelane(broker, "perf", *arguments, "--num-records", RECORDS, "--json")
+    used = cpu_seconds(broker.process.pid) - before - idle * (time.monotonic() - begun)
+    assert json.loads(output.splitlines()[-1])["records"] == RECORDS, output
+    return used / GIB
+
+
+def one_round(broker: Corelane, topic: str, partitions: int, batch_bytes: int) -> tuple[float, float, float]:
+    corelane(broker, "topics", "create", topic, "--partitions", partitions)
+    os.sync()
+    assert broker.process
+    idle = idle_cores(broker.process.pid)
+    shape = ("--record-size", RECORD_BYTES, "--command-property", f"batch.size={batch_bytes}", "linger.ms=5")
+    producing = load_cost(broker, idle, "producer", "--topic", topic, *shape)
+    os.sync()
+    reading = load_cost(broker, idle, "consumer", "--topic", topic, "--check-values", 0)
+    corelane(broker, "topics", "delete", topic)
+    return idle, producing, reading
+
+
+def single_broker(directory: Path) -> None:
+    print("| shards | partitions | batch.size | settings | idle, cores | producing, s/GiB | reading, s/GiB |")
+    for number, (shards, partitions, batch_bytes, settings) in enumerate(LOADS):
+        broker = Corelane(directory / f"single-{number}", shards)
+        # A core-direct listener takes a port for each shard.
+        broker.port = free_port(following=shards - 1)
+        broker.settings |= {"log.segment.delete.delay.ms": 0, "group.initial.rebalance.delay.ms": 0} | settings
+        with ExitStack() as running:
+            broker.start()
+            running.callback(broker.stop)
+            rounds = [one_round(broker, f"round-{each}", partitions, batch_bytes) for each in range(ROUNDS)]
+        medians = " | ".join(f"{statistics.median(column):.3g}" for column in zip(*rounds, strict=True))
+        print(f"| {shards} | {partitions} | {batch_bytes} | {settings or ''} | {medians} |", flush=True)
+
+
+def report(name: str, measure: Callable[[], float]) -> None:
+    print(f"{name}: {statistics.median(measure() for _ in range(ROUNDS)):.3g}", flush=True)
+
+
+def sockets(pid: int) -> int:
+    return sum(os.readlink(each).startswith("socket:") for each in Path(f"/proc/{pid}/fd").iterdir())
+
+
+def create_topic(cluster: Cluster, name: str, replicas: list[list[int]]) -> None:
+    assignments = [{"index": index, "broker_ids": each} for index, each in enumerate(replicas)]
+    created = cluster.change("CreateTopics", 7, topics=[{"name": name, "assignments": assignments}]).topics[0]
+    assert created.error == 0, created
+    cluster.await_leader(name, replicas[0][0])
+    os.sync()
+
+
+def checkpoint_ms(session: Session) -> float:
+    """DeleteRecords is answered when the checkpoints of all partitions are on the device."""
+    offset = session.produce("one", one_record()).base_offset + 1
+    begun = time.monotonic()
+    deleted = session.call("DeleteRecords", 2, topics=[{"name": "one", "partitions": [{"index": 0, "offset": offset}]}])
+    assert deleted.topics[0].partitions[0].low_watermark == offset, deleted
+    return (time.monotonic() - begun) * 1000
+
+
+@contextmanager
+def three_brokers(directory: Path) -> Iterator[Cluster]:
+    toolbox = Toolbox()
+    cluster = Cluster(directory, ["corelane"] * 3, toolbox, links=NoLinks)
+    try:
+        # A broker that creates thousands of logs on a shared core must not be fenced.
+        for node in (cluster.controller, *cluster.brokers.values()):
+            node.settings |= {"broker.session.timeout.ms": 60_000, "broker.heartbeat.interval.ms": 2000}
+            if isinstance(node, CorelaneBroker):
+                node.start_options = ["--shards", str(CLUSTER_SHARDS)]
+        yield cluster.start()
+    finally:
+        cluster.end()
+        toolbox.close()
+
+
+def in_a_cluster(cluster: Cluster) -> None:
+    broker = cluster.brokers[1]
+    assert broker.process
+    pid = broker.process.pid
+    print(f"one of three brokers with {CLUSTER_SHARDS} shards each")
+    report("  without topics: idle, cores", partial(idle_cores, pid))
+    spread = [[1 + (index + step) % 3 for step in range(3)] for index in range(3 * CLUSTER_SHARDS)]
+    create_topic(cluster, "spread", spread)
+    until("each shard follows both other brokers", lambda: sockets(pid) >= 4 * CLUSTER_SHARDS)
+    report(f"  {len(spread)} partitions of three replicas: sockets", partial(sockets, pid))
+    report("  the same: idle, cores", partial(idle_cores, pid))
+    cluster.create_topic("one", [1])
+    session = Session(broker.address)
+    with session:
+        report("  the same: checkpoint, ms", partial(checkpoint_ms, session))
+        create_topic(cluster, "many", [[1]] * MANY_PARTITIONS)
+        until("all logs are there", lambda: len(list(broker.directory.glob("many-*"))) == MANY_PARTITIONS)
+        os.sync()
+        report(f"  {MANY_PARTITIONS} more partitions: checkpoint, ms", partial(checkpoint_ms, session))
+        report("  the same: idle, cores", partial(idle_cores, pid))
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory(dir=WORK) as directory:
+        single_broker(Path(directory))
+        with three_brokers(Path(directory) / "cluster") as cluster:
+            in_a_cluster(cluster)
+
+
+if __name__ == "__main__":
+    main()
