@@ -10,7 +10,7 @@ from harness.waiting import until_equal
 
 
 def routes(method):
-    source = (REPOSITORY / "console/src/pages/mod.rs").read_text()
+    source = (REPOSITORY / "server/console/src/pages/mod.rs").read_text()
     paths = re.findall(rf'\.route\("([^"]+)",.*\b{method}\(', source)
     assert len(paths) > 10
     return paths

@@ -1,6 +1,6 @@
 """A panic in the console, the registry or the metrics fails one request. On any other thread it ends the process.
 
-These tests hold for every build: `CORELANE=target/release/corelane`. admin/src/test_panics.rs causes the panics.
+These tests hold for every build: `CORELANE=target/release/corelane`. server/admin/src/test_panics.rs causes the panics.
 """
 
 import json

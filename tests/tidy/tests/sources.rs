@@ -71,7 +71,7 @@ fn names_say_what_a_file_is_about() {
 fn descriptors_stay_behind_the_door() {
     let mut offences = Vec::new();
     for (path, text) in files(&["rs"]) {
-        let checked = path.starts_with("core/") || path.starts_with("server/src/");
+        let checked = path.starts_with("core/") && path.contains("/src/") || path.starts_with("server/src/");
         if !checked || DESCRIPTOR_HOMES.iter().any(|home| path.starts_with(home)) {
             continue;
         }

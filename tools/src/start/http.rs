@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 use corelane_admin::{Web, WebOptions};
-use corelane_client::Cluster;
 use corelane_core::client::Address;
 use corelane_core::config::{BrokerConfig, Listener, WebAccess, WebConfig};
 use corelane_server::metrics::questions::{Asker, Questions, questions};
 use corelane_server::node::Ready;
 use corelane_server::sys::linux::block_signals;
 use corelane_tls::TlsConnector;
+use corelane_tokio_client::Cluster;
 
 use crate::arguments::ClusterArguments;
 use crate::client_properties::Properties;

@@ -1,0 +1,67 @@
+//! Compares this crate with independent implementations, on the seeded random cases of oracles.py.
+
+use std::io::Write as _;
+use std::process::Command;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use corelane_formats::{Format, Schema};
+use serde_json::Value;
+
+use crate::backward;
+
+/// Each case is a list of strings.
+fn cases<const N: usize>(kind: &str) -> Vec<[String; N]> {
+    // The variable stands for everything that tests/run installs.
+    if std::env::var_os("CORELANE_TESTS_WITHOUT_JAVA").is_some() {
+        let _ = writeln!(std::io::stderr(), "skipped: {kind} needs the Python packages of tests/run");
+        return Vec::new();
+    }
+    let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/.work/venv/bin/python"))
+        .args([concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/oracles.py"), kind])
+        .output()
+        .expect("tests/run installs Python's packages; CORELANE_TESTS_WITHOUT_JAVA=1 skips this test");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let cases: Vec<Vec<String>> = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(!cases.is_empty());
+    cases.into_iter().map(|case| case.try_into().unwrap()).collect()
+}
+
+fn parse(format: Format, text: &str) -> Schema {
+    Schema::parse(format, text, &[]).unwrap_or_else(|error| panic!("{text}: {error}"))
+}
+
+fn check_records(format: Format, kind: &str) {
+    for [text, json, payload] in cases(kind) {
+        let schema = parse(format, parse(format, &text).canonical());
+        let payload = BASE64_STANDARD.decode(payload).unwrap();
+        let decoded: Value = schema.decode(&payload).unwrap().parse().unwrap();
+        assert_eq!(decoded, json.parse::<Value>().unwrap(), "{text}");
+        assert_eq!(schema.encode(&json, None), Ok(payload), "{text} {json}");
+    }
+}
+
+#[test]
+fn avro_records_are_those_of_fastavro() {
+    check_records(Format::Avro, "avro_records");
+}
+
+#[test]
+fn avro_compatibility_is_that_of_apache_avro() {
+    for [reader, writer, verdict] in cases("avro_pairs") {
+        let messages = backward(&parse(Format::Avro, &reader), &parse(Format::Avro, &writer));
+        assert_eq!(messages.is_empty(), verdict == "compatible", "{reader} reads {writer}: {messages:?}");
+    }
+}
+
+#[test]
+fn json_values_are_judged_as_by_python_jsonschema() {
+    for [schema, value, verdict] in cases("json_values") {
+        let result = parse(Format::Json, &schema).encode(&value, None);
+        assert_eq!(result.is_ok(), verdict == "True", "{schema} with {value}: {result:?}");
+    }
+}
+
+#[test]
+fn built_in_protobuf_types_are_those_of_their_publishers() {
+    check_records(Format::Protobuf, "protobuf_records");
+}

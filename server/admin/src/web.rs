@@ -1,0 +1,207 @@
+//! Serves the console and the schema registry, inside a broker or in front of one.
+//!
+//! Each has a thread of its own. So neither delays a health check, and a search in the console does not delay the
+//! registry that producers wait for.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{fs, io};
+
+use axum::Router;
+use corelane_console::{Login, Registry, Shards, random_password};
+use corelane_core::config::{ConfigError, ListenerSecurity};
+use corelane_server::metrics::questions::Asker;
+use corelane_tls::Parts;
+use corelane_tokio_client::{Attempts, Cluster};
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::sign::SingleCertAndKey;
+
+use crate::connections::Endpoint;
+use crate::metrics::shard_totals;
+use crate::panics;
+use crate::responses::{ErrorForm, PANICKED, plain_error};
+
+/// Connections to the console, and to the registry. One more waits until another has ended.
+const CONSOLE_CONNECTIONS_MAX: usize = 64;
+const REGISTRY_CONNECTIONS_MAX: usize = 256;
+/// A little more than the time that both allow a request.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(35);
+
+/// What to serve.
+#[derive(Default)]
+pub struct WebOptions {
+    /// Host and port of the console.
+    pub console_address: Option<(String, u16)>,
+    /// The password of `admin`, for a console without `mechanisms`. Without one, a random one is made.
+    pub console_password: Option<String>,
+    /// How fast all searches together may read.
+    pub search_bytes_per_second: u64,
+    /// Host and port of the registry.
+    pub registry_address: Option<(String, u16)>,
+    /// The topic that stores the schemas.
+    pub registry_topic: String,
+    /// The SASL mechanisms by which users log in at the brokers, if they do.
+    pub mechanisms: Vec<String>,
+    /// The key store for HTTPS.
+    pub https: Option<ListenerSecurity>,
+    /// The shards of the broker in this process.
+    pub shards: Option<Asker>,
+}
+
+/// A console and a registry that listen. Their clients wait until [`serve`](Self::serve) is called.
+pub struct Web {
+    options: WebOptions,
+    console_login: Login,
+    console: Option<Server>,
+    registry: Option<Server>,
+}
+
+/// A thread that waits for the routes of its endpoint.
+struct Server {
+    name: &'static str,
+    address: SocketAddr,
+    has_login: bool,
+    runtime: Handle,
+    routes: oneshot::Sender<Router>,
+}
+
+impl Web {
+    /// Opens the ports and starts the threads, which inherit the caller's cores and signal mask.
+    ///
+    /// # Errors
+    /// An address cannot be listened on, or the key store cannot be used.
+    pub fn listen(options: WebOptions) -> io::Result<Self> {
+        let tls = options.https.as_ref().map(acceptor).transpose().map_err(io::Error::other)?;
+        let start = |name, address, connections_max, has_login, error: ErrorForm| {
+            let mut endpoint = Endpoint::bind(&format!("the {name}'s address "), address, connections_max)?;
+            (endpoint.tls, endpoint.has_login, endpoint.error, endpoint.response_time_max) =
+                (tls.clone(), has_login, error, RESPONSE_TIME_MAX);
+            Server::start(name, endpoint)
+        };
+        let has_users = !options.mechanisms.is_empty();
+        let console = |address| start("console", address, CONSOLE_CONNECTIONS_MAX, true, plain_error);
+        let registry = |address| {
+            start("registry", address, REGISTRY_CONNECTIONS_MAX, has_users, corelane_registry::error_response)
+        };
+        let console = options.console_address.as_ref().map(console).transpose()?;
+        let registry = options.registry_address.as_ref().map(registry).transpose()?;
+        let console_login = if has_users {
+            Login::Sasl(options.mechanisms.clone())
+        } else {
+            Login::Password(options.console_password.clone().map_or_else(random_password, Ok)?)
+        };
+        Ok(Self { options, console_login, console, registry })
+    }
+
+    /// Where they are, as in `console on http://127.0.0.1:8080`.
+    #[must_use]
+    pub fn locations(&self) -> String {
+        let scheme = if self.options.https.is_some() { "https" } else { "http" };
+        self.servers().map(|it| format!("{} on {scheme}://{}", it.name, it.address)).collect::<Vec<_>>().join(", ")
+    }
+
+    /// What the operator must know about access. `password_source` names the way to set the console's password.
+    #[must_use]
+    pub fn notices(&self, password_source: &str) -> Vec<String> {
+        let mut notices = Vec::new();
+        match (&self.console, &self.console_login, &self.options.console_password) {
+            (Some(_), Login::Password(password), None) => notices.push(format!(
+                "log in to the console as admin with the password {password} ({password_source} sets one)"
+            )),
+            (Some(_), Login::Sasl(_), Some(_)) => {
+                notices.push(format!("{password_source} has no effect: users log in with their Kafka passwords"));
+            }
+            _ => {}
+        }
+        for Server { name, has_login, .. } in self.servers().filter(|server| !server.address.ip().is_loopback()) {
+            if !has_login {
+                notices
+                    .push(format!("other machines can use the {name} without a login (see docs/schema-registry.md)"));
+            } else if self.options.https.is_none() {
+                notices
+                    .push(format!("passwords reach the {name} unencrypted; turn on HTTPS (see docs/configuration.md)"));
+            }
+        }
+        notices
+    }
+
+    /// Begins to serve, as clients of this cluster. It returns at once.
+    pub fn serve(self, cluster: Cluster) {
+        let WebOptions { registry_topic: topic, mechanisms, search_bytes_per_second, https, shards, .. } = self.options;
+        let attempts = Attempts::default();
+        let registry = self.registry.map(|server| {
+            let (cluster, attempts) = (cluster.clone(), attempts.clone());
+            let router = corelane_registry::router(corelane_registry::Options { cluster, mechanisms, attempts, topic });
+            calls_on(server.serve(router.clone()), router)
+        });
+        if let Some(server) = self.console {
+            server.serve(corelane_console::router(corelane_console::Options {
+                connect: cluster,
+                login: self.console_login,
+                attempts,
+                registry,
+                shards: shards.map(|asker| -> Shards { Arc::new(move || Box::pin(shard_totals(asker.clone()))) }),
+                search_bytes_per_second,
+                is_https: https.is_some(),
+            }));
+        }
+    }
+
+    fn servers(&self) -> impl Iterator<Item = &Server> {
+        self.console.iter().chain(&self.registry)
+    }
+}
+
+impl Server {
+    fn start(name: &'static str, endpoint: Endpoint) -> io::Result<Self> {
+        let runtime = panics::runtime(name)?;
+        let (routes, router) = oneshot::channel();
+        let Endpoint { address, has_login, .. } = endpoint;
+        let server = Self { name, address, has_login, runtime: runtime.handle().clone(), routes };
+        panics::spawn(name, move || {
+            if let Ok(router) = router.blocking_recv() {
+                runtime.block_on(endpoint.serve(router));
+            }
+        })?;
+        Ok(server)
+    }
+
+    fn serve(self, router: Router) -> Handle {
+        // The thread does not end before it has them.
+        let _ = self.routes.send(router);
+        self.runtime
+    }
+}
+
+/// Runs the console's calls on the registry's thread, which owns the registry's connections to the brokers.
+fn calls_on(runtime: Handle, router: Router) -> Registry {
+    let service = TowerToHyperService::new(router);
+    Arc::new(move |request| {
+        // Dropping the set cancels the call.
+        let mut call = JoinSet::new();
+        call.spawn_on(service.call(request), &runtime);
+        Box::pin(async move {
+            match call.join_next().await {
+                Some(Ok(Ok(response))) => Ok(response),
+                Some(Err(error)) if error.is_panic() => Err(PANICKED.to_owned()),
+                _ => Err("the schema registry has stopped".to_owned()),
+            }
+        })
+    })
+}
+
+fn acceptor(security: &ListenerSecurity) -> Result<TlsAcceptor, ConfigError> {
+    let Parts { provider, versions, key } = Parts::read(security, &|path| fs::read(path))?;
+    let missing = "HTTPS needs a key and a certificate; name a PEM, PKCS#12 or JKS file here";
+    let key = key.ok_or_else(|| security.error("ssl.keystore.location", missing))?;
+    let builder = ServerConfig::builder_with_provider(provider).with_protocol_versions(&versions);
+    let builder = builder.map_err(|error| security.error("ssl.enabled.protocols", &error.to_string()))?;
+    Ok(Arc::new(builder.with_no_client_auth().with_cert_resolver(Arc::new(SingleCertAndKey::from(key)))).into())
+}

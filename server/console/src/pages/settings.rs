@@ -1,0 +1,131 @@
+//! The settings of topics and brokers, each with its origin and the value that it overrides.
+
+use askama::Template;
+use axum::response::Response;
+use corelane_core::base::NodeId;
+use corelane_core::client::Destination;
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
+use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use corelane_core::protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
+use corelane_core::protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use corelane_tokio_client::Client;
+
+use crate::context::Context;
+use crate::failure::{Result, check, only};
+use crate::kafka::await_propagation;
+use crate::text::Text;
+
+// Kafka's numbers for resource types, sources and operations.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+const FROM_TOPIC: i8 = 1;
+const FROM_BROKER: i8 = 2;
+const FROM_CLUSTER: i8 = 3;
+const FROM_FILE: i8 = 4;
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+
+pub(super) struct Setting {
+    pub(super) name: Text,
+    pub(super) value: Text,
+    pub(super) origin: &'static str,
+    /// The value that holds without this one.
+    pub(super) fallback: Text,
+    /// It is set on this very topic or broker.
+    pub(super) is_own: bool,
+    pub(super) is_sensitive: bool,
+    pub(super) is_read_only: bool,
+}
+
+/// A topic or a broker.
+pub(super) struct Resource {
+    kind: i8,
+    name: Text,
+    own_source: i8,
+    destination: Destination,
+    pub(super) page: String,
+}
+
+impl Resource {
+    fn topic(name: Text) -> Self {
+        let page = format!("/topic/settings?topic={}", name.url());
+        Self { kind: TOPIC, name, own_source: FROM_TOPIC, destination: Destination::Any, page }
+    }
+
+    pub(super) fn broker(id: i32) -> Self {
+        let (name, page) = (Text::new(&id.to_string()), format!("/broker?id={id}"));
+        Self { kind: BROKER, name, own_source: FROM_BROKER, destination: Destination::Node(NodeId(id)), page }
+    }
+
+    /// All settings, the most specific ones first.
+    pub(super) async fn describe(&self, client: &Client) -> Result<Vec<Setting>> {
+        let (resource_type, resource_name) = (self.kind, (&self.name).into());
+        let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
+        let request = DescribeConfigsRequest { resources, include_synonyms: true, include_documentation: false };
+        let mut result = only(client.call(self.destination.clone(), request).await?.results)?;
+        check(result.error_code, result.error_message.as_ref())?;
+        result.configs.sort_by_key(|config| (config.config_source, config.name.clone()));
+        Ok(result.configs.iter().map(|config| self.setting(config)).collect())
+    }
+
+    fn setting(&self, config: &DescribeConfigsResourceResult) -> Setting {
+        // A synonym may have another unit, so its name belongs to its value.
+        let fallback = config.synonyms.iter().find(|synonym| synonym.source > config.config_source);
+        let fallback = fallback.and_then(|synonym| Some(format!("{}={}", synonym.name, synonym.value.as_ref()?)));
+        Setting {
+            name: Text::new(&config.name),
+            value: Text::new(config.value.as_deref().unwrap_or_default()),
+            origin: match config.config_source {
+                FROM_TOPIC => "topic",
+                FROM_BROKER => "broker",
+                FROM_CLUSTER => "cluster",
+                FROM_FILE => "settings file",
+                _ => "default",
+            },
+            fallback: Text::new(&fallback.unwrap_or_default()),
+            is_own: config.config_source == self.own_source,
+            is_sensitive: config.is_sensitive,
+            is_read_only: config.read_only,
+        }
+    }
+
+    async fn change(self, context: &Context) -> Result<Response> {
+        let name = context.input.required("name")?;
+        let (config_operation, value, verb) = if context.input.has("reset") {
+            (DELETE, None, "Reset")
+        } else {
+            (SET, Some(KafkaString::copied(context.input.trimmed("value"))), "Changed")
+        };
+        let configs = vec![AlterableConfig { name: (&name).into(), config_operation, value }];
+        let resource = AlterConfigsResource { resource_type: self.kind, resource_name: (&self.name).into(), configs };
+        let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
+        let result = only(context.client.call(self.destination, request).await?.responses)?;
+        check(result.error_code, result.error_message.as_ref())?;
+        await_propagation().await;
+        let kind = if self.kind == TOPIC { "topic" } else { "broker" };
+        context.done(format!("{verb} {name} of {kind} {}.", self.name), &self.page).await
+    }
+}
+
+#[derive(Template)]
+#[template(path = "topic_settings.html")]
+struct TopicSettings<'a> {
+    topic: &'a Text,
+    settings: Result<Vec<Setting>>,
+    action: &'a str,
+}
+
+pub(super) async fn of_topic(context: Context) -> Result<Response> {
+    let topic = Resource::topic(context.input.name("topic")?);
+    let settings = topic.describe(&context.client).await;
+    context.page("Topics", &topic.name, TopicSettings { topic: &topic.name, settings, action: &topic.page }).await
+}
+
+pub(super) async fn change_of_topic(context: Context) -> Result<Response> {
+    Resource::topic(context.input.name("topic")?).change(&context).await
+}
+
+pub(super) async fn change_of_broker(context: Context) -> Result<Response> {
+    Resource::broker(context.input.number("id")?).change(&context).await
+}

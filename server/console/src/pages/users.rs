@@ -1,0 +1,101 @@
+//! The users who log in by SCRAM: list, set a password, delete.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+
+use askama::Template;
+use axum::response::Response;
+use corelane_core::client::Destination;
+use corelane_core::protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use corelane_core::protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
+use corelane_core::security::sasl::scram::ITERATIONS;
+use corelane_core::security::sasl::{Hash, salt_password, salt_text};
+use corelane_tokio_client::Client;
+
+use crate::Login;
+use crate::context::Context;
+use crate::failure::{Failure, Result, check, only};
+use crate::input::Input;
+use crate::kafka::await_propagation;
+use crate::layout::Pager;
+use crate::session::random;
+use crate::text::Text;
+
+/// The hash function and the iterations of each credential of a user.
+type Credentials = Vec<(Hash, i32)>;
+
+#[derive(Template)]
+#[template(path = "users.html")]
+struct List<'a> {
+    input: &'a Input,
+    rows: Vec<(Text, Credentials)>,
+    pager: Pager,
+}
+
+pub(super) async fn list(context: Context) -> Result<Response> {
+    let input = &context.input;
+    let mut rows = describe(&context.client).await?.into_iter().filter(|(user, _)| input.admits(user.raw())).collect();
+    let pager = Pager::cut(input, &mut rows)?;
+    context.page("Users", "Users", List { input, rows, pager }).await
+}
+
+/// Sets the password for both mechanisms, so that no old password stays valid. A request can change only one of them.
+pub(super) async fn set_password(context: Context) -> Result<Response> {
+    let (user, password) = (context.input.required("user")?, context.input.get("password"));
+    if password.is_empty() {
+        return Err(Failure::invalid("Fill in the password."));
+    }
+    let existing = describe(&context.client).await?.remove(&user).unwrap_or_default();
+    let iterations = existing.iter().map(|(_, iterations)| *iterations).fold(*ITERATIONS.start(), i32::max);
+    let rounds = NonZeroU32::new(iterations.unsigned_abs()).unwrap_or(NonZeroU32::MIN);
+    for hash in Hash::ALL {
+        let salt = salt_text(u128::from_ne_bytes(random()?));
+        let salted_password = salt_password(hash, password, &salt, rounds).into();
+        let (name, mechanism) = ((&user).into(), hash.number());
+        let upsertions = vec![ScramCredentialUpsertion { name, mechanism, iterations, salt, salted_password }];
+        alter(&context.client, AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() }).await?;
+    }
+    finish(&context, &user, format!("Set the password of user {user}.")).await
+}
+
+pub(super) async fn delete(context: Context) -> Result<Response> {
+    let user = context.input.name("user")?;
+    let credentials = describe(&context.client).await?.remove(&user);
+    for (hash, _) in credentials.ok_or_else(|| Failure::not_found(format!("There is no user \"{user}\".")))? {
+        let deletions = vec![ScramCredentialDeletion { name: (&user).into(), mechanism: hash.number() }];
+        alter(&context.client, AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).await?;
+    }
+    finish(&context, &user, format!("Deleted user {user}.")).await
+}
+
+/// Ends the sessions that rest on the old password.
+async fn finish(context: &Context, user: &Text, notice: String) -> Result<Response> {
+    await_propagation().await;
+    if matches!(context.console.options.login, Login::Sasl(_)) {
+        context.console.sessions.lock().await.end_all_of(user);
+    }
+    context.done(notice, "/users").await
+}
+
+async fn describe(client: &Client) -> Result<BTreeMap<Text, Credentials>> {
+    // An empty list means all users, as null does. Apache Kafka cannot make its refusal for null.
+    let request = DescribeUserScramCredentialsRequest { users: Some(Vec::new()) };
+    let response = client.call(Destination::Any, request).await?;
+    check(response.error_code, response.error_message.as_ref())?;
+    let users = response.results.iter().map(|result| {
+        check(result.error_code, result.error_message.as_ref())?;
+        let infos = result.credential_infos.iter();
+        let credentials = infos.filter_map(|info| Some((Hash::from_number(info.mechanism)?, info.iterations)));
+        let mut credentials: Credentials = credentials.collect();
+        credentials.sort_by_key(|(hash, _)| hash.number());
+        Ok((Text::new(&result.user), credentials))
+    });
+    users.collect()
+}
+
+async fn alter(client: &Client, request: AlterUserScramCredentialsRequest) -> Result<()> {
+    let result = only(client.call(Destination::Any, request).await?.results)?;
+    check(result.error_code, result.error_message.as_ref())
+}
