@@ -13,7 +13,7 @@
 //! A request of a few bytes may take memory for every partition of its session while it waits. So a session has each partition
 //! once, and a large session serves one request at a time.
 
-pub(crate) mod requester;
+pub mod requester;
 #[cfg(test)]
 mod tests;
 

@@ -3,7 +3,6 @@
 //! Pure and deterministic. Nothing here does I/O, reads a clock, starts a thread or draws a random number; time and
 //! random bits come in as arguments. Dependencies point one way: the server performs what this crate decides.
 
-pub mod client;
 pub mod config;
 pub mod coordinator;
 pub mod group;

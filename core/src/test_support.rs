@@ -116,8 +116,8 @@ pub fn with_producer(options: BatchOptions, id: i64, epoch: i16, base_sequence: 
 
 /// Seeds of a test that plays so many random histories: a quarter of them, and all where `CORELANE_SIMULATION_SEEDS` asks for
 /// many, as the full tier of the tests does.
-#[cfg(test)]
-pub(crate) fn seeds(histories: u64) -> std::ops::Range<u64> {
+#[must_use]
+pub fn seeds(histories: u64) -> std::ops::Range<u64> {
     let plays_all = std::env::var_os("CORELANE_SIMULATION_SEEDS").is_some();
     0..if plays_all { histories } else { histories.div_ceil(4) }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use corelane_core::client::{ConsumerOptions, FetchedBatch, MemberOptions, StartOffset};
+use corelane_client::{ConsumerOptions, FetchedBatch, MemberOptions, StartOffset};
 
 use crate::crew::{self, Placement, PlacementError, Slot, Watch};
 use crate::driver::{Cluster, Traffic};

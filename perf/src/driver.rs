@@ -12,10 +12,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use corelane_core::base::{Monotonic, NodeId};
-use corelane_core::client::{
+use corelane_client::{
     Address, AdminCall, AdminResult, Answer, Client, ClientConfig, LinkId, RequestError, RequestId, Target,
 };
+use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::protocol::Request;
 use corelane_core::protocol::messages::MetadataRequest;
 use corelane_tls::TlsConnector;

@@ -14,10 +14,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use corelane_core::base::Monotonic;
-use corelane_core::client::{
+use corelane_client::{
     AppendError, Consumer, ConsumerOptions, DeliveryError, Producer, ProducerOptions, RecordToSend, StartOffset,
 };
+use corelane_core::base::Monotonic;
 
 use crate::crew::{Course, Placement, Watch};
 use crate::driver::{Cluster, Driver, Waker};

@@ -9,11 +9,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use corelane_core::base::Monotonic;
-use corelane_core::client::{
+use corelane_client::{
     Acks, AppendError, Delivery, DeliveryError, ErrorCode, Producer, ProducerOptions, RecordToSend, RequestError,
     TransactionOptions,
 };
+use corelane_core::base::Monotonic;
 use corelane_core::record::Header;
 
 use crate::crew::{self, Course, Placement, PlacementError, Slot, Watch};

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use corelane_core::base::{Monotonic, Offset, PartitionIndex};
-use corelane_core::client::{
+use corelane_client::{
     Consumer, ConsumerError, ConsumerOptions, ErrorCode, FetchedBatch, GroupMember, MemberError, MemberEvent,
     MemberOptions, StartOffset,
 };
+use corelane_core::base::{Monotonic, Offset, PartitionIndex};
 
 use crate::driver::Driver;
 

@@ -81,7 +81,9 @@ fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
 fn nothing_but_sys_reaches_the_outside_world() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut offences = Vec::new();
-    for (path, text) in sources(root, "server/src").into_iter().chain(sources(root, "core/src")) {
+    for (path, text) in
+        sources(root, "server/src").into_iter().chain(sources(root, "core/src")).chain(sources(root, "core/client/src"))
+    {
         if OUTSIDE_HOMES.iter().any(|home| path.starts_with(home)) {
             continue;
         }
@@ -101,7 +103,9 @@ fn nothing_but_sys_reaches_the_outside_world() {
 fn unsafe_code_stays_in_its_homes() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut offences = Vec::new();
-    for directory in ["server/src", "core/src", "core/ring/src", "core/protocol/src", "perf/src", "tools/src"] {
+    for directory in
+        ["server/src", "core/src", "core/client/src", "core/ring/src", "core/protocol/src", "perf/src", "tools/src"]
+    {
         for (path, text) in sources(root, directory) {
             if UNSAFE_HOMES.iter().any(|home| path.starts_with(home)) {
                 continue;

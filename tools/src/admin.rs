@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use corelane_client::{AdminCall, Destination, ErrorCode, RequestError};
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex, Timestamp};
-use corelane_core::client::{AdminCall, Destination, ErrorCode, RequestError};
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use corelane_core::client::{Address, ClientConfig};
+use corelane_client::{Address, ClientConfig};
 use corelane_core::config::{Setting, decode_properties, parse_properties};
 
 use crate::admin::Admin;

@@ -8,10 +8,10 @@ use std::path::Path;
 use std::str::FromStr;
 
 use clap::Args;
-use corelane_core::base::Timestamp;
-use corelane_core::client::{
+use corelane_client::{
     Address, Assignor, ConsumerOptions, IsolationLevel, MemberOptions, ProducerOptions, StartOffset,
 };
+use corelane_core::base::Timestamp;
 use corelane_core::config::{Access, Place, STORES, SecurityProtocol, Setting};
 use corelane_core::record::Codec;
 use corelane_core::security::client::Credentials;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use clap::{Args, Subcommand};
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
-use corelane_core::client::{Destination, ErrorCode};
 use corelane_core::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use corelane_core::protocol::messages::describe_quorum_request::{PartitionData, TopicData};
 use corelane_core::protocol::messages::describe_quorum_response::{

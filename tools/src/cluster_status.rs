@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use corelane_client::ErrorCode;
 use corelane_core::base::NodeId;
-use corelane_core::client::ErrorCode;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use serde::Serialize;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 
-use corelane_core::client::{ConnectionError, ErrorCode, RequestError};
+use corelane_client::{ConnectionError, ErrorCode, RequestError};
 
 /// Why a command failed.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! The `corelane` command: starts a broker, and speaks to any Kafka-compatible one.
 //!
 //! Each subcommand is a file of its own. They share the driver of `corelane_perf`, which moves the
-//! bytes of the client in `corelane_core::client`, and [`failure`], which words what went wrong.
+//! bytes of the client in `corelane_client`, and [`failure`], which words what went wrong.
 
 mod acls;
 mod admin;

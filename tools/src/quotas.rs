@@ -1,7 +1,7 @@
 //! `corelane quotas`: how much clients and addresses may use of each broker.
 
 use clap::{Args, Subcommand};
-use corelane_core::client::{Destination, ErrorCode};
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use corelane_core::protocol::messages::describe_client_quotas_request::ComponentData;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::{NodeId, Offset};
-use corelane_core::client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_producers_request::TopicRequest;
 use corelane_core::protocol::messages::describe_producers_response::ProducerState;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, value_parser};
 use corelane_admin::{Web, WebOptions};
-use corelane_core::client::Address;
+use corelane_client::Address;
 use corelane_core::config::{ListenerSecurity, STORES, SecurityProtocol, Setting};
 use corelane_core::metadata::check_topic_name;
 use corelane_tokio_client::Cluster;

@@ -83,7 +83,7 @@ fn records_come_back_as_they_were_sent() {
         ]
     );
     // Where Kafka's own clients put them: murmur2.
-    let of_key = |key: &str| corelane_core::client::partition_of_key(key.as_bytes(), 3).to_string();
+    let of_key = |key: &str| corelane_client::partition_of_key(key.as_bytes(), 3).to_string();
     let read = broker.ok("consume", &["-t", "keyed", "-p", &of_key("k1"), "-o", "earliest", "-e", "-f", "%k,"], b"");
     assert_eq!(read.matches("k1,").count(), 2, "{read}");
 

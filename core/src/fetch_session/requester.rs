@@ -7,7 +7,7 @@ const OPENING: i32 = 0;
 
 /// One session with one broker.
 #[derive(Debug, Default)]
-pub(crate) struct Requester {
+pub struct Requester {
     /// 0 is none.
     id: i32,
     /// Epoch of the request that is in flight, or of the next one.
@@ -18,17 +18,17 @@ pub(crate) struct Requester {
 
 impl Requester {
     /// Whether the next request must have all partitions.
-    pub(crate) fn is_next_full(&self) -> bool {
+    pub fn is_next_full(&self) -> bool {
         self.is_over || self.is_opening()
     }
 
     /// Whether the request in flight has all partitions.
-    pub(crate) fn is_opening(&self) -> bool {
+    pub fn is_opening(&self) -> bool {
         self.epoch == OPENING
     }
 
     /// Names the session in the next request.
-    pub(crate) fn fill_in(&mut self, request: &mut FetchRequest) {
+    pub fn fill_in(&mut self, request: &mut FetchRequest) {
         if std::mem::take(&mut self.is_over) {
             self.epoch = OPENING;
         }
@@ -36,7 +36,7 @@ impl Requester {
     }
 
     /// The broker has answered a request, and named this session.
-    pub(crate) fn answered(&mut self, session_id: i32) {
+    pub fn answered(&mut self, session_id: i32) {
         let is_ours = self.is_opening() || session_id == self.id;
         self.id = if is_ours { session_id } else { 0 };
         // Without a session, each request is a full one.
@@ -44,12 +44,12 @@ impl Requester {
     }
 
     /// The next request opens a new session, and closes this one if the broker still has it.
-    pub(crate) fn begin_anew(&mut self) {
+    pub fn begin_anew(&mut self) {
         self.is_over = true;
     }
 
     /// The broker does not know the session.
-    pub(crate) fn evicted(&mut self) {
+    pub fn evicted(&mut self) {
         self.id = 0;
         self.is_over = true;
     }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use corelane_core::client::{Address, ClientConfig, ConnectionError, RequestError};
+use corelane_client::{Address, ClientConfig, ConnectionError, RequestError};
 use corelane_core::security::client::Credentials;
 use corelane_tls::TlsConnector;
 

@@ -7,8 +7,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use corelane_client::{Address, AdminCall, AdminResult, Client, ClientConfig, LinkId};
 use corelane_core::base::{Monotonic, NodeId};
-use corelane_core::client::{Address, AdminCall, AdminResult, Client, ClientConfig, LinkId};
 use corelane_core::protocol::Request;
 use ring::rand::{SystemRandom, generate};
 use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};

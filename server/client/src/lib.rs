@@ -1,6 +1,6 @@
 //! An async Kafka client for the console and the schema registry.
 //!
-//! `corelane_core::client` speaks the protocol, and this crate moves its bytes over tokio's sockets. Each call borrows a
+//! `corelane_client` speaks the protocol, and this crate moves its bytes over tokio's sockets. Each call borrows a
 //! set of connections for itself. So a long poll delays no other call, and a cancelled call just closes its connections.
 
 mod attempts;
@@ -11,8 +11,8 @@ mod socket;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use corelane_client::{Address, AdminCall, AdminResult, ClusterMetadata, Destination, ErrorCode};
 use corelane_core::base::NodeId;
-use corelane_core::client::{Address, AdminCall, AdminResult, ClusterMetadata, Destination, ErrorCode};
 use corelane_core::protocol::messages::MetadataRequest;
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::{KafkaString, Request};

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use corelane_core::client::Address;
+use corelane_client::Address;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, rustls};

@@ -5,7 +5,7 @@ use std::{fmt, io};
 use axum::Extension;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use corelane_core::client::RequestError;
+use corelane_client::RequestError;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_tokio_client::{LoginError, is_login_refused};
 

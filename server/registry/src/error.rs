@@ -1,6 +1,6 @@
 //! Errors with Confluent's codes.
 
-use corelane_core::client::RequestError;
+use corelane_client::RequestError;
 use corelane_tokio_client::is_login_refused;
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, Sequence, Timestamp, TopicId};
-use corelane_core::client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;

@@ -5,7 +5,7 @@ mod selection;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
-use corelane_core::client::{Destination, ErrorCode};
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::create_acls_request::AclCreation;
 use corelane_core::protocol::messages::delete_acls_request::DeleteAclsFilter;

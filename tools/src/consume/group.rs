@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{BufWriter, Write};
 use std::sync::atomic::Ordering;
 
-use corelane_core::client::{ConsumerOptions, MemberOptions, StartOffset};
+use corelane_client::{ConsumerOptions, MemberOptions, StartOffset};
 use corelane_perf::driver::Driver;
 use corelane_perf::reader::{GroupReader, ReadError};
 

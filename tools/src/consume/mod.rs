@@ -7,11 +7,11 @@ use std::io::{BufWriter, Write};
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args, ValueEnum};
-use corelane_core::base::{Offset, PartitionIndex, Timestamp};
-use corelane_core::client::{
+use corelane_client::{
     Assignor, Consumer, ConsumerOptions, ErrorCode, FetchedBatch, IsolationLevel, MemberOptions, StartOffset,
     TopicMetadata,
 };
+use corelane_core::base::{Offset, PartitionIndex, Timestamp};
 
 use crate::arguments::ClusterArguments;
 use crate::failure::Failure;

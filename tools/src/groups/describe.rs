@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use corelane_client::{Assignment, Destination, ErrorCode, RequestError, decode_assignment};
 use corelane_core::base::PartitionIndex;
-use corelane_core::client::{Assignment, Destination, ErrorCode, RequestError, decode_assignment};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::consumer_group_describe_response::{
     Assignment as NewAssignment, DescribedGroup as NewGroup,

@@ -1,6 +1,6 @@
 //! Which groups there are: every broker is asked for those that it coordinates.
 
-use corelane_core::client::Destination;
+use corelane_client::Destination;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use serde::Serialize;
 

@@ -8,8 +8,8 @@ mod reset;
 use std::collections::BTreeMap;
 
 use clap::{ArgAction, Args, Subcommand};
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::Offset;
-use corelane_core::client::{Destination, ErrorCode};
 use corelane_core::pattern::of_request;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;

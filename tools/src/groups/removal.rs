@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use corelane_core::client::{Destination, ErrorCode};
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::offset_delete_request::{
     OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::{Offset, Timestamp};
-use corelane_core::client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,

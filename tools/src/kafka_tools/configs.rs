@@ -1,7 +1,7 @@
 //! kafka-configs.sh, for topics, brokers and groups.
 
 use clap::{ArgGroup, Parser};
-use corelane_core::client::ErrorCode;
+use corelane_client::ErrorCode;
 
 use super::Bootstrap;
 use crate::configs::{Changes, EntityArguments, alter, describe};

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Parser};
-use corelane_core::client::{ConsumerOptions, IsolationLevel, MemberOptions, StartOffset};
+use corelane_client::{ConsumerOptions, IsolationLevel, MemberOptions, StartOffset};
 
 use super::Bootstrap;
 use crate::arguments::{parse_pair, read_properties};

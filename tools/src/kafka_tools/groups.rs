@@ -1,7 +1,7 @@
 //! kafka-consumer-groups.sh and kafka-groups.sh.
 
 use clap::{ArgGroup, Parser};
-use corelane_core::client::ErrorCode;
+use corelane_client::ErrorCode;
 
 use super::Bootstrap;
 use super::telling::{exception, words};

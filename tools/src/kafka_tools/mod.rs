@@ -25,7 +25,7 @@ use std::process::ExitCode;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, Parser};
-use corelane_core::client::Address;
+use corelane_client::Address;
 
 use crate::admin::Admin;
 use crate::arguments::ClusterArguments;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Parser;
-use corelane_core::client::{Acks, ProducerOptions};
+use corelane_client::{Acks, ProducerOptions};
 use corelane_core::record::Codec;
 
 use super::Bootstrap;

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use corelane_core::client::ErrorCode;
+use corelane_client::ErrorCode;
 
 use crate::failure::Failure;
 use crate::output::{self, note};

@@ -1,8 +1,8 @@
 //! kafka-topics.sh.
 
 use clap::{ArgGroup, Parser};
+use corelane_client::ErrorCode;
 use corelane_core::base::Uuid;
-use corelane_core::client::ErrorCode;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,

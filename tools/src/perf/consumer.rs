@@ -5,8 +5,8 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
+use corelane_client::{ConsumerOptions, MemberOptions, StartOffset};
 use corelane_core::base::Timestamp;
-use corelane_core::client::{ConsumerOptions, MemberOptions, StartOffset};
 use corelane_perf::consumer::{self, Consumed, ConsumerLoad, Read};
 use corelane_perf::driver::{Cluster, SocketBuffers};
 use corelane_perf::report::wall_clock;

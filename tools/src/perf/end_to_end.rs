@@ -4,7 +4,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use corelane_core::client::{ConsumerOptions, ProducerOptions};
+use corelane_client::{ConsumerOptions, ProducerOptions};
 use corelane_perf::end_to_end::{self, Arrived, EndToEndLoad, NUMBER_BYTES, READERS_MAX};
 use corelane_perf::report::wall_clock;
 use corelane_perf::run_file::{Run, Settings};

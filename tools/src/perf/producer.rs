@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use clap::Args;
-use corelane_core::client::{Acks, ProducerOptions};
+use corelane_client::{Acks, ProducerOptions};
 use corelane_perf::producer::{self, LoadError, Produced, ProducerLoad, TransactionLoad};
 use corelane_perf::report::{Report, wall_clock};
 use corelane_perf::run_file::{Run, Settings};

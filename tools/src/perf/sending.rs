@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
-use corelane_core::client::{Acks, ProducerOptions};
+use corelane_client::{Acks, ProducerOptions};
 use corelane_core::config::decode_properties;
 use corelane_perf::crew::Placement;
 use corelane_perf::payload::{Keys, RecordHeaders, RecordSpec, Sizes, Values};

@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::TryRecvError;
 
 use clap::{Args, ValueEnum};
+use corelane_client::{Acks, AppendError, Delivery, DeliveryError, Producer, ProducerOptions, RecordToSend};
 use corelane_core::base::{PartitionIndex, Timestamp};
-use corelane_core::client::{Acks, AppendError, Delivery, DeliveryError, Producer, ProducerOptions, RecordToSend};
 use corelane_core::record::{Codec, Compression, Header};
 
 use crate::arguments::{ClusterArguments, parse_pair};

@@ -5,8 +5,8 @@ pub(crate) mod throttle;
 
 use std::collections::BTreeMap;
 
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::base::NodeId;
-use corelane_core::client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,

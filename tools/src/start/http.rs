@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use corelane_admin::{Web, WebOptions};
-use corelane_core::client::Address;
+use corelane_client::Address;
 use corelane_core::config::{BrokerConfig, Listener, WebAccess, WebConfig};
 use corelane_server::metrics::questions::{Asker, Questions, questions};
 use corelane_server::node::Ready;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use corelane_client::{Destination, RequestError};
 use corelane_core::base::NodeId;
-use corelane_core::client::{Destination, RequestError};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult as ConfigRow;

@@ -3,7 +3,7 @@
 mod describe;
 
 use clap::{Args, Subcommand};
-use corelane_core::client::{Destination, ErrorCode};
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
-use corelane_core::client::{Destination, ErrorCode};
+use corelane_client::{Destination, ErrorCode};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,

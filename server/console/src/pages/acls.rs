@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use askama::Template;
 use axum::response::Response;
-use corelane_core::client::Destination;
+use corelane_client::Destination;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_acls_request::AclCreation;
 use corelane_core::protocol::messages::delete_acls_request::DeleteAclsFilter;

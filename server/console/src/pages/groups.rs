@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use axum::response::Response;
-use corelane_core::client::{Destination, RequestError, decode_assignment};
+use corelane_client::{Destination, RequestError, decode_assignment};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, ListGroupsRequest, OffsetFetchRequest,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use askama::Template;
 use axum::response::Response;
-use corelane_core::client::Destination;
+use corelane_client::Destination;
 use corelane_core::protocol::messages::DescribeLogDirsRequest;
 use hdrhistogram::Histogram;
 use tokio::time::sleep;

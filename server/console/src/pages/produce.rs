@@ -2,8 +2,8 @@
 
 use askama::Template;
 use axum::response::Response;
+use corelane_client::partition_of_key;
 use corelane_core::base::Timestamp;
-use corelane_core::client::partition_of_key;
 use corelane_core::protocol::messages::ProduceRequest;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use corelane_core::record::{BatchBuilder, BatchOptions, Header};

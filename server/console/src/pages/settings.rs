@@ -2,8 +2,8 @@
 
 use askama::Template;
 use axum::response::Response;
+use corelane_client::Destination;
 use corelane_core::base::NodeId;
-use corelane_core::client::Destination;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::describe_configs_request::DescribeConfigsResource;
 use corelane_core::protocol::messages::describe_configs_response::DescribeConfigsResourceResult;

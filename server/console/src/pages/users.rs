@@ -5,7 +5,7 @@ use std::num::NonZeroU32;
 
 use askama::Template;
 use axum::response::Response;
-use corelane_core::client::Destination;
+use corelane_client::Destination;
 use corelane_core::protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };

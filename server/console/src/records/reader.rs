@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use corelane_client::{Aborted, FetchedBatch};
 use corelane_core::base::{Offset, PartitionIndex};
-use corelane_core::client::{Aborted, FetchedBatch};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::FetchRequest;
 use corelane_core::protocol::messages::fetch_request::{FetchPartition, FetchTopic};

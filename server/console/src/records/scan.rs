@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Instant;
 
 use axum::http::StatusCode;
-use corelane_core::client::FetchedBatch;
+use corelane_client::FetchedBatch;
 use corelane_core::record::{Batch, Record};
 
 use super::cursor::Unread;

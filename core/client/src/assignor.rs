@@ -1,0 +1,239 @@
+//! What the members of a classic group tell each other: which topics they want, and who gets which partitions.
+//!
+//! The broker passes these bytes on without looking at them, so they must be those of Kafka's own clients: members of
+//! several kinds can share a group.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use corelane_core::base::PartitionIndex;
+use corelane_core::protocol::records::{
+    ConsumerProtocolAssignment, ConsumerProtocolSubscription, consumer_protocol_assignment as assignment,
+    consumer_protocol_subscription as subscribed,
+};
+use corelane_core::protocol::wire::{DecodeError, EncodeError, Reader, Writer};
+use corelane_core::protocol::{KafkaString, Message};
+
+/// Version in which we write both. A client that does not know it reads what it knows, which stands first (KIP-429, KIP-792).
+const WRITTEN_VERSION: i16 = 2;
+
+/// Partitions by topic.
+pub type Assignment = BTreeMap<String, Vec<PartitionIndex>>;
+
+fn write<M: Message>(message: &M) -> Result<Bytes, EncodeError> {
+    let mut writer = Writer::new();
+    writer.i16(WRITTEN_VERSION);
+    message.encode(&mut writer, WRITTEN_VERSION)?;
+    Ok(writer.into_bytes())
+}
+
+/// Reads a message behind its version. Versions to come only add behind what is known, so they are read as the newest
+/// that is.
+fn read<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
+    let mut reader = Reader::new(bytes);
+    let version = reader.i16()?;
+    M::decode(&mut reader, version.clamp(0, *M::VERSIONS.end()))
+}
+
+/// How the leader of a group shares partitions out, and how members take part in that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Assignor {
+    /// Each topic's partitions in runs. Members give everything back before they join again.
+    Range,
+    /// Members keep what they have as far as that is balanced (KIP-429).
+    CooperativeSticky,
+}
+
+impl Assignor {
+    /// Its name in JoinGroup.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Range => "range",
+            Self::CooperativeSticky => "cooperative-sticky",
+        }
+    }
+}
+
+/// What a member says when it joins.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Subscription {
+    /// Topics that it wants.
+    pub topics: BTreeSet<String>,
+    /// Partitions that it reads, and goes on reading while it joins.
+    pub owned: Assignment,
+    /// Generation in which it got these; −1 if it does not say.
+    pub generation: i32,
+}
+
+pub(crate) fn encode_subscription(subscription: &Subscription) -> Result<Bytes, EncodeError> {
+    let owned = |(topic, partitions): (&String, &Vec<PartitionIndex>)| subscribed::TopicPartition {
+        topic: KafkaString::copied(topic),
+        partitions: partitions.iter().map(|partition| partition.0).collect(),
+    };
+    write(&ConsumerProtocolSubscription {
+        topics: subscription.topics.iter().map(|topic| KafkaString::copied(topic)).collect(),
+        // Java clients before version 2 look for the generation here.
+        user_data: (!subscription.owned.is_empty())
+            .then(|| Bytes::copy_from_slice(&subscription.generation.to_be_bytes())),
+        owned_partitions: subscription.owned.iter().map(owned).collect(),
+        generation_id: subscription.generation,
+        ..ConsumerProtocolSubscription::default()
+    })
+}
+
+/// Reads what a member said when it joined.
+///
+/// # Errors
+/// The bytes are no subscription.
+pub fn decode_subscription(bytes: Bytes) -> Result<Subscription, DecodeError> {
+    let subscription: ConsumerProtocolSubscription = read(bytes)?;
+    let topics = subscription.topics.iter().map(ToString::to_string).collect();
+    let owned = subscription.owned_partitions.into_iter().map(|topic| (topic.topic, topic.partitions));
+    let in_user_data = || {
+        let bytes: [u8; 4] = subscription.user_data.as_deref()?.try_into().ok()?;
+        Some(i32::from_be_bytes(bytes))
+    };
+    let generation = match subscription.generation_id {
+        0.. => subscription.generation_id,
+        _ => in_user_data().unwrap_or(-1),
+    };
+    Ok(Subscription { topics, owned: by_topic(owned), generation })
+}
+
+fn by_topic(partitions: impl Iterator<Item = (KafkaString, Vec<i32>)>) -> Assignment {
+    let mut assignment = Assignment::new();
+    for (topic, indexes) in partitions {
+        let of_topic = assignment.entry(topic.to_string()).or_default();
+        of_topic.extend(indexes.into_iter().map(PartitionIndex));
+        of_topic.sort_unstable();
+        of_topic.dedup();
+    }
+    assignment
+}
+
+/// The partitions of the first that are not in the second; both are in order.
+pub(crate) fn difference(of: &Assignment, without: &Assignment) -> Assignment {
+    let mut left = of.clone();
+    for (topic, partitions) in &mut left {
+        let others = without.get(topic).map_or(&[][..], Vec::as_slice);
+        partitions.retain(|partition| others.binary_search(partition).is_err());
+    }
+    left.retain(|_, partitions| !partitions.is_empty());
+    left
+}
+
+/// What the leader of a group hands to a member.
+pub(crate) fn encode_assignment(partitions: &Assignment) -> Result<Bytes, EncodeError> {
+    let topic = |(topic, partitions): (&String, &Vec<PartitionIndex>)| assignment::TopicPartition {
+        topic: KafkaString::copied(topic),
+        partitions: partitions.iter().map(|partition| partition.0).collect(),
+    };
+    write(&ConsumerProtocolAssignment {
+        assigned_partitions: partitions.iter().map(topic).collect(),
+        ..ConsumerProtocolAssignment::default()
+    })
+}
+
+/// The partitions that a member has. No bytes at all are none, as for a member that has not synced.
+///
+/// # Errors
+/// The bytes are no assignment.
+pub fn decode_assignment(bytes: Bytes) -> Result<Assignment, DecodeError> {
+    if bytes.is_empty() {
+        return Ok(Assignment::new());
+    }
+    let assigned: ConsumerProtocolAssignment = read(bytes)?;
+    Ok(by_topic(assigned.assigned_partitions.into_iter().map(|topic| (topic.topic, topic.partitions))))
+}
+
+/// Kafka's `range` assignor: each topic's partitions in order, cut into runs for the members that want it, in the order of
+/// their names; the first ones get one more if it does not come out even. A topic without a count has no partitions.
+#[must_use]
+pub fn range_assignment(
+    members: &BTreeMap<String, Subscription>,
+    partition_counts: &BTreeMap<String, i32>,
+) -> BTreeMap<String, Assignment> {
+    let mut assigned: BTreeMap<String, Assignment> =
+        members.keys().map(|member| (member.clone(), Assignment::new())).collect();
+    for (topic, count) in partition_counts {
+        let wanting: Vec<&String> =
+            members.iter().filter(|(_, wanted)| wanted.topics.contains(topic)).map(|(member, _)| member).collect();
+        let takers = i32::try_from(wanting.len()).unwrap_or(i32::MAX).max(1);
+        let (each, rest) = (count / takers, count % takers);
+        let mut next = 0;
+        for (place, member) in (0..).zip(wanting) {
+            let end = next + each + i32::from(place < rest);
+            if next < end
+                && let Some(assignment) = assigned.get_mut(member)
+            {
+                assignment.insert(topic.clone(), (next..end).map(PartitionIndex).collect());
+            }
+            next = end;
+        }
+    }
+    assigned
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn members(wanted: &[(&str, &[&str])]) -> BTreeMap<String, Subscription> {
+        let subscription = |topics: &&[&str]| Subscription {
+            topics: topics.iter().map(ToString::to_string).collect(),
+            ..Default::default()
+        };
+        wanted.iter().map(|(member, topics)| (member.to_string(), subscription(topics))).collect()
+    }
+
+    fn flat(assignment: &Assignment) -> Vec<(String, i32)> {
+        let of_topic = |(topic, partitions): (&String, &Vec<PartitionIndex>)| {
+            partitions.iter().map(|partition| (topic.clone(), partition.0)).collect::<Vec<_>>()
+        };
+        assignment.iter().flat_map(of_topic).collect()
+    }
+
+    #[test]
+    fn ranges_are_those_of_kafka() {
+        let counts: BTreeMap<String, i32> = [("a".to_owned(), 3), ("b".to_owned(), 4)].into();
+        let assigned = range_assignment(&members(&[("x", &["a", "b"]), ("y", &["a", "b"]), ("z", &["b"])]), &counts);
+        let of = |member: &str| flat(&assigned[member]).iter().map(|(t, p)| format!("{t}{p}")).collect::<Vec<_>>();
+        assert_eq!(of("x"), ["a0", "a1", "b0", "b1"]);
+        assert_eq!(of("y"), ["a2", "b2"]);
+        assert_eq!(of("z"), ["b3"]);
+        assert!(range_assignment(&members(&[]), &counts).is_empty());
+        assert!(range_assignment(&members(&[("x", &["none"])]), &counts)["x"].is_empty());
+    }
+
+    #[test]
+    fn every_partition_goes_to_exactly_one_member_that_wants_it() {
+        for count in 0..20 {
+            for number in 1..8 {
+                let names: Vec<String> = (0..number).map(|member| format!("m{member}")).collect();
+                let wanted: Vec<(&str, &[&str])> = names.iter().map(|name| (name.as_str(), &["t"][..])).collect();
+                let assigned = range_assignment(&members(&wanted), &[("t".to_owned(), count)].into());
+                let mut all: Vec<i32> = assigned.values().flat_map(flat).map(|(_, p)| p).collect();
+                all.sort_unstable();
+                assert_eq!(all, (0..count).collect::<Vec<_>>(), "{count} over {number}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_is_written_is_read_and_anything_else_is_refused() {
+        let partitions: Assignment = [("t".to_owned(), vec![PartitionIndex(0), PartitionIndex(7)])].into();
+        let topics: BTreeSet<String> = ["a".to_owned(), "t".to_owned()].into();
+        for (owned, generation) in [(Assignment::new(), -1), (partitions.clone(), 7)] {
+            let subscription = Subscription { topics: topics.clone(), owned, generation };
+            assert_eq!(decode_subscription(encode_subscription(&subscription).unwrap()), Ok(subscription));
+        }
+        let bytes = encode_assignment(&partitions).unwrap();
+        assert_eq!(decode_assignment(bytes.clone()), Ok(partitions));
+        assert_eq!(decode_assignment(Bytes::new()), Ok(Assignment::new()));
+        for length in 1..bytes.len() - 4 {
+            assert!(decode_assignment(bytes.slice(..length)).is_err(), "{length} bytes");
+        }
+    }
+}

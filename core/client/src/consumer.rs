@@ -1,0 +1,557 @@
+//! A consumer of partitions that it is told: finds where to begin, fetches from the leaders, and yields whole batches
+//! in the order of their offsets.
+//!
+//! Its work for one response follows the partitions that have news. It looks at the others when the metadata change.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use super::aborted::Aborted;
+use super::cluster::{Client, SendOptions};
+use super::connection::Answer;
+use super::error::is_stale_metadata;
+use super::fetch_session::{FetchSession, PartitionKey, Wanted};
+use super::fetched::{ConsumerError, ConsumerOptions, FetchedBatch, IsolationLevel, StartOffset};
+use super::request::{RequestError, RequestId, Target};
+use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex};
+use corelane_core::limits::{UNAVAILABLE_PARTITION_MS, UNKNOWN_TOPIC_MS_MAX};
+use corelane_core::protocol::messages::fetch_response::PartitionData;
+use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use corelane_core::protocol::messages::{FetchRequest, ListOffsetsRequest};
+use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::record::{BatchError, Batches};
+
+/// Last version of Fetch that names topics.
+const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
+/// Errors of a whole response that a new session cures.
+const SESSION_ERRORS: [ErrorCode; 3] = [
+    ErrorCode::FETCH_SESSION_ID_NOT_FOUND,
+    ErrorCode::INVALID_FETCH_SESSION_EPOCH,
+    ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR,
+];
+/// Special timestamps of ListOffsets.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Position {
+    /// To be asked for.
+    Start(StartOffset),
+    /// Next record to fetch.
+    At(Offset),
+}
+
+#[derive(Debug)]
+struct PartitionState {
+    position: Position,
+    /// First offset that cannot be read yet, as last heard.
+    end: Option<Offset>,
+    /// A request for its first offset is under way.
+    is_asked: bool,
+    /// The broker in whose session it is wanted.
+    node: Option<NodeId>,
+    /// Fetched batches of it are not taken yet.
+    pending: usize,
+    /// Not asked for again before this, after a failure.
+    not_before: Monotonic,
+    /// Since when the cluster says that there is no such topic. That passes while a topic is being made, and does not once
+    /// it was deleted.
+    unknown_since: Option<Monotonic>,
+    /// When it is reported as unavailable, unless it can be read before. `MAX` once that is done.
+    reported_at: Option<Monotonic>,
+}
+
+#[derive(Debug)]
+enum Sent {
+    Offsets { partitions: Vec<PartitionKey> },
+    Fetch { node: NodeId },
+}
+
+/// A consumer.
+#[derive(Debug)]
+pub struct Consumer {
+    options: ConsumerOptions,
+    partitions: BTreeMap<PartitionKey, PartitionState>,
+    sent: BTreeMap<RequestId, Sent>,
+    sessions: BTreeMap<NodeId, FetchSession>,
+    /// Partitions that the next [`advance`](Self::advance) looks at, and those that it does from some time on.
+    due: BTreeSet<PartitionKey>,
+    resting: BTreeSet<(Monotonic, PartitionKey)>,
+    /// The changes of the metadata that it has seen.
+    metadata_changes: u64,
+    fetched: VecDeque<FetchedBatch>,
+    errors: VecDeque<(Arc<str>, PartitionIndex, ConsumerError)>,
+    /// Partitions that have been unavailable for a while, until that is taken.
+    unavailable: BTreeMap<PartitionKey, ErrorCode>,
+}
+
+impl Consumer {
+    /// A consumer without partitions.
+    #[must_use]
+    pub fn new(options: ConsumerOptions) -> Self {
+        Self {
+            options,
+            partitions: BTreeMap::new(),
+            sent: BTreeMap::new(),
+            sessions: BTreeMap::new(),
+            due: BTreeSet::new(),
+            resting: BTreeSet::new(),
+            metadata_changes: 0,
+            fetched: VecDeque::new(),
+            errors: VecDeque::new(),
+            unavailable: BTreeMap::new(),
+        }
+    }
+
+    /// Adds a partition of a topic that [`Client::want_topic`] was called for.
+    pub fn assign(&mut self, topic: &str, partition: PartitionIndex, start: StartOffset) {
+        let position = match start {
+            StartOffset::At(offset) => Position::At(offset),
+            other => Position::Start(other),
+        };
+        let state = PartitionState {
+            position,
+            end: None,
+            is_asked: false,
+            node: None,
+            pending: 0,
+            not_before: Monotonic::default(),
+            unknown_since: None,
+            reported_at: None,
+        };
+        let key = (Arc::from(topic), partition);
+        self.remove(&key);
+        self.due.insert(key.clone());
+        self.partitions.insert(key, state);
+    }
+
+    /// Takes a partition away, also what was fetched of it and not taken yet. What is still on its way counts for nothing, even
+    /// if the partition comes back before.
+    pub fn unassign(&mut self, topic: &str, partition: PartitionIndex) {
+        let is_other = |(name, index): &PartitionKey| &**name != topic || *index != partition;
+        self.remove(&(Arc::from(topic), partition));
+        self.fetched.retain(|batch| &*batch.topic != topic || batch.partition != partition);
+        for sent in self.sent.values_mut() {
+            if let Sent::Offsets { partitions } = sent {
+                partitions.retain(is_other);
+            }
+        }
+    }
+
+    /// Whether there was such a partition.
+    fn remove(&mut self, key: &PartitionKey) -> bool {
+        let Some(state) = self.partitions.remove(key) else { return false };
+        if let Some(session) = state.node.and_then(|node| self.sessions.get_mut(&node)) {
+            session.set(key, None);
+        }
+        // If it comes back, a session that still has it would not say where it ends.
+        self.sessions.values_mut().for_each(|session| session.requester.begin_anew());
+        true
+    }
+
+    /// Partitions that are still consumed.
+    #[must_use]
+    pub fn partition_count(&self) -> usize {
+        self.partitions.len()
+    }
+
+    /// Next offset of a partition, once it is known.
+    #[must_use]
+    pub fn position(&self, topic: &str, partition: PartitionIndex) -> Option<Offset> {
+        match self.partitions.get(&(Arc::from(topic), partition))?.position {
+            Position::At(offset) => Some(offset),
+            Position::Start(_) => None,
+        }
+    }
+
+    /// Every partition has been read up to where it ended when it was last fetched.
+    #[must_use]
+    pub fn is_at_end(&self) -> bool {
+        let at_end = |state: &PartitionState| match (state.position, state.end) {
+            (Position::At(offset), Some(end)) => state.pending == 0 && offset >= end,
+            _ => false,
+        };
+        self.fetched.is_empty() && self.partitions.values().all(at_end)
+    }
+
+    /// Takes the next batch.
+    pub fn poll_batch(&mut self) -> Option<FetchedBatch> {
+        let batch = self.fetched.pop_front()?;
+        let key = (batch.topic.clone(), batch.partition);
+        if let Some(state) = self.partitions.get_mut(&key) {
+            state.pending = state.pending.saturating_sub(1);
+            self.due.extend((state.pending == 0).then_some(key));
+        }
+        Some(batch)
+    }
+
+    /// Takes the next partition that had to be given up.
+    pub fn poll_error(&mut self) -> Option<(Arc<str>, PartitionIndex, ConsumerError)> {
+        self.errors.pop_front()
+    }
+
+    /// Takes the next partition that has had no leader, or a retriable error, for [`UNAVAILABLE_PARTITION_MS`]. The consumer goes
+    /// on trying.
+    pub fn poll_unavailable(&mut self) -> Option<(Arc<str>, PartitionIndex, ErrorCode)> {
+        self.unavailable.pop_first().map(|((topic, index), code)| (topic, index, code))
+    }
+
+    fn note_unavailable(&mut self, now: Monotonic, key: &PartitionKey, code: ErrorCode) {
+        let Some(state) = self.partitions.get_mut(key) else { return };
+        if *state.reported_at.get_or_insert(now.plus_ms(UNAVAILABLE_PARTITION_MS)) <= now {
+            state.reported_at = Some(Monotonic(u64::MAX));
+            self.unavailable.insert(key.clone(), code);
+        }
+    }
+
+    /// When [`advance`](Self::advance) is to be called if no answer comes before.
+    #[must_use]
+    pub fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
+        self.resting.iter().map(|(at, _)| *at).find(|at| *at > now)
+    }
+
+    /// Asks for what is due by `now`.
+    pub fn advance(&mut self, now: Monotonic, client: &mut Client) {
+        if std::mem::replace(&mut self.metadata_changes, client.cluster().changes()) != self.metadata_changes {
+            self.due.extend(self.partitions.keys().cloned());
+        }
+        while self.resting.first().is_some_and(|(at, _)| *at <= now) {
+            self.due.extend(self.resting.pop_first().map(|(_, key)| key));
+        }
+        let mut starts: BTreeMap<NodeId, Vec<(PartitionKey, StartOffset)>> = BTreeMap::new();
+        for key in std::mem::take(&mut self.due) {
+            let next = self.next_request(now, client, &key);
+            let Some(state) = self.partitions.get_mut(&key) else { continue };
+            let wanted = match (next, state.position) {
+                (Some((node, _)), Position::Start(start)) => {
+                    starts.entry(node).or_default().push((key.clone(), start));
+                    None
+                }
+                (Some((node, wanted)), Position::At(offset)) => Some((node, Wanted { offset, ..wanted })),
+                (None, _) => None,
+            };
+            let node = wanted.map(|(node, _)| node);
+            if let Some(before) = std::mem::replace(&mut state.node, node).filter(|before| Some(*before) != node) {
+                self.sessions.entry(before).or_default().set(&key, None);
+            }
+            if let Some((node, wanted)) = wanted {
+                self.sessions.entry(node).or_default().set(&key, Some(wanted));
+            }
+        }
+        for (node, partitions) in starts {
+            self.ask_for_offsets(now, client, node, &partitions);
+        }
+        let due: Vec<NodeId> = self.sessions.iter().filter(|(_, it)| it.is_due()).map(|(node, _)| *node).collect();
+        for node in due {
+            self.fetch(now, client, node);
+        }
+    }
+
+    /// The leader of a partition that may be asked for now, and how it is named there. Gives up one that cannot be read.
+    fn next_request(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey) -> Option<(NodeId, Wanted)> {
+        let state = self.partitions.get_mut(key).filter(|state| !state.is_asked && state.pending == 0)?;
+        if state.not_before > now {
+            self.resting.insert((state.not_before, key.clone()));
+            return None;
+        }
+        let error = match client.cluster().topic(&key.0) {
+            Some(Err(code)) if !code.is_retriable() => Some(ConsumerError::Refused(*code)),
+            Some(Err(code @ ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)) => {
+                let since = *state.unknown_since.get_or_insert(now);
+                (since.plus_ms(UNKNOWN_TOPIC_MS_MAX) <= now).then_some(ConsumerError::Refused(*code))
+            }
+            Some(Ok(topic)) => match topic.partition(key.1).map(|partition| (partition.leader, partition.leader_epoch))
+            {
+                None => Some(ConsumerError::NoSuchPartition { count: topic.partition_count() }),
+                Some((Some(leader), leader_epoch)) => {
+                    return Some((leader, Wanted { topic_id: topic.id, leader_epoch, offset: Offset(0) }));
+                }
+                Some((None, _)) => {
+                    self.note_unavailable(now, key, ErrorCode::LEADER_NOT_AVAILABLE);
+                    None
+                }
+            },
+            Some(Err(_)) | None => None,
+        };
+        client.refresh_metadata();
+        match error {
+            Some(error) => self.give_up(key, error),
+            None => drop(self.due.insert(key.clone())),
+        }
+        None
+    }
+
+    fn isolation_number(&self) -> i8 {
+        match self.options.isolation {
+            IsolationLevel::ReadUncommitted => 0,
+            IsolationLevel::ReadCommitted => 1,
+        }
+    }
+
+    fn ask_for_offsets(
+        &mut self,
+        now: Monotonic,
+        client: &mut Client,
+        node: NodeId,
+        wanted: &[(PartitionKey, StartOffset)],
+    ) {
+        let mut topics: Vec<ListOffsetsTopic> = Vec::new();
+        for (key, start) in wanted {
+            let timestamp = match start {
+                StartOffset::Earliest => EARLIEST,
+                StartOffset::Time(timestamp) => timestamp.0,
+                StartOffset::Latest | StartOffset::BeforeEnd(_) | StartOffset::At(_) => LATEST,
+            };
+            let partition = ListOffsetsPartition { partition_index: key.1.0, timestamp, ..Default::default() };
+            match topics.last_mut().filter(|topic| topic.name == *key.0) {
+                Some(topic) => topic.partitions.push(partition),
+                None => {
+                    topics.push(ListOffsetsTopic { name: KafkaString::copied(&key.0), partitions: vec![partition] });
+                }
+            }
+        }
+        let request = ListOffsetsRequest {
+            replica_id: -1,
+            isolation_level: self.isolation_number(),
+            topics,
+            ..ListOffsetsRequest::default()
+        };
+        let id = client.send(now, Target::Node(node), request);
+        let partitions = self.mark_asked(wanted.iter().map(|(key, _)| key.clone()));
+        self.sent.insert(id, Sent::Offsets { partitions });
+    }
+
+    fn fetch(&mut self, now: Monotonic, client: &mut Client, node: NodeId) {
+        let mut request = FetchRequest {
+            max_wait_ms: self.options.wait_ms_max,
+            min_bytes: self.options.bytes_min,
+            max_bytes: self.options.bytes_max,
+            isolation_level: self.isolation_number(),
+            ..FetchRequest::default()
+        };
+        let session = self.sessions.entry(node).or_default();
+        session.ask(&mut request, self.options.partition_bytes_max);
+        let version_max = if session.is_by_id() { i16::MAX } else { FETCH_BY_NAME_VERSION_MAX };
+        let options = SendOptions { version_max, ..SendOptions::default() };
+        self.sent.insert(client.send_with(now, Target::Node(node), request, options), Sent::Fetch { node });
+    }
+
+    fn mark_asked(&mut self, keys: impl Iterator<Item = PartitionKey>) -> Vec<PartitionKey> {
+        let keys: Vec<PartitionKey> = keys.collect();
+        for key in &keys {
+            if let Some(state) = self.partitions.get_mut(key) {
+                state.is_asked = true;
+            }
+        }
+        keys
+    }
+
+    /// Takes an answer that is for this consumer; gives back one that is not.
+    ///
+    /// # Errors
+    /// The answer belongs to somebody else.
+    pub fn handle_answer(
+        &mut self,
+        now: Monotonic,
+        client: &mut Client,
+        id: RequestId,
+        result: Result<Answer, RequestError>,
+    ) -> Result<(), Result<Answer, RequestError>> {
+        let Some(sent) = self.sent.remove(&id) else { return Err(result) };
+        match sent {
+            Sent::Offsets { partitions } => {
+                for key in &partitions {
+                    if let Some(state) = self.partitions.get_mut(key) {
+                        state.is_asked = false;
+                    }
+                }
+                self.handle_offsets(now, client, &partitions, result);
+                self.due.extend(partitions);
+            }
+            Sent::Fetch { node } => self.handle_fetch(now, client, node, result),
+        }
+        Ok(())
+    }
+
+    fn handle_offsets(
+        &mut self,
+        now: Monotonic,
+        client: &mut Client,
+        asked: &[PartitionKey],
+        result: Result<Answer, RequestError>,
+    ) {
+        let response =
+            match result.and_then(|answer| answer.decode::<ListOffsetsRequest>().map_err(RequestError::Malformed)) {
+                Ok(response) => response,
+                Err(error) => return self.handle_failure(now, client, asked, &error),
+            };
+        for key in asked {
+            let of_topic = response.topics.iter().find(|topic| topic.name == *key.0);
+            let part = of_topic.and_then(|topic| topic.partitions.iter().find(|p| p.partition_index == key.1.0));
+            let code = part.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |part| part.error_code);
+            let Some(part) = part.filter(|_| code == ErrorCode::NONE) else {
+                self.handle_error(now, client, key, code);
+                continue;
+            };
+            let Some(state) = self.partitions.get_mut(key) else { continue };
+            state.position = match state.position {
+                Position::Start(StartOffset::BeforeEnd(records)) => {
+                    Position::At(Offset(part.offset.0.saturating_sub(records).max(0)))
+                }
+                Position::Start(StartOffset::Time(_)) if part.offset < Offset(0) => {
+                    Position::Start(StartOffset::Latest)
+                }
+                _ => Position::At(part.offset),
+            };
+        }
+    }
+
+    fn handle_fetch(
+        &mut self,
+        now: Monotonic,
+        client: &mut Client,
+        node: NodeId,
+        result: Result<Answer, RequestError>,
+    ) {
+        let session = self.sessions.entry(node).or_default();
+        session.is_in_flight = false;
+        let response = match result.and_then(|answer| answer.decode::<FetchRequest>().map_err(RequestError::Malformed))
+        {
+            Ok(response) if response.error_code.is_none() => response,
+            failed => return self.handle_failed_fetch(now, client, node, failed.map(|response| response.error_code)),
+        };
+        session.requester.answered(response.session_id);
+        let mut news = Vec::new();
+        for topic in response.responses {
+            let Some(name) = session.name_of(&topic) else { continue };
+            let parts = topic.partitions.into_iter().map(|part| ((Arc::clone(&name), part.partition_index), part));
+            news.extend(parts.filter(|(key, _)| session.takes(key)));
+        }
+        if let Some((key, _)) = news.iter().rfind(|(_, part)| part.records.as_ref().is_some_and(|it| !it.is_empty())) {
+            session.last_served = Some(key.clone());
+        }
+        for (key, part) in news {
+            self.handle_partition(now, client, &key, part);
+            self.due.insert(key);
+        }
+    }
+
+    /// A fetch has no answer, or one error for all its partitions.
+    fn handle_failed_fetch(
+        &mut self,
+        now: Monotonic,
+        client: &mut Client,
+        node: NodeId,
+        failure: Result<ErrorCode, RequestError>,
+    ) {
+        let session = self.sessions.entry(node).or_default();
+        session.requester.begin_anew();
+        // The broker may evict a session at any time.
+        if !session.requester.is_opening() && failure.as_ref().is_ok_and(|code| SESSION_ERRORS.contains(code)) {
+            return;
+        }
+        let is_here = |key: &&PartitionKey| self.partitions.get(*key).is_some_and(|state| state.node == Some(node));
+        let asked: Vec<PartitionKey> = session.asked().filter(is_here).cloned().collect();
+        match failure {
+            Ok(code) => asked.iter().for_each(|key| self.handle_error(now, client, key, code)),
+            Err(error) => self.handle_failure(now, client, &asked, &error),
+        }
+        self.due.extend(asked);
+    }
+
+    fn handle_partition(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey, part: PartitionData) {
+        let Some(state) = self.partitions.get_mut(key) else { return };
+        let Position::At(position) = state.position else { return };
+        let code = part.error_code;
+        if code != ErrorCode::NONE {
+            return self.handle_error(now, client, key, code);
+        }
+        (state.unknown_since, state.reported_at) = (None, None);
+        state.end = Some(match self.options.isolation {
+            IsolationLevel::ReadUncommitted => part.high_watermark,
+            IsolationLevel::ReadCommitted => part.last_stable_offset,
+        });
+        let mut aborted = Aborted::new(&part);
+        let mut next = position;
+        let mut batches = Batches::readable(part.records.unwrap_or_default());
+        let mut failure = None;
+        for batch in &mut batches {
+            let batch = match batch {
+                Ok(batch) if !self.options.check_crc || batch.is_crc_valid() => batch,
+                Ok(_) => {
+                    failure = Some("the checksum is wrong".to_owned());
+                    break;
+                }
+                // The broker cuts the answer at a number of bytes, so the last batch may be there in part.
+                Err(BatchError::Incomplete { .. }) => break,
+                Err(error) => {
+                    failure = Some(error.to_string());
+                    break;
+                }
+            };
+            let last = batch.header().last_offset();
+            if last < position {
+                continue;
+            }
+            let is_visible = match self.options.isolation {
+                IsolationLevel::ReadUncommitted => !batch.header().attributes().is_control(),
+                IsolationLevel::ReadCommitted => aborted.admits(&batch),
+            };
+            if is_visible {
+                let (topic, partition) = key.clone();
+                match FetchedBatch::open(topic, partition, batch.clone(), position) {
+                    Ok(fetched) => {
+                        self.fetched.push_back(fetched);
+                        state.pending += 1;
+                    }
+                    Err(reason) => {
+                        failure = Some(reason);
+                        break;
+                    }
+                }
+            }
+            next = last.plus(1);
+        }
+        state.position = Position::At(next);
+        if let Some(reason) = failure {
+            self.give_up(key, ConsumerError::Corrupt { offset: next, reason });
+        }
+    }
+
+    fn handle_error(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey, code: ErrorCode) {
+        let Some(state) = self.partitions.get_mut(key) else { return };
+        if is_stale_metadata(code) {
+            client.refresh_metadata();
+        }
+        let is_unknown = matches!(code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID);
+        if is_unknown && state.unknown_since.get_or_insert(now).plus_ms(UNKNOWN_TOPIC_MS_MAX) <= now {
+            return self.give_up(key, ConsumerError::Refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+        }
+        match self.options.reset {
+            Some(reset) if code == ErrorCode::OFFSET_OUT_OF_RANGE => state.position = Position::Start(reset),
+            _ if code.is_retriable() && code != ErrorCode::OFFSET_OUT_OF_RANGE => {
+                state.not_before = now.plus_ms(client.config().retry_backoff_ms);
+                self.note_unavailable(now, key, code);
+            }
+            _ => self.give_up(key, ConsumerError::Refused(code)),
+        }
+    }
+
+    /// The request has no answer.
+    fn handle_failure(&mut self, now: Monotonic, client: &mut Client, asked: &[PartitionKey], error: &RequestError) {
+        client.refresh_metadata();
+        for key in asked {
+            if !error.is_retriable() {
+                self.give_up(key, ConsumerError::Request(error.clone()));
+            } else if let Some(state) = self.partitions.get_mut(key) {
+                state.not_before = now.plus_ms(client.config().retry_backoff_ms);
+            }
+        }
+    }
+
+    fn give_up(&mut self, key: &PartitionKey, error: ConsumerError) {
+        if self.remove(key) {
+            self.errors.push_back((key.0.clone(), key.1, error));
+        }
+    }
+}

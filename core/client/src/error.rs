@@ -1,0 +1,26 @@
+//! What a client does about a broker's error codes.
+
+use corelane_core::protocol::ErrorCode;
+
+/// Success, or the error as such.
+pub(crate) fn check(code: ErrorCode) -> Result<(), ErrorCode> {
+    if code.is_none() { Ok(()) } else { Err(code) }
+}
+
+/// What the client knows of topics and leaders is out of date.
+pub(crate) fn is_stale_metadata(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::LEADER_NOT_AVAILABLE
+            | ErrorCode::NOT_LEADER_OR_FOLLOWER
+            | ErrorCode::NETWORK_EXCEPTION
+            | ErrorCode::KAFKA_STORAGE_ERROR
+            | ErrorCode::LISTENER_NOT_FOUND
+            | ErrorCode::REPLICA_NOT_AVAILABLE
+            | ErrorCode::FENCED_LEADER_EPOCH
+            | ErrorCode::UNKNOWN_LEADER_EPOCH
+            | ErrorCode::UNKNOWN_TOPIC_ID
+            | ErrorCode::INCONSISTENT_TOPIC_ID
+    )
+}

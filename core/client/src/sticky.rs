@@ -1,0 +1,267 @@
+//! Kafka's `cooperative-sticky` assignor (KIP-429): members keep what they have as far as that is balanced, and a partition
+//! that moves is given to nobody until the member that reads it has given it back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::assignor::{Assignment, Subscription};
+use corelane_core::base::PartitionIndex;
+
+/// Rounds in which partitions move from members with many to members with few. One is enough if all members want the same
+/// topics; with others, what is left after the last round is valid and almost balanced.
+const BALANCING_ROUNDS_MAX: usize = 16;
+
+type Partition = (String, PartitionIndex);
+
+/// Members that want the same topics' partitions, fewest partitions first.
+type Pool = BTreeSet<(usize, usize)>;
+
+/// Who gets which partitions. Members that claim a partition which they do not keep have to give it back and join again;
+/// only then it is given to its next owner.
+#[must_use]
+pub fn cooperative_sticky_assignment(
+    members: &BTreeMap<String, Subscription>,
+    partition_counts: &BTreeMap<String, i32>,
+) -> BTreeMap<String, Assignment> {
+    let mut table = Table::new(members, partition_counts);
+    table.keep_claims(members);
+    table.hand_out_the_rest();
+    for _ in 0..BALANCING_ROUNDS_MAX {
+        if !table.balance() {
+            break;
+        }
+    }
+    table.into_assignments(members)
+}
+
+/// An assignment in the making. Members and partitions are numbered.
+struct Table {
+    names: Vec<String>,
+    partitions: Vec<Partition>,
+    owners: Vec<Option<usize>>,
+    /// Partitions of each member.
+    loads: Vec<usize>,
+    /// Members by what they want; a topic's partitions are all in one pool.
+    pools: Vec<Pool>,
+    pool_of: BTreeMap<String, usize>,
+    /// Pools in which a member is.
+    pools_of: Vec<Vec<usize>>,
+}
+
+impl Table {
+    fn new(members: &BTreeMap<String, Subscription>, partition_counts: &BTreeMap<String, i32>) -> Self {
+        let names: Vec<String> = members.keys().cloned().collect();
+        let mut wanting: BTreeMap<&String, Vec<usize>> = BTreeMap::new();
+        for (number, subscription) in members.values().enumerate() {
+            for topic in &subscription.topics {
+                wanting.entry(topic).or_default().push(number);
+            }
+        }
+        let mut numbers: BTreeMap<Vec<usize>, usize> = BTreeMap::new();
+        let (mut pools, mut pool_of) = (Vec::new(), BTreeMap::new());
+        let mut pools_of = vec![Vec::new(); names.len()];
+        for (topic, wanting) in wanting {
+            let pool = *numbers.entry(wanting).or_insert_with_key(|wanting| {
+                wanting.iter().for_each(|member| pools_of[*member].push(pools.len()));
+                pools.push(wanting.iter().map(|member| (0, *member)).collect::<Pool>());
+                pools.len() - 1
+            });
+            pool_of.insert(topic.clone(), pool);
+        }
+        let of_topic =
+            |(topic, count): (&String, &i32)| (0..*count).map(|index| (topic.clone(), PartitionIndex(index))).collect();
+        let wanted = partition_counts.iter().filter(|(topic, _)| pool_of.contains_key(*topic));
+        let partitions: Vec<Partition> = wanted.flat_map::<Vec<Partition>, _>(of_topic).collect();
+        let owners = vec![None; partitions.len()];
+        Self { loads: vec![0; names.len()], names, partitions, owners, pools, pool_of, pools_of }
+    }
+
+    fn give(&mut self, partition: usize, member: usize) {
+        if let Some(former) = self.owners[partition].replace(member) {
+            self.set_load(former, self.loads[former] - 1);
+        }
+        self.set_load(member, self.loads[member] + 1);
+    }
+
+    fn set_load(&mut self, member: usize, load: usize) {
+        for pool in &self.pools_of[member] {
+            self.pools[*pool].remove(&(self.loads[member], member));
+            self.pools[*pool].insert((load, member));
+        }
+        self.loads[member] = load;
+    }
+
+    fn pool(&self, partition: usize) -> &Pool {
+        &self.pools[self.pool_of[&self.partitions[partition].0]]
+    }
+
+    /// A claim of a later generation beats one of an earlier. Two of the same generation cannot both be right, so neither
+    /// counts.
+    fn keep_claims(&mut self, members: &BTreeMap<String, Subscription>) {
+        let mut claims: BTreeMap<(&String, PartitionIndex), (i32, Option<usize>)> = BTreeMap::new();
+        for (number, subscription) in members.values().enumerate() {
+            for (topic, indexes) in &subscription.owned {
+                for index in indexes.iter().filter(|_| subscription.topics.contains(topic)) {
+                    let claim = claims.entry((topic, *index)).or_insert((subscription.generation, Some(number)));
+                    match subscription.generation.cmp(&claim.0) {
+                        std::cmp::Ordering::Greater => *claim = (subscription.generation, Some(number)),
+                        std::cmp::Ordering::Equal if claim.1 != Some(number) => claim.1 = None,
+                        _ => {}
+                    }
+                }
+            }
+        }
+        for partition in 0..self.partitions.len() {
+            let (topic, index) = &self.partitions[partition];
+            if let Some((_, Some(member))) = claims.get(&(topic, *index)) {
+                self.give(partition, *member);
+            }
+        }
+    }
+
+    fn hand_out_the_rest(&mut self) {
+        for partition in 0..self.partitions.len() {
+            let least = self.pool(partition).first().copied();
+            if let Some((_, member)) = least.filter(|_| self.owners[partition].is_none()) {
+                self.give(partition, member);
+            }
+        }
+    }
+
+    /// Moves partitions to members that have at least two fewer; whether there were any.
+    fn balance(&mut self) -> bool {
+        let mut moves = false;
+        // The last ones first, so that members keep the beginning of a topic.
+        for partition in (0..self.partitions.len()).rev() {
+            let (Some(owner), Some((load, member))) = (self.owners[partition], self.pool(partition).first().copied())
+            else {
+                continue;
+            };
+            if load + 1 < self.loads[owner] {
+                self.give(partition, member);
+                moves = true;
+            }
+        }
+        moves
+    }
+
+    fn into_assignments(self, members: &BTreeMap<String, Subscription>) -> BTreeMap<String, Assignment> {
+        let claims = |member: &String, (topic, index): &Partition| {
+            let owned = members.get(member).and_then(|subscription| subscription.owned.get(topic));
+            owned.is_some_and(|indexes| indexes.binary_search(index).is_ok())
+        };
+        let claimed: BTreeSet<(&String, PartitionIndex)> = members
+            .values()
+            .flat_map(|subscription| &subscription.owned)
+            .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)))
+            .collect();
+        let mut assignments: BTreeMap<String, Assignment> =
+            members.keys().map(|member| (member.clone(), Assignment::new())).collect();
+        for (partition, owner) in self.partitions.iter().zip(&self.owners) {
+            let Some(member) = owner.and_then(|owner| self.names.get(owner)) else { continue };
+            if claimed.contains(&(&partition.0, partition.1)) && !claims(member, partition) {
+                continue;
+            }
+            if let Some(assignment) = assignments.get_mut(member) {
+                assignment.entry(partition.0.clone()).or_default().push(partition.1);
+            }
+        }
+        assignments
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subscription(topics: &[&str], owned: &[(&str, i32)], generation: i32) -> Subscription {
+        let mut assignment = Assignment::new();
+        for (topic, index) in owned {
+            assignment.entry((*topic).to_owned()).or_default().push(PartitionIndex(*index));
+        }
+        let topics = topics.iter().map(ToString::to_string).collect();
+        Subscription { topics, owned: assignment, generation }
+    }
+
+    fn group(members: &[(&str, Subscription)]) -> BTreeMap<String, Subscription> {
+        members.iter().map(|(name, subscription)| ((*name).to_owned(), subscription.clone())).collect()
+    }
+
+    fn flat(assignment: &Assignment) -> Vec<String> {
+        assignment.iter().flat_map(|(topic, all)| all.iter().map(move |p| format!("{topic}{p}"))).collect()
+    }
+
+    #[test]
+    fn a_partition_moves_in_two_steps() {
+        let counts = [("t".to_owned(), 4)].into();
+        let all = [("t", 0), ("t", 1), ("t", 2), ("t", 3)];
+        let first = group(&[("a", subscription(&["t"], &all, 1)), ("b", subscription(&["t"], &[], -1))]);
+        let assigned = cooperative_sticky_assignment(&first, &counts);
+        assert_eq!((flat(&assigned["a"]), flat(&assigned["b"])), (vec!["t0".into(), "t1".into()], vec![]));
+        let second = group(&[("a", subscription(&["t"], &all[..2], 2)), ("b", subscription(&["t"], &[], 2))]);
+        let assigned = cooperative_sticky_assignment(&second, &counts);
+        assert_eq!((flat(&assigned["a"]).len(), flat(&assigned["b"])), (2, vec!["t2".into(), "t3".into()]));
+    }
+
+    #[test]
+    fn of_two_claims_the_later_counts() {
+        let counts = [("t".to_owned(), 2)].into();
+        let both = [("t", 0), ("t", 1)];
+        let members = group(&[("a", subscription(&["t"], &both, 3)), ("b", subscription(&["t"], &both[..1], 4))]);
+        let assigned = cooperative_sticky_assignment(&members, &counts);
+        assert_eq!((flat(&assigned["a"]), flat(&assigned["b"])), (vec!["t1".to_owned()], vec!["t0".to_owned()]));
+    }
+
+    /// Random groups that grow, shrink and change what they want: nobody is ever given what another still has, and after a few
+    /// rebalances every partition that somebody wants is read, by members that are as balanced as their wishes allow.
+    #[test]
+    fn histories_end_balanced_and_never_share_a_partition() {
+        let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
+        let mut random = |below: u64| {
+            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            (seed >> 33) % below
+        };
+        for _ in 0..200 {
+            let counts: BTreeMap<String, i32> =
+                (0..3).map(|topic| (format!("t{topic}-"), i32::try_from(random(9)).unwrap())).collect();
+            let same = random(2) == 0;
+            let mut members = BTreeMap::new();
+            for generation in 0..12 {
+                // The group changes, and then has time to settle.
+                if generation % 4 == 0 {
+                    for name in 0..5 {
+                        let topics = counts.keys().filter(|_| same || random(2) == 0).cloned().collect();
+                        let fresh = Subscription { topics, owned: Assignment::new(), generation: -1 };
+                        if random(3) == 0 {
+                            members.remove(&name.to_string());
+                        } else {
+                            members.entry(name.to_string()).or_insert(fresh);
+                        }
+                    }
+                }
+                let assigned = cooperative_sticky_assignment(&members, &counts);
+                let mut held: BTreeMap<String, usize> = BTreeMap::new();
+                for (member, subscription) in &members {
+                    // What a member has until it hears of the assignment, and what it has afterwards.
+                    let mut both: Vec<String> = flat(&assigned[member]);
+                    both.extend(flat(&subscription.owned));
+                    both.sort();
+                    both.dedup();
+                    both.into_iter().for_each(|partition| *held.entry(partition).or_default() += 1);
+                }
+                assert!(held.values().all(|holders| *holders == 1), "{members:?}: {assigned:?}");
+                for (member, subscription) in &mut members {
+                    subscription.owned = assigned[member].clone();
+                    subscription.generation = generation;
+                }
+                if generation % 4 == 3 {
+                    let wanted = |topic: &&String| members.values().any(|member| member.topics.contains(*topic));
+                    let all: i32 = counts.keys().filter(wanted).map(|topic| counts[topic]).sum();
+                    assert_eq!(held.len(), usize::try_from(all).unwrap());
+                    let loads = assigned.values().map(|assignment| flat(assignment).len());
+                    let spread = loads.clone().max().unwrap_or(0) - loads.min().unwrap_or(0);
+                    assert!(!same || spread <= 1, "{assigned:?}");
+                }
+            }
+        }
+    }
+}
