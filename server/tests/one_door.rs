@@ -34,7 +34,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "std::fs",
         "reads the kernel's boot id, keys and certificates before there are shards",
     ),
-    ("server/src/storage/leader_epoch_file.rs", "tokio::", "in its tests"),
+    ("server/src/storage/files/leader_epoch_file.rs", "tokio::", "in its tests"),
     ("core/ring/src/lib.rs", "std::thread", "in its tests"),
 ];
 

@@ -25,8 +25,8 @@ use crate::security::Access;
 use crate::shard::calls::{List, Segments};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
+use crate::storage::read::segment_times::SegmentsItem;
 use crate::storage::read::{ListItem, ListResult, ListTarget};
-use crate::storage::segment_times::SegmentsItem;
 
 /// First version whose response has leader epochs.
 const VERSION_WITH_EPOCHS: i16 = 4;

@@ -22,7 +22,7 @@ use crate::shard::calls::{DeleteRecords, WriteCheckpoints};
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
-use crate::storage::retention::DeleteRecordsItem;
+use crate::storage::cleanup::retention::DeleteRecordsItem;
 
 /// The offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;

@@ -16,7 +16,7 @@ use crate::metadata::catalog::Catalog;
 use crate::security::{Access, words};
 use crate::shard::calls::Producers;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::producers::ActiveProducer;
+use crate::storage::transactions::producers::ActiveProducer;
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 

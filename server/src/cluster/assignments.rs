@@ -3,7 +3,7 @@
 //! They elect no replica whose directory, as far as they know, is not online. They know it by themselves only if the broker has a
 //! single directory, and had the same one when the partition was made: not after a disk was replaced.
 //!
-//! A log that is [refused](crate::storage::refusal) is assigned to the directory that stands for lost ones (KIP-858). The
+//! A log that is [refused](crate::storage::recovery::refusal) is assigned to the directory that stands for lost ones (KIP-858). The
 //! controllers then take this one replica out of the in-sync replicas, and elect another.
 
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ use corelane_core::protocol::messages::assign_replicas_to_dirs_request::{Directo
 
 use super::membership::Cluster;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::checkpoints::Availability;
+use crate::storage::files::checkpoints::Availability;
 use crate::task_sync::first_of;
 
 /// Logs of which the metadata name no directory or another one: by directory, then by topic.

@@ -14,7 +14,7 @@ use super::access::NodeAccess;
 use super::controllers::{ControllerChannel, QuorumLeader};
 use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
-use crate::storage::log_directories::LogDirectories;
+use crate::storage::files::log_directories::LogDirectories;
 use crate::sys::Sys;
 use crate::task_sync::Signal;
 

@@ -17,8 +17,8 @@ use crate::metadata::log_options::metadata_log;
 use crate::metadata::snapshots::{Contents, Snapshots, read_into};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
-use crate::storage::checkpoints::PartitionMarks;
-use crate::storage::open;
+use crate::storage::files::checkpoints::PartitionMarks;
+use crate::storage::recovery::open;
 
 /// The log and its snapshots on disk.
 pub(crate) struct MetadataStore<S: ShardSys> {

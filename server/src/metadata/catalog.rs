@@ -24,8 +24,8 @@ use crate::cluster::access::ClusterAccess;
 use crate::node::settings::Settings;
 use crate::shared_set::SharedSet;
 use crate::storage::PartitionKey;
-use crate::storage::cleaning_turns::CleaningTurns;
-use crate::storage::log_directories::LogDirectories;
+use crate::storage::cleanup::permits::CleaningTurns;
+use crate::storage::files::log_directories::LogDirectories;
 use crate::tls::TlsListeners;
 
 /// A topic with what its configuration comes to.
@@ -77,7 +77,7 @@ pub(crate) struct StartFacts {
     pub(crate) ports: Vec<Vec<u16>>,
     /// The records of coordinators are in the partitions that their ids map to. Raised once, by shard 0.
     pub(crate) in_place: Arc<AtomicBool>,
-    /// Logs that are [refused](crate::storage::refusal) for their content.
+    /// Logs that are [refused](crate::storage::recovery::refusal) for their content.
     pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
     /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.
     pub(crate) names_in_deletion: Arc<SharedSet<String>>,

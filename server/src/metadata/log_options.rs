@@ -13,7 +13,7 @@ use super::METADATA_PARTITION;
 use super::catalog::{StartFacts, log_settings};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
-use crate::storage::open::OpenOptions;
+use crate::storage::recovery::open::OpenOptions;
 
 /// The options for the metadata log of this node. It is synced after so many records.
 pub(crate) fn metadata_log<'a, S: ShardSys>(

@@ -16,9 +16,9 @@ use crate::node::run_file::RunFile;
 use crate::node::settings::Settings;
 use crate::shard::Shard;
 use crate::shard::ShardSys;
-use crate::storage::checkpoints::{Availability, Checkpoints};
-use crate::storage::directory::remove_tree;
-use crate::storage::log_directories::LogDirectory;
+use crate::storage::files::checkpoints::{Availability, Checkpoints};
+use crate::storage::files::directory::remove_tree;
+use crate::storage::files::log_directories::LogDirectory;
 
 const LOCK: &str = ".lock";
 const META_PROPERTIES: &str = "meta.properties";

@@ -60,8 +60,8 @@ use crate::shard::housekeeping;
 use crate::shard::mail;
 use crate::shard::partitions::OpenFailure;
 use crate::storage::PartitionLog;
-use crate::storage::checkpoints::PartitionMarks;
-use crate::storage::log_directories::LogDirectories;
+use crate::storage::files::checkpoints::PartitionMarks;
+use crate::storage::files::log_directories::LogDirectories;
 use crate::task_sync::{Either, all_of, first_of};
 
 static STOP_IS_REQUESTED: AtomicBool = AtomicBool::new(false);

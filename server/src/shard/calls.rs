@@ -44,11 +44,11 @@ use crate::connection::placement::Handover;
 use crate::metadata::catalog::Catalog;
 use crate::storage::PartitionKey;
 use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
-use crate::storage::checkpoints::{LogName, PartitionMarks};
-use crate::storage::producers::ActiveProducer;
+use crate::storage::cleanup::retention::DeleteRecordsItem;
+use crate::storage::files::checkpoints::{LogName, PartitionMarks};
+use crate::storage::read::segment_times::SegmentsItem;
 use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
-use crate::storage::retention::DeleteRecordsItem;
-use crate::storage::segment_times::SegmentsItem;
+use crate::storage::transactions::producers::ActiveProducer;
 use crate::subscription::messages::{Notice, Subscribe, SubscriptionId};
 use crate::task_sync::Slot;
 

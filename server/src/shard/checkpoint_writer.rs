@@ -25,7 +25,7 @@ use corelane_core::base::Offset;
 use super::calls::LowerCheckpoints;
 use super::topology::CONTROLLER_SHARD;
 use super::{Shard, ShardSys};
-use crate::storage::checkpoints::{self, LogName, LowerEntries, PartitionMarks};
+use crate::storage::files::checkpoints::{self, LogName, LowerEntries, PartitionMarks};
 use crate::task_sync::{GroupCommit, Mutex};
 
 /// What shard 0 knows of the checkpoint files.

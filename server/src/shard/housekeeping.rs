@@ -15,7 +15,7 @@ use crate::shard::ShardSys;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::storage::PartitionLog;
-use crate::storage::cleaner::{CleaningLimits, DirtyLog};
+use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog};
 
 /// Takes away, now and then, the segments that are too old, too many, or below their log's start.
 pub(crate) async fn retain<S: ShardSys>(shard: Rc<Shard<S>>) {

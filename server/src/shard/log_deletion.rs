@@ -11,7 +11,7 @@ use super::partitions::{OpenFailure, UnopenedLog};
 use super::slow_logs::while_progressing;
 use super::{Shard, ShardSys};
 use crate::metadata::catalog::Catalog;
-use crate::storage::directory::{remove_tree, retire_refused};
+use crate::storage::files::directory::{remove_tree, retire_refused};
 use crate::storage::{PartitionKey, PartitionLog};
 
 /// A log that has left its shard, and whose directory is still to be renamed.

@@ -19,10 +19,10 @@ use crate::node::first_publication;
 use crate::shard::ShardSys;
 use crate::shard::calls::{DeleteLogs, LowerCheckpoints, Publish};
 use crate::shard::topology::{CONTROLLER_SHARD, owner_of};
-use crate::storage::checkpoints::{Availability, PartitionMarks};
-use crate::storage::open::{self, OpenOptions};
-use crate::storage::refusal::{self, is_refusal, log_refusal};
-use crate::storage::transaction_verification::AskCoordinator;
+use crate::storage::files::checkpoints::{Availability, PartitionMarks};
+use crate::storage::recovery::open::{self, OpenOptions};
+use crate::storage::recovery::refusal::{self, is_refusal, log_refusal};
+use crate::storage::transactions::verification::AskCoordinator;
 use crate::storage::{OnProgress, PartitionKey, PartitionLog};
 use crate::task_sync::all_of;
 

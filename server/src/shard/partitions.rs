@@ -10,7 +10,7 @@ use super::ShardSys;
 use crate::coordination::relocation;
 use crate::metadata::catalog::{Catalog, StartFacts};
 use crate::storage::append::{AppendError, AppendItem, AppendResult};
-use crate::storage::checkpoints::{Availability, PartitionMarks};
+use crate::storage::files::checkpoints::{Availability, PartitionMarks};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{InProgress, all_until};
 
@@ -34,7 +34,7 @@ pub(crate) enum OpenFailure {
     Device,
     /// The process has too many open files, or a log that is being deleted has the same name.
     Busy,
-    /// The log is [refused](crate::storage::refusal). It is not tried again.
+    /// The log is [refused](crate::storage::recovery::refusal). It is not tried again.
     Content,
 }
 

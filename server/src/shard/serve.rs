@@ -18,11 +18,11 @@ use super::calls::{
 };
 use super::{Shard, ShardSys};
 use crate::storage::append::AppendResult;
-use crate::storage::checkpoints::PartitionMarks;
-use crate::storage::producers::{ActiveProducer, producers};
+use crate::storage::cleanup::retention::delete_records;
+use crate::storage::files::checkpoints::PartitionMarks;
+use crate::storage::read::segment_times::segment_offsets;
 use crate::storage::read::{self, EpochEndResult, ListResult, ReadResult};
-use crate::storage::retention::delete_records;
-use crate::storage::segment_times::segment_offsets;
+use crate::storage::transactions::producers::{ActiveProducer, producers};
 use crate::task_sync::all_of;
 
 impl<S: ShardSys> Serve<S> for Append {

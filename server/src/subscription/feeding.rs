@@ -15,8 +15,8 @@ use super::messages::{Change, Finding, Found, Notice, Reader, RowId, Subscribe, 
 use super::state::{EntryState, Feed, FeedEntry};
 use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
+use crate::storage::read::watches::{Interest, WatchId};
 use crate::storage::read::{self, ReadItem, ReadResult};
-use crate::storage::watches::{Interest, WatchId};
 
 impl Reader {
     fn follower_fetch(&self, wanted: &Wanted) -> Option<FollowerFetch> {

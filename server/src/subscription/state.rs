@@ -11,7 +11,7 @@ use corelane_core::fetch_session::{SessionVersion, Wanted};
 use super::messages::{Board, Notice, Reader, SubscriptionId};
 use super::table::Table;
 use crate::storage::PartitionKey;
-use crate::storage::watches::LogView;
+use crate::storage::read::watches::LogView;
 use crate::task_sync::Signal;
 
 /// One subscription, on the shard of its reader.

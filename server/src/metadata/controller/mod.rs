@@ -52,8 +52,8 @@ use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::shard::calls::Changed;
 use crate::storage::append::Incoming;
-use crate::storage::checkpoints::PartitionMarks;
-use crate::storage::open;
+use crate::storage::files::checkpoints::PartitionMarks;
+use crate::storage::recovery::open;
 use crate::storage::{PartitionLog, State};
 use crate::task_sync::Mutex;
 

@@ -3,8 +3,11 @@
 //! A lookup goes from an index to a scan over the headers of a few batches ([`search`]). The index of the active segment is in
 //! memory, the others are read from their files. Data in the page cache is read at once, other data off the shard.
 
+pub(crate) mod index_search;
 mod search;
+pub(crate) mod segment_times;
 mod times;
+pub(crate) mod watches;
 
 use std::rc::Rc;
 

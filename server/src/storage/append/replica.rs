@@ -1,0 +1,119 @@
+//! What a cluster asks of a partition's log: to follow the leader's, or to be the leader's.
+//!
+//! | a follower | in memory | in the page cache | on the device | the leader knows |
+//! | --- | --- | --- | --- | --- |
+//! | receives batches | the answer | – | – | nothing new |
+//! | writes them as they are | its log's end | the batches | perhaps | nothing new |
+//! | of a strict topic: syncs | the same | the batches | the batches | nothing new |
+//! | asks for the next ones | | | | that it has them: they may become visible, and be acknowledged |
+//!
+//! So the next fetch is the acknowledgement, and it leaves only after the append has been answered here.
+
+use std::io;
+use std::rc::Rc;
+
+use corelane_core::base::Offset;
+use corelane_core::partition::Leadership;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::record::{Batch, EndMarker};
+
+use super::{Acks, AppendError, Incoming};
+use crate::storage::PartitionLog;
+use crate::sys::Sys;
+use crate::task_sync::all_of;
+
+impl<S: Sys> PartitionLog<S> {
+    /// Appends batches of the leader's log, as they are. Returns once all of them are acknowledged by this node: in the page
+    /// cache, or on the device if the topic is strict.
+    ///
+    /// # Errors
+    /// A batch does not continue the log, the log takes no appends, or this node leads the partition now.
+    pub(crate) async fn append_replicated(self: &Rc<Self>, batches: Vec<Batch>) -> Result<(), AppendError> {
+        let mut appended = Vec::with_capacity(batches.len());
+        let mut after = self.machine.borrow().log_end();
+        // The batches of one response share their writes. None counts as replicated before its write has ended.
+        self.write_batcher.set_enabled(true);
+        for batch in batches {
+            let (marker, end) = (marker_of(&batch), batch.header().last_offset().plus(1));
+            let (queued, result) = self.queued(Incoming::Replicated(batch, marker, after), Acks::Leader);
+            after = end;
+            self.enqueue(queued);
+            appended.push(result.take());
+        }
+        self.write_batcher.set_enabled(false);
+        self.write_batcher.write_all();
+        all_of(appended).await.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    /// Takes over who leads the partition. A follower that is elected has its epoch in the checkpoint file before
+    /// it writes a batch. Changes nothing in memory once `is_current` says that newer metadata have come.
+    pub(crate) async fn set_leadership(
+        self: &Rc<Self>,
+        leadership: Leadership,
+        is_current: impl Fn() -> bool,
+    ) -> io::Result<()> {
+        self.cuts_ended().await;
+        self.check_cut()?;
+        // A log that is led already takes appends during a wait, so the start of its new epoch is known only at the switch.
+        if let (Leadership::Ours(epoch), Err(_)) = (leadership, self.check_leads()) {
+            let mut epochs = self.machine.borrow().epochs().clone();
+            epochs.assign(epoch, self.machine.borrow().log_end());
+            self.retry_opening(|| self.leader_epoch_file.update(&self.sys, &self.directory, epochs.clone())).await?;
+        }
+        if !is_current() {
+            return Ok(());
+        }
+        self.switch_to(leadership);
+        if let Leadership::Theirs(_) = leadership {
+            // What is being written ends this log as its next leader will find it.
+            self.queue.drained().await;
+        }
+        self.high_watermark_moved();
+        self.write_leader_epochs().await
+    }
+
+    /// Ends the leadership of this node without a wait for the disk. False if it does not lead.
+    pub(crate) fn step_down(&self) -> bool {
+        let Leadership::Ours(epoch) = self.machine.borrow().leadership() else { return false };
+        self.switch_to(Leadership::Theirs(epoch));
+        true
+    }
+
+    fn switch_to(&self, leadership: Leadership) {
+        self.machine.borrow_mut().set_leadership(leadership);
+        self.tell_readers();
+        if let Leadership::Theirs(_) = leadership {
+            // The new leader may have them or not: their producers ask it.
+            self.pending.refuse_all(&self.led_elsewhere());
+        }
+    }
+
+    /// Notes up to where the records are on as many replicas as the cluster wants.
+    pub(crate) fn set_replicated(&self, offset: Offset) {
+        if self.machine.borrow_mut().set_replicated(offset) {
+            self.high_watermark_moved();
+        }
+    }
+
+    pub(crate) fn set_has_min_isr(&self, has_min_isr: bool) {
+        self.has_min_isr.set(has_min_isr);
+    }
+
+    /// Refuses what only the leader of the partition may do.
+    pub(crate) fn check_leads(&self) -> Result<(), AppendError> {
+        match self.machine.borrow().leadership() {
+            Leadership::Ours(_) => Ok(()),
+            Leadership::Theirs(_) => Err(self.led_elsewhere()),
+        }
+    }
+
+    /// The error for appends that only the leader takes, or only a follower.
+    pub(in crate::storage) fn led_elsewhere(&self) -> AppendError {
+        AppendError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, format!("the leader of {} has changed", self.name))
+    }
+}
+
+/// What a control batch says about a transaction.
+fn marker_of(batch: &Batch) -> Option<EndMarker> {
+    if batch.header().attributes().is_control() { EndMarker::parse(&batch.payload()) } else { None }
+}

@@ -1,0 +1,253 @@
+//! The task that takes batches from the append queue, assigns their offsets and writes them.
+//!
+//! Only one such task runs for a partition. While it waits for a codec on a helper thread, for a new segment or for a
+//! stalled device, all later batches stay queued, so order is kept.
+//!
+//! A write that fails leaves an unknown number of bytes behind the last good one. Its appends get an error, the file is
+//! truncated, and the log is opened again before the next append ([`write_failure`](super::write_failure)). A sync that
+//! fails fences the partition until the broker is started again.
+
+use std::rc::Rc;
+
+use bytes::Bytes;
+use corelane_core::base::FilePosition;
+use corelane_core::limits::{APPEND_GROUP_BATCHES_MAX, APPEND_GROUP_BYTES_MAX};
+use corelane_core::partition::{Admission, Admitted, Leadership};
+
+use super::direct_io::DirectWriteError;
+use super::pending::PendingAppend;
+use super::queue::QueuedBatch;
+use super::{AppendError, Appended, Incoming};
+use crate::metrics::latency::Stage;
+use crate::storage::{PartitionLog, State};
+use crate::sys::Sys;
+
+const LOGGER: &str = "corelane_server::storage::append_task";
+
+/// Batches that were admitted for one write.
+#[derive(Default)]
+struct WriteGroup {
+    position: Option<FilePosition>,
+    slices: Vec<Bytes>,
+    bytes: usize,
+    appends: Vec<PendingAppend>,
+    /// What of it is new here: records and bytes that were not fetched from a leader, without markers.
+    client_records: u64,
+    client_bytes: u64,
+}
+
+impl WriteGroup {
+    fn is_full(&self) -> bool {
+        self.bytes >= APPEND_GROUP_BYTES_MAX || self.appends.len() >= APPEND_GROUP_BATCHES_MAX
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Handles everything in the queue. The caller has noted there that the task starts.
+    pub(in crate::storage) async fn drain(self: Rc<Self>) {
+        loop {
+            let mut group = WriteGroup::default();
+            let is_roll_requested = self.queue.take_roll_request();
+            // An empty segment does not end: the next would have its name.
+            let mut must_roll = is_roll_requested && self.machine.borrow().active().bytes > 0;
+            while !must_roll && !group.is_full() {
+                let Some(mut queued) = self.queue.pop() else { break };
+                if let Incoming::Unopened(..) = queued.batch {
+                    if !group.appends.is_empty() {
+                        // The admitted batches are written first, so that no codec delays them.
+                        self.queue.put_back(queued);
+                        break;
+                    }
+                    let Some(opened) = self.open_payload(queued).await else { continue };
+                    queued = opened;
+                }
+                must_roll = !self.admit(&mut group, queued);
+            }
+            // Order: nothing is taken from the queue while the write or the roll is in progress.
+            if !group.slices.is_empty() {
+                self.write(group).await;
+            }
+            if must_roll
+                && self.state.get() == State::Serving
+                && let Err(error) = self.roll().await
+            {
+                self.write_failed("roll", &error).await;
+            }
+            if is_roll_requested {
+                self.queue.note_roll_attempt();
+            }
+            if self.queue.end_if_empty() {
+                return;
+            }
+        }
+    }
+
+    /// Opens and checks the payload of a batch on a helper thread. `None` if the batch was refused.
+    async fn open_payload(&self, queued: QueuedBatch) -> Option<QueuedBatch> {
+        let QueuedBatch { batch, since, acks, result } = queued;
+        let Incoming::Unopened(records, rules, validate) = batch else {
+            return Some(QueuedBatch { batch, since, acks, result });
+        };
+        let wall = self.sys.wall();
+        match self.sys.work(move || validate(&records, &rules, wall)).await {
+            Ok(batch) => Some(QueuedBatch { batch: Incoming::Valid(batch), since, acks, result }),
+            Err(rejection) => {
+                result.fill(Err(rejection));
+                None
+            }
+        }
+    }
+
+    /// Has the partition's state decide on a batch, which may be refused. False if the batch was put back because the
+    /// segment must end first.
+    fn admit(&self, group: &mut WriteGroup, queued: QueuedBatch) -> bool {
+        if self.state.get() != State::Serving {
+            queued.refuse(self.unavailable());
+            return true;
+        }
+        let (admission, log_start) = {
+            let wall = self.sys.wall();
+            let mut machine = self.machine.borrow_mut();
+            // Leadership may have changed since the batch was queued.
+            let is_led = matches!(machine.leadership(), Leadership::Ours(_));
+            if is_led == matches!(queued.batch, Incoming::Replicated(..)) {
+                queued.refuse(self.led_elsewhere());
+                return true;
+            }
+            let admission = match &queued.batch {
+                Incoming::Valid(valid) => machine.admit(valid, wall),
+                Incoming::Marker(valid, marker, raises_epoch) => {
+                    machine.admit_marker(valid, *marker, *raises_epoch, wall)
+                }
+                Incoming::Replicated(batch, marker, after) => machine.admit_replicated(batch, *marker, *after, wall),
+                Incoming::Unopened(..) => unreachable!("it was opened when it was taken from the queue"),
+            };
+            (admission, machine.log_start())
+        };
+        match admission {
+            Admission::Roll => {
+                self.queue.put_back(queued);
+                return false;
+            }
+            Admission::Refused(refusal) => queued.refuse(AppendError::new(refusal.code, refusal.message)),
+            Admission::Duplicate { base_offset, log_append_time, end } => {
+                let appended = Appended { base_offset, log_append_time, log_start };
+                group.appends.push(PendingAppend::new(queued, end, appended));
+                if group.slices.is_empty() {
+                    // It waits for its original only: no write will follow that answers it.
+                    self.pending.add(&mut group.appends);
+                    self.acknowledge();
+                }
+            }
+            Admission::Admitted(Admitted { base_offset, end, log_append_time, position, slices }) => {
+                let appended = Appended { base_offset, log_append_time, log_start };
+                group.position.get_or_insert(position);
+                let bytes = slices.iter().map(Bytes::len).sum::<usize>();
+                group.bytes += bytes;
+                if matches!(queued.batch, Incoming::Valid(_)) {
+                    group.client_records += u64::try_from(end.0 - base_offset.0).unwrap_or(0);
+                    group.client_bytes += bytes as u64;
+                }
+                group.slices.extend(slices);
+                group.appends.push(PendingAppend::new(queued, end, appended));
+            }
+        }
+        true
+    }
+
+    async fn write(self: &Rc<Self>, group: WriteGroup) {
+        let WriteGroup { position, slices, bytes, mut appends, client_records, client_bytes } = group;
+        let position = position.expect("a group with bytes has a place");
+        let begun = self.sys.now();
+        appends.iter().for_each(|append| self.stages.add(Stage::Queue, append.since(), begun));
+        self.pending.add(&mut appends);
+        let is_durable = match self.write_at_end(position, slices).await {
+            Ok(is_durable) => is_durable,
+            Err(DirectWriteError::Before(error)) => return self.write_failed("write", &error).await,
+            Err(DirectWriteError::Within(error)) => return self.fence("write", &error),
+        };
+        // Order: a reader of committed data looks there as soon as it sees that a marker has ended its transaction.
+        if let Err(error) = self.write_aborted().await {
+            return self.write_failed("write of aborted transactions", &error).await;
+        }
+        let written = self.sys.now();
+        self.stages.add(Stage::Append, begun, written);
+        let is_sync_due = self.note_written(is_durable);
+        let is_much_unsynced = self.unsynced.add_bytes(bytes as u64);
+        if self.machine.borrow().sync_target().is_some() {
+            self.unsynced.note_record(written);
+        } else {
+            self.unsynced.note_durable();
+        }
+        self.traffic.add(|it| &it.messages_in, client_records);
+        self.traffic.add(|it| &it.bytes_in, client_bytes);
+        if is_much_unsynced {
+            self.sync_with_snapshot();
+        } else if is_sync_due {
+            self.request_sync();
+        }
+        if !is_durable {
+            self.start_writeback(position.plus(bytes as u64));
+        }
+        if (is_much_unsynced || self.index_is_due())
+            && let Err(error) = self.flush_index().await
+        {
+            self.write_failed("index write", &error).await;
+        }
+    }
+
+    /// Writes slices at the log's end. True if they are on the device then.
+    async fn write_at_end(
+        self: &Rc<Self>,
+        position: FilePosition,
+        slices: Vec<Bytes>,
+    ) -> Result<bool, DirectWriteError> {
+        if self.uses_direct_io() {
+            if self.write_direct(position, &slices).await? {
+                return Ok(true);
+            }
+        } else {
+            self.leave_direct_io(false).await.map_err(DirectWriteError::Before)?;
+        }
+        let log = self.files.active_log();
+        self.sys.write_at(&log, position, slices).await.map_err(DirectWriteError::Before)?;
+        Ok(false)
+    }
+
+    /// Notes that everything admitted was written, and answers what is acknowledged by that. True if the topic's
+    /// `flush.messages` asks for a sync.
+    fn note_written(&self, is_durable: bool) -> bool {
+        // A write to the device makes the log durable only if all before it is on the device too.
+        let was_durable = self.is_all_durable();
+        let (has_moved, is_sync_due) = {
+            let mut machine = self.machine.borrow_mut();
+            let mut has_moved = machine.wrote();
+            if is_durable
+                && was_durable
+                && let Some(target) = machine.sync_target()
+            {
+                has_moved |= machine.synced(target);
+            }
+            (has_moved, machine.unsynced_records() >= machine.settings().flush_messages)
+        };
+        if has_moved {
+            self.tell_readers();
+            self.progressed();
+        }
+        self.acknowledge();
+        is_sync_due
+    }
+
+    /// Writes a producer snapshot and requests a sync, so that a recovery has little to read behind them.
+    fn sync_with_snapshot(self: &Rc<Self>) {
+        let this = Rc::clone(self);
+        let snapshot = self.machine.borrow().producers().to_snapshot();
+        let end = self.machine.borrow().log_end();
+        self.sys.spawn("snapshot", async move {
+            if let Err(error) = this.store_producer_snapshot(end, snapshot).await {
+                tracing::warn!(target: LOGGER, partition = %this.name, %error, "producer snapshot could not be written");
+            }
+            this.request_sync();
+        });
+    }
+}

@@ -1,0 +1,71 @@
+//! Writes appends to a partition together that arrive right behind each other.
+//!
+//! While a connection has more requests at hand, appends to the partitions of its own shard only enter their queues. The
+//! connection starts the writes once nothing more is at hand, enough bytes have come together, or it must wait for
+//! anything else. Mail from other shards is handled in the same way. So no append waits here for a client, a device or
+//! another shard, and one that nothing follows is written at once.
+//!
+//! These batches are in the row *queued* of the table in [`append`](crate::storage::append): not acknowledged, visible to nobody,
+//! gone after a crash.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use corelane_core::limits::GATHERED_BYTES_MAX;
+
+use crate::storage::PartitionLog;
+use crate::sys::Sys;
+
+/// The partitions of a shard whose queued appends it is to write.
+pub(crate) struct WriteBatcher<S: Sys> {
+    is_enabled: Cell<bool>,
+    /// Bytes of the deferred appends.
+    bytes: Cell<usize>,
+    logs: RefCell<Vec<Rc<PartitionLog<S>>>>,
+}
+
+impl<S: Sys> Default for WriteBatcher<S> {
+    fn default() -> Self {
+        Self { is_enabled: Cell::new(false), bytes: Cell::new(0), logs: RefCell::default() }
+    }
+}
+
+impl<S: Sys> WriteBatcher<S> {
+    /// Sets whether appends from now on are deferred until [`write_all`](Self::write_all).
+    pub(crate) fn set_enabled(&self, is_enabled: bool) {
+        self.is_enabled.set(is_enabled);
+    }
+
+    /// Defers an append of `bytes` that was put into the queue of `log`. False if it is to be written at once.
+    pub(in crate::storage) fn defer(&self, log: &Rc<PartitionLog<S>>, bytes: usize) -> bool {
+        if !self.is_enabled.get() {
+            return false;
+        }
+        self.bytes.set(self.bytes.get() + bytes);
+        if log.queue.defer() {
+            self.logs.borrow_mut().push(Rc::clone(log));
+        }
+        true
+    }
+
+    /// Bytes of the appends that wait for [`write_all`](Self::write_all).
+    pub(crate) fn deferred_bytes(&self) -> usize {
+        self.bytes.get()
+    }
+
+    /// Whether enough bytes have come together to write them.
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes.get() >= GATHERED_BYTES_MAX
+    }
+
+    /// Writes all deferred appends.
+    pub(crate) fn write_all(&self) {
+        if self.logs.borrow().is_empty() {
+            return;
+        }
+        self.bytes.set(0);
+        for log in self.logs.take() {
+            log.write_deferred();
+        }
+    }
+}

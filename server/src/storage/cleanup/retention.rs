@@ -1,0 +1,221 @@
+//! Removes the oldest segments: those that [`corelane_core::log::retention`] finds expired, and those below the log's start.
+//!
+//! | step | on disk | after a crash | readers |
+//! | --- | --- | --- | --- |
+//! | the log's start is raised | as before | the log begins where it did, or where the checkpoint says | `OFFSET_OUT_OF_RANGE` below it |
+//! | the files are renamed to `.deleted`, the `.log` first | out of the log | removed at the start; without a `.log` there is no segment | those in progress hold the open file |
+//! | the files are removed, after `file.delete.delay.ms` | gone | gone | |
+//!
+//! Segments go one after the other, the oldest first. Each is out of the log on the device before the next one follows, so a
+//! crash leaves a log that begins later, never one with a gap.
+//!
+//! DeleteRecords, and a follower that takes over its leader's start, only do the first step. A task of the log does the others
+//! once no cleaning holds the segments.
+//!
+//! Nothing here needs space, because deleting is a way out when the disk is full. Files are removed without delay then. The
+//! leader epochs are written after the removal, so until then the file may name offsets below the log's start.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::rc::Rc;
+
+use corelane_core::base::{Monotonic, Offset, Timestamp};
+use corelane_core::limits::RESUME_ROOM_BYTES;
+use corelane_core::log::names::{FileStage, SegmentFileKind};
+use corelane_core::log::retention::Expired;
+use corelane_core::protocol::ErrorCode;
+
+use crate::storage::files::segments::{SEGMENT_FILES, path_of, remove_all, staged_path_of};
+use crate::storage::read::{LogOrError, readable};
+use crate::storage::{PartitionKey, PartitionLog, State};
+use crate::sys::Sys;
+
+const LOGGER: &str = "corelane_server::storage::retention";
+
+/// Records of a partition to delete.
+#[derive(Clone, Copy, Debug)]
+pub struct DeleteRecordsItem {
+    /// The partition.
+    pub partition: PartitionKey,
+    /// All records below this offset are deleted; `None` is the high watermark.
+    pub before: Option<Offset>,
+    /// Until when to wait for the replicas on other brokers.
+    pub deadline: Monotonic,
+}
+
+/// Raises the start of a log in memory. The caller writes it to the checkpoint before it answers the client. After a crash in
+/// between, the records are there again unless their segments were removed, and no client was told otherwise.
+///
+/// Segments below the start are removed at once: on a full disk the checkpoint could not be written before. So this also works
+/// on a log that refuses appends, if this node leads it.
+pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>) -> Result<Offset, ErrorCode> {
+    let log = readable(log)?;
+    let start = log.machine.borrow_mut().delete_records(before)?;
+    log.tell_readers();
+    log.remove_deleted_records();
+    Ok(start)
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Removes the segments that have expired. Does nothing while the log is cleaned or cut, so that other logs do not wait.
+    ///
+    /// # Errors
+    /// A file could not be examined, renamed or removed; the next call tries again.
+    pub(crate) async fn apply_retention(self: &Rc<Self>) -> io::Result<()> {
+        if self.cleaning.is_running() || self.is_being_cut() {
+            return Ok(());
+        }
+        let _guard = self.maintenance.lock().await;
+        if self.state.get() != State::Serving {
+            // A paused log does this itself, each time that it tries to reopen.
+            return Ok(());
+        }
+        let Some(expired) = self.expired().await? else { return Ok(()) };
+        // A segment can only go once it is on the device. Others wait for the next call, but after the active one nothing may
+        // come that would trigger it.
+        if expired.includes_active {
+            let base = self.machine.borrow().active().base;
+            self.roll_active_segment().await;
+            if self.state.get() == State::Serving {
+                self.wait_until_durable(base).await;
+            }
+            if self.state.get() != State::Serving {
+                return Ok(());
+            }
+        }
+        self.sync_ended_segments();
+        self.remove_segments_below(expired.log_start).await
+    }
+
+    pub(in crate::storage) async fn expired(&self) -> io::Result<Option<Expired>> {
+        let (bases, is_dated) = {
+            let machine = self.machine.borrow();
+            let timeless =
+                machine.segments().iter().filter(|s| machine.largest(s).timestamp < Timestamp(0) && s.bytes > 0);
+            let retention = machine.settings().retention;
+            (
+                timeless.map(|segment| segment.base).collect::<Vec<_>>(),
+                retention.deletes && retention.age_max_ms.is_some(),
+            )
+        };
+        let mut modified = BTreeMap::new();
+        for base in bases.into_iter().filter(|_| is_dated) {
+            let file = self.segment_file(base, SegmentFileKind::Log).await?;
+            modified.insert(base, self.sys.modified(&file)?);
+        }
+        Ok(self.machine.borrow().expired(&modified, self.sys.wall()))
+    }
+
+    /// Has the task of the append queue end the active segment, and waits until it has tried.
+    async fn roll_active_segment(self: &Rc<Self>) {
+        let attempts = self.queue.roll_attempts();
+        self.queue.request_roll();
+        self.drain_if_idle();
+        while self.state.get() == State::Serving && self.queue.roll_attempts() == attempts {
+            self.queue.roll_attempted().await;
+        }
+    }
+
+    /// Raises the log's start, and removes the segments that lie wholly below it.
+    ///
+    /// # Errors
+    /// A file could not be renamed or removed; the next call tries again.
+    pub(crate) async fn advance_log_start(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
+        let _guard = self.maintenance.lock().await;
+        self.remove_segments_below(offset).await
+    }
+
+    /// Raises the log's start in memory. Segments below it are removed in the background.
+    pub(crate) fn raise_log_start(self: &Rc<Self>, offset: Offset) {
+        self.machine.borrow_mut().advance_log_start(offset);
+        self.tell_readers();
+        self.remove_deleted_records();
+    }
+
+    /// Removes the segments and leader epochs below the log's start in the background.
+    fn remove_deleted_records(self: &Rc<Self>) {
+        if self.is_removal_queued.replace(true) {
+            return;
+        }
+        let this = Rc::clone(self);
+        self.sys.spawn("remove deleted records", async move {
+            let _guard = this.maintenance.lock().await;
+            this.is_removal_queued.set(false);
+            // The directory of a closed log may belong to another topic by now.
+            if matches!(this.state.get(), State::Fenced | State::Closed) {
+                return;
+            }
+            let start = this.machine.borrow().log_start();
+            if let Err(error) = this.remove_segments_below(start).await {
+                tracing::warn!(target: LOGGER, partition = %this.name, %error, "segments or leader epochs below the log's start could not be removed; tried again");
+            }
+        });
+    }
+
+    /// Like [`advance_log_start`](Self::advance_log_start), for a caller that holds the maintenance mutex.
+    pub(in crate::storage) async fn remove_segments_below(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
+        self.machine.borrow_mut().advance_log_start(offset);
+        self.tell_readers();
+        self.remove_unneeded_segments().await?;
+        self.write_leader_epochs().await
+    }
+
+    async fn remove_unneeded_segments(self: &Rc<Self>) -> io::Result<()> {
+        loop {
+            let Some(base) = self.machine.borrow().removable() else { return Ok(()) };
+            let deleted = {
+                let _write_guard = self.segment_lock.write().await;
+                self.files.close(base);
+                let deleted = self.rename_to_deleted(base, &SEGMENT_FILES).await?;
+                self.transaction_indexes.remove(base);
+                self.machine.borrow_mut().forget(base);
+                deleted
+            };
+            self.sync_directory().await?;
+            tracing::info!(target: LOGGER, partition = %self.name, base_offset = base.0, "segment below the log's start deleted");
+            self.remove_after_delay(deleted).await?;
+        }
+    }
+
+    /// Takes files of a segment out of the log by renaming them, as far as they exist. Returns their new paths.
+    pub(in crate::storage) async fn rename_to_deleted(
+        &self,
+        base: Offset,
+        kinds: &[SegmentFileKind],
+    ) -> io::Result<Vec<PathBuf>> {
+        let mut renamed = Vec::new();
+        for kind in kinds.iter().copied() {
+            let deleted = staged_path_of(&self.directory, base, kind, FileStage::Deleted);
+            match self.sys.rename(path_of(&self.directory, base, kind), deleted.clone()).await {
+                Ok(()) => renamed.push(deleted),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(renamed)
+    }
+
+    /// Removes `.deleted` files after `file.delete.delay.ms`, or at once if the disk is full. The next start removes what is
+    /// left of them.
+    pub(in crate::storage) async fn remove_after_delay(&self, deleted: Vec<PathBuf>) -> io::Result<()> {
+        let delay_ms = self.machine.borrow().settings().file_delete_delay_ms;
+        if delay_ms == 0 || self.disk_is_full().await {
+            return remove_all(&self.sys, deleted).await;
+        }
+        let (sys, name) = (self.sys.clone(), self.name.clone());
+        self.sys.spawn("remove segment", async move {
+            sys.sleep_until(sys.now().plus_ms(delay_ms)).await;
+            if let Err(error) = remove_all(&sys, deleted).await {
+                tracing::warn!(target: LOGGER, partition = %name, %error, "files of a deleted segment could not be removed; the next start will");
+            }
+        });
+        Ok(())
+    }
+
+    /// Whether the disk has less space than a log needs to accept appends.
+    pub(crate) async fn disk_is_full(&self) -> bool {
+        let space = self.sys.disk_space(self.directory.clone()).await;
+        space.is_ok_and(|space| space.usable_bytes < RESUME_ROOM_BYTES)
+    }
+}

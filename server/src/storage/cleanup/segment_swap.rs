@@ -1,0 +1,182 @@
+//! Has a cleaned segment take the place of others, and finishes a swap that a crash interrupted.
+//!
+//! [`InterruptedSwap`] explains what the names of the files mean. The log cleaner describes all steps
+//! ([`cleaner`](super::cleaner)).
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::log::SegmentFile;
+use corelane_core::log::index::IndexOptions;
+use corelane_core::log::names::{FileStage, SegmentFileKind};
+use corelane_core::log::recovery::{IndexFiles, InterruptedSwap, ScanDepth, ScanEnd, SegmentScan};
+use corelane_core::partition::Segment;
+
+use super::cleaner::PassError;
+use crate::storage::PartitionLog;
+use crate::storage::files::segments::{self, SEGMENT_FILES, path_of, staged_path_of};
+use crate::storage::recovery::refusal::refusal;
+use crate::storage::recovery::segment_scan::scan_batches;
+use crate::sys::{OpenMode, Sys};
+
+const LOGGER: &str = "corelane_server::storage::segment_swap";
+
+/// A segment whose files are complete and synced, as `.cleaned`.
+pub(in crate::storage) struct CleanedSegment {
+    pub(in crate::storage) segment: Segment,
+    /// Length of its `.txnindex`; there is no such file if this is 0.
+    pub(in crate::storage) transaction_index_bytes: u64,
+}
+
+impl CleanedSegment {
+    /// The files that it has.
+    fn kinds(&self) -> Vec<SegmentFileKind> {
+        let has =
+            |kind: &SegmentFileKind| *kind != SegmentFileKind::TransactionIndex || self.transaction_index_bytes > 0;
+        SEGMENT_FILES.into_iter().filter(has).collect()
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Has a cleaned segment take the place of those at `bases`.
+    pub(in crate::storage) async fn swap_in(
+        self: &Rc<Self>,
+        bases: &[Offset],
+        cleaned: CleanedSegment,
+    ) -> Result<(), PassError> {
+        let base = cleaned.segment.base;
+        let kinds = cleaned.kinds();
+        if let Err(error) = self.mark_complete(base, &kinds).await {
+            for stage in [FileStage::Swap, FileStage::Cleaned] {
+                self.remove_copy(base, stage).await?;
+            }
+            return Err(error.into());
+        }
+        // From here on a start would finish the swap, so there is no way back.
+        let swapped = async {
+            let deleted = self.replace_segments(bases, &cleaned, &kinds).await?;
+            self.sync_directory().await?;
+            io::Result::Ok(deleted)
+        };
+        match swapped.await {
+            Ok(deleted) => Ok(self.remove_after_delay(deleted).await?),
+            Err(error) => {
+                self.fence("the exchange of cleaned segments", &error);
+                Err(PassError::Interrupted)
+            }
+        }
+    }
+
+    /// Marks a cleaned segment as complete by renaming its files to `.swap`.
+    async fn mark_complete(&self, base: Offset, kinds: &[SegmentFileKind]) -> io::Result<()> {
+        let staged = |kind, stage| staged_path_of(&self.directory, base, kind, stage);
+        for kind in kinds.iter().copied() {
+            self.sys.rename(staged(kind, FileStage::Cleaned), staged(kind, FileStage::Swap)).await?;
+        }
+        self.sync_directory().await
+    }
+
+    /// Replaces the files, and the segments in the partition's state, while no reader looks anything up. Returns the paths of
+    /// the files that are out of the log.
+    async fn replace_segments(
+        &self,
+        bases: &[Offset],
+        cleaned: &CleanedSegment,
+        kinds: &[SegmentFileKind],
+    ) -> io::Result<Vec<PathBuf>> {
+        let base = cleaned.segment.base;
+        let _write_guard = self.segment_lock.write().await;
+        let mut deleted = Vec::new();
+        for other in bases.iter().copied().filter(|other| *other != base) {
+            deleted.extend(self.rename_to_deleted(other, &SEGMENT_FILES).await?);
+        }
+        if !deleted.is_empty() {
+            self.sync_directory().await?;
+        }
+        // A file that the cleaned segment lacks replaces none, so the old one is renamed too.
+        let missing: Vec<SegmentFileKind> = SEGMENT_FILES.into_iter().filter(|kind| !kinds.contains(kind)).collect();
+        deleted.extend(self.rename_to_deleted(base, &missing).await?);
+        for kind in kinds.iter().copied() {
+            let swap = staged_path_of(&self.directory, base, kind, FileStage::Swap);
+            self.sys.rename(swap, path_of(&self.directory, base, kind)).await?;
+        }
+        for old in bases.iter().copied() {
+            self.files.close(old);
+        }
+        self.transaction_indexes.replace(bases, base, cleaned.transaction_index_bytes);
+        self.machine.borrow_mut().replace(bases, cleaned.segment);
+        // A plan keeps the old file open.
+        self.interrupt_readers();
+        Ok(deleted)
+    }
+
+    /// Removes the files of a copy, because a start or a later pass would take them for a part of another one.
+    pub(in crate::storage) async fn remove_copy(&self, base: Offset, stage: FileStage) -> Result<(), PassError> {
+        // Order: the `.log` goes last. Files without one would be taken for the rest of an interrupted swap.
+        let files = SEGMENT_FILES.into_iter().rev().map(|kind| staged_path_of(&self.directory, base, kind, stage));
+        let Err(error) = segments::remove_all(&self.sys, files).await else { return Ok(()) };
+        self.fence("the removal of a copy", &error);
+        Err(PassError::Interrupted)
+    }
+}
+
+/// Finishes a swap that was interrupted in a partition's directory, by our log cleaner or by Kafka's. Afterwards the directory
+/// has only segment files that are in use.
+///
+/// # Errors
+/// The disk fails, or a new segment is damaged. Nothing that it would replace is removed then.
+pub(in crate::storage) async fn finish_interrupted<S: Sys>(sys: &S, directory: &Path) -> io::Result<()> {
+    let files: Vec<SegmentFile> =
+        sys.list(directory.to_owned()).await?.iter().filter_map(|entry| SegmentFile::parse(&entry.name)).collect();
+    let swap = InterruptedSwap::of(&files);
+    if swap.is_empty() {
+        return Ok(());
+    }
+    let mut span: Option<(Offset, Offset)> = None;
+    for base in swap.new_segments() {
+        let end = end_of(sys, directory, base).await?;
+        let (first, last) = span.unwrap_or((base, end));
+        span = Some((first.min(base), last.max(end)));
+    }
+    tracing::info!(target: LOGGER, directory = %directory.display(), swaps = swap.swaps.len(), "finishing an interrupted cleaning");
+    // Order: each step is on the device before the next begins.
+    remove_durably(sys, directory, &swap.incomplete).await?;
+    remove_durably(sys, directory, &swap.worthless).await?;
+    if let Some((first, end)) = span {
+        let replaced: Vec<SegmentFile> = InterruptedSwap::replaced(&files, first..end).collect();
+        remove_durably(sys, directory, &replaced).await?;
+    }
+    for file in &swap.swaps {
+        let final_name = SegmentFile { stage: FileStage::Live, ..*file }.name();
+        sys.rename(directory.join(file.name()), directory.join(final_name)).await?;
+    }
+    sys.sync_directory(directory.to_owned()).await
+}
+
+async fn remove_durably<S: Sys>(sys: &S, directory: &Path, files: &[SegmentFile]) -> io::Result<()> {
+    segments::remove_all(sys, files.iter().map(|file| directory.join(file.name()))).await?;
+    if files.is_empty() { Ok(()) } else { sys.sync_directory(directory.to_owned()).await }
+}
+
+/// The offset behind the last record of a `.swap` segment. Checks every batch of it.
+async fn end_of<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<Offset> {
+    let name = SegmentFile { base_offset: base, kind: SegmentFileKind::Log, stage: FileStage::Swap }.name();
+    let log = sys.open(directory.join(&name), OpenMode::Read).await?;
+    let depth = ScanDepth { from: Offset(i64::MIN), checksums_from: Offset(i64::MIN) };
+    let len = FilePosition(sys.len(&log)?);
+    let mut scan = SegmentScan::new(base, len, depth, IndexOptions::default(), IndexFiles::default());
+    match scan_batches(sys, &log, &mut scan, &mut |_, _| {}).await? {
+        ScanEnd::Whole => Ok(scan.next_offset()),
+        end => {
+            let path = directory.join(name);
+            let message = format!(
+                "{}: damaged at byte {} ({end:?}); remove the .swap files of the directory if the segments that they replace are still there",
+                path.display(),
+                scan.good_end()
+            );
+            Err(refusal(message))
+        }
+    }
+}

@@ -1,0 +1,326 @@
+//! Cuts a follower's log where its leader's goes another way, and begins one anew whose records the leader no longer has.
+//!
+//! | step | in the page cache | on the device | a crash here leaves |
+//! | --- | --- | --- | --- |
+//! | later segments are removed, the newest first | gone | there or gone | a log that ends earlier, or a gap, behind which a start cuts |
+//! | producer snapshots beyond the cut are removed, and the indexes of the cut segment are renamed | gone | there or gone | the same |
+//! | the `.log` is cut | the good part | any length | the cut log, which the next start syncs; or the uncut one, and the next fetch finds the same cut |
+//! | the `.log` and the directory are synced | the good part | the good part | the cut log |
+//! | the indexes get their names back | entries beyond the cut too | there or gone | the same; every recovery drops such entries |
+//! | the state is made anew from the files, from the last producer snapshot on; indexes and leader epochs are shortened | | | the same |
+//! | checkpoints beyond the cut are lowered | | the old or the new entries | the same; the next start lowers them |
+//!
+//! Without the sync, a loss of power could bring removed batches back in front of later ones. The leader compares only the
+//! last epoch of a log, so it would not notice them. After a kill between the cut and its sync, the missing indexes tell the
+//! next start that it has to sync the segment.
+//!
+//! A cut at the log's end removes no record. It only replaces the file of the leader epochs, and reads nothing.
+//!
+//! A log that begins anew removes all segments, syncs that, empties its leader epochs, and only then creates its new segment. A
+//! crash leaves a shorter log with its epochs, or an empty one without any.
+//!
+//! The recovery point in the checkpoint file may lie beyond the cut. Other records will stand there, and a start would take
+//! them for synced. So nothing is appended before the checkpoints are lowered.
+//!
+//! If a sync fails, the log is fenced. If another step fails, as on a full disk, the log takes no records and is
+//! [opened again](crate::storage::append::write_failure) from its files, as after a crash at that step. Until then the state may count records
+//! that are gone, so the replica neither leads nor fetches from another leader.
+
+use std::cell::Cell;
+use std::io;
+use std::rc::Rc;
+
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::log::names::{FileStage, SegmentFile, SegmentFileKind};
+use corelane_core::partition::{Extent, Leadership, Segment};
+
+use crate::storage::files::segments::{open_active, path_of, remove_segment, staged_path_of};
+use crate::storage::{PartitionLog, State};
+use crate::sys::{OpenMode, Sys};
+use crate::task_sync::{MutexGuard, Signal};
+
+const INDEXES: [SegmentFileKind; 2] = [SegmentFileKind::TimeIndex, SegmentFileKind::OffsetIndex];
+
+/// How the last cut of a log ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::storage) enum Cut {
+    /// The state agrees with the files, or there was no cut.
+    Done,
+    /// The files may be changed, and the state is not.
+    Failed,
+}
+
+/// The cuts of a log that wait for their locks or run.
+#[derive(Default)]
+pub(in crate::storage) struct CutsInProgress {
+    count: Cell<usize>,
+    ended: Signal,
+}
+
+/// Counts a cut while it lives.
+struct CutGuard<'a>(&'a CutsInProgress);
+
+impl CutsInProgress {
+    fn begin(&self) -> CutGuard<'_> {
+        self.count.set(self.count.get() + 1);
+        CutGuard(self)
+    }
+}
+
+impl Drop for CutGuard<'_> {
+    fn drop(&mut self) {
+        self.0.count.set(self.0.count.get() - 1);
+        self.0.ended.raise();
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Removes the records from `offset` on, and the batch that has it even if it begins before.
+    ///
+    /// # Errors
+    /// The files could not be changed or read. The log may be cut or not.
+    pub(crate) async fn truncate_to(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
+        self.exclusively(async || {
+            let end = self.machine.borrow().log_end();
+            if offset >= end {
+                // A leadership without records has left an epoch at the end.
+                return self.truncate_leader_epochs(end).await;
+            }
+            self.run_cut(self.cut_files(offset)).await
+        })
+        .await
+    }
+
+    /// Removes all records and leader epochs. The log starts and ends at `offset`.
+    ///
+    /// # Errors
+    /// The files could not be changed. The log may be empty or not.
+    pub(crate) async fn begin_anew(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
+        let replace_segments = async {
+            let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
+            for base in bases.into_iter().rev() {
+                remove_segment(&self.sys, &self.directory, base).await?;
+            }
+            self.remove_snapshots_beyond(Offset(-1)).await?;
+            self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+            self.truncate_leader_epochs(Offset(0)).await?;
+            self.retry_opening(|| open_active(&self.sys, &self.directory, offset)).await.map(drop)
+        };
+        self.exclusively(async || self.run_cut(replace_segments).await).await
+    }
+
+    /// Whether a cut waits for its locks or runs.
+    pub(crate) fn is_being_cut(&self) -> bool {
+        self.cuts_in_progress.count.get() > 0
+    }
+
+    /// Waits until no cut is in progress.
+    pub(in crate::storage) async fn cuts_ended(&self) {
+        while self.is_being_cut() {
+            self.cuts_in_progress.ended.next().await;
+        }
+    }
+
+    /// Fails if a cut has failed, so that the partition's state may count records that are gone.
+    pub(in crate::storage) fn check_cut(&self) -> io::Result<()> {
+        match self.cut.get() {
+            Cut::Failed => Err(io::Error::other(self.write_failure.message())),
+            Cut::Done => Ok(()),
+        }
+    }
+
+    /// Makes a change while nothing appends, syncs, cleans or reads. A cleaning that is in progress gives up.
+    async fn exclusively(self: &Rc<Self>, change: impl AsyncFnOnce() -> io::Result<()>) -> io::Result<()> {
+        let _in_progress = self.cuts_in_progress.begin();
+        let leadership = self.machine.borrow().leadership();
+        let (checked, changed) = {
+            let _guard = self.lock_maintenance_and_queue().await;
+            self.sync_task.hold().await;
+            let _readers_wait = self.segment_lock.write().await;
+            // No plan may outlive the records that it names.
+            self.interrupt_readers();
+            let checked = self.check_may_cut(leadership);
+            let changed = if checked.is_ok() { change().await } else { Ok(()) };
+            (checked, changed)
+        };
+        self.sync_task.release();
+        if let Err(error) = &changed
+            && self.state.get() != State::Fenced
+        {
+            self.write_failed("cut", error).await;
+        }
+        self.high_watermark_moved();
+        // Handles what was queued meanwhile, and lets go of the queue.
+        Rc::clone(self).drain().await;
+        checked.and(changed)
+    }
+
+    /// Takes both locks, and never waits for one while it holds the other. A failed write holds the queue and waits for the
+    /// mutex. Retention holds the mutex and waits for the queue to end a segment.
+    async fn lock_maintenance_and_queue(&self) -> MutexGuard {
+        loop {
+            self.queue.drained().await;
+            let guard = self.maintenance.lock().await;
+            if self.queue.start_if_idle() {
+                return guard;
+            }
+        }
+    }
+
+    /// Checks that nothing has overtaken a cut while it waited for its locks.
+    fn check_may_cut(&self, leadership: Leadership) -> io::Result<()> {
+        if matches!(self.state.get(), State::Fenced | State::Closed) {
+            return Err(io::Error::other(self.unavailable().message));
+        }
+        if self.machine.borrow().leadership() != leadership {
+            return Err(io::Error::other(self.led_elsewhere().message));
+        }
+        self.check_cut()
+    }
+
+    /// Changes files, and makes the state anew from them.
+    async fn run_cut(&self, change: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+        let changed = async {
+            self.leave_direct_io(true).await?;
+            self.release_reserved().await?;
+            change.await?;
+            self.finish_cut().await
+        };
+        changed.await.inspect_err(|_| self.cut.set(Cut::Failed))?;
+        self.lower_checkpoints().await?;
+        self.write_leader_epochs().await
+    }
+
+    /// Syncs the removal of files, and makes the state anew from those that are left.
+    pub(in crate::storage) async fn finish_cut(&self) -> io::Result<()> {
+        self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+        self.reload().await?;
+        self.writeback.restart();
+        self.cleaning.lower_to(self.machine.borrow().active().base);
+        self.cut.set(Cut::Done);
+        Ok(())
+    }
+
+    async fn cut_files(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
+        let segments: Vec<Segment> = self.machine.borrow().segments().to_vec();
+        let cut = segments.iter().rposition(|segment| segment.base <= offset).unwrap_or(0);
+        for later in segments.iter().skip(cut + 1).rev() {
+            remove_segment(&self.sys, &self.directory, later.base).await?;
+        }
+        self.remove_snapshots_beyond(offset).await?;
+        let Some(segment) = segments.get(cut) else { return Ok(()) };
+        let path = |kind| path_of(&self.directory, segment.base, kind);
+        let log = self.open_files.open(&self.sys, path(SegmentFileKind::Log), OpenMode::Write).await?;
+        let extent = Extent { segment: segment.base, visible_bytes: segment.bytes, active: cut + 1 == segments.len() };
+        let first = self.find_batch(&log, extent, offset).await?;
+        let end = first.map_or(FilePosition(segment.bytes), |batch| batch.position);
+        // Order: a start syncs a segment that has no indexes.
+        self.rename_to_deleted(segment.base, &INDEXES).await?;
+        self.sys.truncate(&log, end.0).await?;
+        self.sys.sync_data(&log).await.inspect_err(|error| self.fence("sync", error))?;
+        // Order: once the indexes are back, a start no longer syncs the removal of the later segments.
+        self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+        // Without its indexes, the recovery would read the segment from its start.
+        for kind in INDEXES {
+            let renamed = staged_path_of(&self.directory, segment.base, kind, FileStage::Deleted);
+            match self.sys.rename(renamed, path(kind)).await {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the producer snapshots that know of records from `offset` on.
+    async fn remove_snapshots_beyond(&self, offset: Offset) -> io::Result<()> {
+        for entry in self.retry_opening(|| self.sys.list(self.directory.clone())).await? {
+            if let Some(SegmentFile { base_offset, kind: SegmentFileKind::ProducerSnapshot, .. }) =
+                SegmentFile::parse(&entry.name)
+                && base_offset > offset
+            {
+                self.sys.remove_file(self.directory.join(entry.name)).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use corelane_core::base::{LeaderEpoch, NodeId, PartitionIndex, Uuid};
+    use corelane_core::log::retention::RetentionRules;
+    use corelane_core::partition::LogSettings;
+
+    use super::*;
+    use crate::storage::PartitionKey;
+    use crate::storage::files::checkpoints::Checkpoints;
+    use crate::storage::recovery::open::{OpenOptions, open};
+    use crate::sys::linux::ShardOptions;
+    use crate::sys::tokio::{TokioSys, run_shards};
+    use crate::task_sync::{Either, GroupCommit, all_of, first_of};
+
+    /// Only a deadlock takes this long.
+    const HANG_MS: u64 = 60_000;
+
+    async fn empty_log<S: Sys>(sys: &S, root: &Path) -> Rc<PartitionLog<S>> {
+        let settings = LogSettings {
+            roll: Default::default(),
+            segment_jitter_ms: 0,
+            index: Default::default(),
+            log_append_time: false,
+            flush_messages: i64::MAX,
+            flush_ms: i64::MAX,
+            retention: RetentionRules::default(),
+            file_delete_delay_ms: 0,
+            compaction: None,
+            producer_expiration_ms: i64::MAX,
+            verifies_transactions: false,
+        };
+        let options = OpenOptions {
+            root,
+            root_syncs: &GroupCommit::default(),
+            topic: "orders",
+            key: PartitionKey { topic: Uuid([9; 16]), index: PartitionIndex(0) },
+            settings,
+            leadership: Leadership::Theirs(LeaderEpoch(1)),
+            node: NodeId(1),
+            checkpoints: &Checkpoints::default(),
+            is_cache: false,
+            lower_entries: Rc::new(|_, _| Box::pin(async { Ok(()) })),
+            stages: Rc::default(),
+            traffic: Rc::default(),
+            may_use_direct_io: false,
+            write_batcher: Rc::default(),
+            open_files: Rc::default(),
+            notify: Rc::new(|_| {}),
+            ask_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),
+            on_progress: None,
+        };
+        open(sys, options).await.unwrap()
+    }
+
+    /// The cut is the first to get the maintenance mutex, while the failed write holds the queue.
+    #[test]
+    fn a_cut_and_a_failed_write_do_not_wait_for_each_other() {
+        let ran = run_shards(&[0], ShardOptions::default(), move |sys: TokioSys<()>| async move {
+            let root = tempfile::tempdir().unwrap();
+            let log = empty_log(&sys, root.path()).await;
+            let cleaning = Cell::new(Some(log.maintenance.lock().await));
+            let act = async |step| match step {
+                0 => log.begin_anew(Offset(7)).await.unwrap(),
+                1 => {
+                    log.queue.start();
+                    log.write_failed("write", &io::ErrorKind::Other.into()).await;
+                    Rc::clone(&log).drain().await;
+                }
+                _ => drop(cleaning.take()),
+            };
+            let ended = first_of(all_of((0..3).map(&act).collect()), sys.sleep_until(sys.now().plus_ms(HANG_MS))).await;
+            assert!(matches!(ended, Either::First(_)), "they hang");
+            assert_eq!((log.state(), log.machine.borrow().log_start()), (State::Serving, Offset(7)));
+        });
+        ran.unwrap();
+    }
+}

@@ -1,0 +1,219 @@
+//! The checkpoint files in the data directory: offsets of all partitions, in Kafka's format.
+//!
+//! Everything below the recovery point of a partition is on the device. After a reboot, a start checks everything behind it. The
+//! recovery point may lag behind what was synced, but it never runs ahead.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+use std::pin::Pin;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use corelane_core::base::{Offset, PartitionIndex};
+use corelane_core::log::recovery::CrashScope;
+use corelane_core::log::{OffsetCheckpoint, PreviousRun};
+
+use crate::sys::Sys;
+
+const LOGGER: &str = "corelane_server::storage::checkpoints";
+
+const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
+const LOG_STARTS: &str = "log-start-offset-checkpoint";
+const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
+const CLEANED: &str = "cleaner-offset-checkpoint";
+
+/// How the checkpoint files name a partition.
+pub(crate) type LogName = (String, PartitionIndex);
+
+/// Lowers the entries of a log that lie beyond its end, on the shard that writes the files.
+pub(crate) type LowerEntries = Rc<dyn Fn(LogName, Offset) -> Pin<Box<dyn Future<Output = io::Result<()>>>>>;
+
+/// Whether a log is in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Availability {
+    /// It was recovered and opened.
+    Open,
+    /// It could not be opened, which is tried again.
+    Failed,
+    /// It was refused for its content, and stays offline until the next start.
+    Refused,
+}
+
+/// The offsets of one partition that the checkpoint files have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionMarks {
+    /// Topic.
+    pub topic: String,
+    /// Partition of the topic.
+    pub index: PartitionIndex,
+    /// Place of its data directory among those of the node.
+    pub directory: usize,
+    /// Everything below is on the device.
+    pub recovery_point: Offset,
+    /// First offset of the log.
+    pub log_start: Offset,
+    /// The high watermark.
+    pub high_watermark: Offset,
+    /// Everything below was compacted.
+    pub cleaned_to: Option<Offset>,
+    /// Bytes of its segments.
+    pub bytes: u64,
+    /// A log that was never opened has the offsets that the start found.
+    pub availability: Availability,
+}
+
+impl PartitionMarks {
+    /// The highest of the offsets.
+    pub(crate) fn highest(&self) -> (LogName, Offset) {
+        let highest = self.recovery_point.max(self.log_start).max(self.high_watermark);
+        ((self.topic.clone(), self.index), self.cleaned_to.map_or(highest, |cleaned| cleaned.max(highest)))
+    }
+}
+
+/// The checkpoint files as the broker found them when it started.
+#[derive(Clone, Debug)]
+pub(crate) struct Checkpoints {
+    /// The way in which the last run ended.
+    pub(crate) previous: PreviousRun,
+    recovery_points: OffsetCheckpoint,
+    log_starts: OffsetCheckpoint,
+    cleaned: OffsetCheckpoint,
+    high_watermarks: OffsetCheckpoint,
+}
+
+impl Default for Checkpoints {
+    /// The checkpoints of an empty directory.
+    fn default() -> Self {
+        Self::nothing(PreviousRun::OtherBoot)
+    }
+}
+
+impl Checkpoints {
+    /// Checkpoints without any partition.
+    pub(crate) fn nothing(previous: PreviousRun) -> Self {
+        let nothing = OffsetCheckpoint::default;
+        Self {
+            previous,
+            recovery_points: nothing(),
+            log_starts: nothing(),
+            cleaned: nothing(),
+            high_watermarks: nothing(),
+        }
+    }
+
+    /// Reads the files. A missing or damaged one counts as empty, which makes the start check everything.
+    pub(crate) async fn read<S: Sys>(sys: &S, root: &Path, previous: PreviousRun) -> io::Result<Self> {
+        Ok(Self {
+            previous,
+            recovery_points: read(sys, root, RECOVERY_POINTS).await?,
+            log_starts: read(sys, root, LOG_STARTS).await?,
+            cleaned: read(sys, root, CLEANED).await?,
+            high_watermarks: read(sys, root, HIGH_WATERMARKS).await?,
+        })
+    }
+
+    /// The entries of all files.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (LogName, Offset)> {
+        let files = [&self.recovery_points, &self.log_starts, &self.cleaned, &self.high_watermarks];
+        files.into_iter().flat_map(|file| &file.offsets).map(|(name, offset)| (name.clone(), *offset))
+    }
+
+    /// The recovery point of a partition; 0 if it has none.
+    fn recovery_point(&self, topic: &str, index: PartitionIndex) -> Offset {
+        self.recovery_points.offsets.get(&(topic.to_owned(), index)).copied().unwrap_or(Offset(0))
+    }
+
+    /// The part of a partition's log that the end of the last run can have damaged.
+    pub(crate) fn scope(&self, topic: &str, index: PartitionIndex, is_replica: bool) -> CrashScope {
+        let high_watermark = is_replica.then(|| self.high_watermark(topic, index));
+        CrashScope::new(self.previous, self.recovery_point(topic, index), self.log_start(topic, index), high_watermark)
+    }
+
+    /// Whether the files have a partition.
+    pub(crate) fn has(&self, topic: &str, index: PartitionIndex) -> bool {
+        self.recovery_points.offsets.contains_key(&(topic.to_owned(), index))
+    }
+
+    /// The offsets of a partition whose log is not open.
+    pub(crate) fn marks(&self, topic: &str, index: PartitionIndex, availability: Availability) -> PartitionMarks {
+        PartitionMarks {
+            topic: topic.to_owned(),
+            index,
+            directory: 0,
+            recovery_point: self.recovery_point(topic, index),
+            log_start: self.log_start(topic, index),
+            high_watermark: self.high_watermark(topic, index),
+            cleaned_to: self.cleaned_to(topic, index),
+            bytes: 0,
+            availability,
+        }
+    }
+
+    /// Everything below this offset was compacted, if the partition ever was.
+    pub(crate) fn cleaned_to(&self, topic: &str, index: PartitionIndex) -> Option<Offset> {
+        self.cleaned.offsets.get(&(topic.to_owned(), index)).copied()
+    }
+
+    /// The high watermark of a partition when the file was written; 0 if it has none. It may have risen since.
+    pub(crate) fn high_watermark(&self, topic: &str, index: PartitionIndex) -> Offset {
+        self.high_watermarks.offsets.get(&(topic.to_owned(), index)).copied().unwrap_or(Offset(0))
+    }
+
+    /// The start of a partition's log, if it is not that of the first segment; 0 otherwise.
+    pub(crate) fn log_start(&self, topic: &str, index: PartitionIndex) -> Offset {
+        self.log_starts.offsets.get(&(topic.to_owned(), index)).copied().unwrap_or(Offset(0))
+    }
+}
+
+async fn read<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<OffsetCheckpoint> {
+    let Some(bytes) = sys.read_file(root.join(name)).await? else { return Ok(OffsetCheckpoint::default()) };
+    let parsed = std::str::from_utf8(&bytes).map_err(|error| error.to_string());
+    let parsed = parsed.and_then(|text| OffsetCheckpoint::parse(text).map_err(|error| error.to_string()));
+    Ok(parsed.unwrap_or_else(|error| {
+        tracing::warn!(target: LOGGER, file = name, %error, "checkpoint is damaged and not used");
+        OffsetCheckpoint::default()
+    }))
+}
+
+/// Replaces all files.
+pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, marks: &[PartitionMarks]) -> io::Result<()> {
+    let checkpoint = |offset: fn(&PartitionMarks) -> Offset| {
+        let offsets = marks.iter().map(|marks| ((marks.topic.clone(), marks.index), offset(marks)));
+        Bytes::from(OffsetCheckpoint { offsets: offsets.collect() }.to_text())
+    };
+    sys.replace_file(&root.join(RECOVERY_POINTS), checkpoint(|marks| marks.recovery_point)).await?;
+    sys.replace_file(&root.join(LOG_STARTS), checkpoint(|marks| marks.log_start)).await?;
+    sys.replace_file(&root.join(HIGH_WATERMARKS), checkpoint(|marks| marks.high_watermark)).await?;
+    let cleaned: BTreeMap<_, _> =
+        marks.iter().filter_map(|marks| Some(((marks.topic.clone(), marks.index), marks.cleaned_to?))).collect();
+    // An existing file is replaced even by an empty one: an old entry would count for the next topic of that name.
+    if cleaned.is_empty() && sys.read_file(root.join(CLEANED)).await?.is_none_or(|bytes| bytes.is_empty()) {
+        return Ok(());
+    }
+    let text = OffsetCheckpoint { offsets: cleaned }.to_text();
+    sys.replace_file(&root.join(CLEANED), Bytes::from(text)).await
+}
+
+/// Lowers the entries that lie beyond the ends of these logs, to what the logs have made of them when they were opened.
+pub(crate) async fn lower<S: Sys>(sys: &S, root: &Path, ends: &[(LogName, Offset)]) -> io::Result<()> {
+    for file in [LOG_STARTS, RECOVERY_POINTS, HIGH_WATERMARKS, CLEANED] {
+        let mut checkpoint = read(sys, root, file).await?;
+        let mut has_changed = false;
+        for (name, end) in ends {
+            if checkpoint.offsets.get(name).is_some_and(|offset| offset > end) {
+                has_changed = true;
+                if file == CLEANED {
+                    checkpoint.offsets.remove(name);
+                } else {
+                    checkpoint.offsets.insert(name.clone(), *end);
+                }
+            }
+        }
+        if has_changed {
+            sys.replace_file(&root.join(file), Bytes::from(checkpoint.to_text())).await?;
+        }
+    }
+    // An earlier try may have replaced a file, and failed before its name was on the device.
+    sys.sync_directory(root.to_owned()).await
+}

@@ -1,0 +1,126 @@
+//! The directory of a partition: claimed for a topic when the log is opened, renamed when the topic is deleted.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use corelane_core::base::PartitionIndex;
+use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
+use corelane_core::log::partition_metadata::PartitionMetadata;
+use corelane_core::protocol::ErrorCode;
+
+use super::segments::remove_all;
+use crate::storage::append::AppendError;
+use crate::storage::recovery::refusal::refusal;
+use crate::storage::{PartitionKey, PartitionLog, State};
+use crate::sys::Sys;
+use crate::task_sync::GroupCommit;
+
+const LOGGER: &str = "corelane_server::storage::directory";
+
+const PARTITION_METADATA: &str = "partition.metadata";
+
+/// Makes sure that the directory exists and belongs to this topic. A directory of another topic that had the same name is
+/// renamed, never overwritten. `root_syncs` shares the sync of the data directory, `root`, with logs that are opened at the same
+/// time.
+pub(in crate::storage) async fn claim<S: Sys>(
+    sys: &S,
+    root: &Path,
+    root_syncs: &GroupCommit,
+    topic: &str,
+    key: PartitionKey,
+    directory: &Path,
+) -> io::Result<()> {
+    let metadata = directory.join(PARTITION_METADATA);
+    if let Some(bytes) = sys.read_file(metadata.clone()).await? {
+        let text = String::from_utf8_lossy(&bytes);
+        match PartitionMetadata::parse(&text) {
+            Ok(found) if found.topic_id == key.topic => return Ok(()),
+            Ok(found) => {
+                let stage = DirectoryStage::Stray(unique(sys));
+                let aside = PartitionDirectory { topic: topic.to_owned(), partition: key.index, stage };
+                let aside = root.join(aside.name());
+                tracing::warn!(target: LOGGER, directory = %directory.display(), topic_id = %found.topic_id, aside = %aside.display(),
+                    "directory belongs to another topic and is put aside");
+                sys.rename(directory.to_owned(), aside).await?;
+            }
+            // A crash can leave the file empty. It is written before the first record.
+            Err(_) if bytes.is_empty() => {}
+            Err(error) => {
+                let message =
+                    format!("{}: {error}; remove the file if the directory belongs to {topic}", metadata.display());
+                return Err(refusal(message));
+            }
+        }
+    }
+    sys.create_directory(directory.to_owned()).await?;
+    let text = PartitionMetadata { topic_id: key.topic }.to_text();
+    sys.replace_file(&metadata, Bytes::from(text)).await?;
+    root_syncs.share(|| sys.sync_directory(root.to_owned())).await
+}
+
+/// Makes the name of a renamed directory unique.
+fn unique<S: Sys>(sys: &S) -> String {
+    format!("{:016x}{:016x}", sys.random(), sys.random())
+}
+
+/// Gives the directory of a partition in `root` a name that marks it for removal, and returns its new path.
+async fn rename_as_deleted<S: Sys>(sys: &S, root: &Path, topic: &str, index: PartitionIndex) -> io::Result<PathBuf> {
+    let live = PartitionDirectory::live(topic, index);
+    let from = root.join(live.name());
+    let to = root.join(PartitionDirectory { stage: DirectoryStage::Deleted(unique(sys)), ..live }.name());
+    sys.rename(from, to.clone()).await.map(|()| to)
+}
+
+/// Renames the directory of a deleted log that was never opened, and returns its new path. `None` if there is no directory, or if
+/// it belongs to another topic of that name.
+pub(crate) async fn retire_refused<S: Sys>(
+    sys: &S,
+    root: &Path,
+    topic: &str,
+    key: PartitionKey,
+) -> io::Result<Option<PathBuf>> {
+    let directory = root.join(PartitionDirectory::live(topic, key.index).name());
+    let metadata = sys.read_file(directory.join(PARTITION_METADATA)).await?.unwrap_or_default();
+    if PartitionMetadata::parse(&String::from_utf8_lossy(&metadata)).is_ok_and(|found| found.topic_id != key.topic) {
+        return Ok(None);
+    }
+    match rename_as_deleted(sys, root, topic, key.index).await {
+        Ok(deleted) => sys.sync_directory(root.to_owned()).await.map(|()| Some(deleted)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Removes a partition's directory and the files in it.
+pub(crate) async fn remove_tree<S: Sys>(sys: &S, directory: PathBuf) -> io::Result<()> {
+    // Another task may remove some of the files at the same time, such as those of deleted segments.
+    let files = sys.list(directory.clone()).await?;
+    remove_all(sys, files.into_iter().map(|entry| directory.join(entry.name))).await?;
+    sys.remove_directory(directory).await
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Has the log of a deleted topic take no more appends.
+    pub(crate) fn close_as_deleted(&self) {
+        self.state.set(State::Closed);
+        self.tell_readers();
+        self.queue.wake_roll_requesters();
+    }
+
+    /// Closes the log of a deleted topic and renames its directory, so that a topic of the same name can be created at once.
+    /// Returns the directory to remove; after a crash, the next start removes it.
+    pub(crate) async fn retire(&self) -> io::Result<PathBuf> {
+        self.close_as_deleted();
+        self.queue.drained().await;
+        let _guard = self.maintenance.lock().await;
+        self.sync_task.ended().await;
+        self.unsynced.close_logs();
+        self.pending.refuse_all(&AppendError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted"));
+        self.acknowledge();
+        let root = self.directory.parent().map(Path::to_owned).unwrap_or_default();
+        let deleted = rename_as_deleted(&self.sys, &root, &self.topic, self.key.index).await?;
+        self.retry_opening(|| self.sys.sync_directory(root.clone())).await?;
+        Ok(deleted)
+    }
+}

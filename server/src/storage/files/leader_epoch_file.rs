@@ -1,0 +1,148 @@
+//! The `leader-epoch-checkpoint` of a partition: the first offset of each leader epoch.
+
+use std::cell::RefCell;
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+use corelane_core::base::Offset;
+use corelane_core::log::epochs::{EpochEntry, LeaderEpochs};
+
+use crate::storage::PartitionLog;
+use crate::sys::Sys;
+use crate::task_sync::Mutex;
+
+const LOGGER: &str = "corelane_server::storage::leader_epoch_file";
+
+const FILE_NAME: &str = "leader-epoch-checkpoint";
+
+/// The file of one partition.
+pub(in crate::storage) struct LeaderEpochFile {
+    /// The contents as they were last read or written.
+    contents: RefCell<LeaderEpochs>,
+    /// Syncs, retention and changes of leadership all replace the file, through one temporary name.
+    writing: Mutex,
+}
+
+impl LeaderEpochFile {
+    /// A file that holds `contents`.
+    pub(in crate::storage) fn new(contents: LeaderEpochs) -> Self {
+        Self { contents: RefCell::new(contents), writing: Mutex::default() }
+    }
+
+    /// Reads the file in a partition's directory. The batches have the epochs too, so a damaged file is ignored.
+    pub(in crate::storage) async fn read<S: Sys>(sys: &S, directory: &Path) -> io::Result<LeaderEpochs> {
+        let Some(bytes) = sys.read_file(directory.join(FILE_NAME)).await? else { return Ok(LeaderEpochs::default()) };
+        Ok(LeaderEpochs::parse(&String::from_utf8_lossy(&bytes)).unwrap_or_else(|error| {
+            tracing::warn!(target: LOGGER, directory = %directory.display(), %error, "leader epochs are damaged; those of the batches are used");
+            LeaderEpochs::default()
+        }))
+    }
+
+    /// Replaces the file if the epochs have changed.
+    pub(in crate::storage) async fn update<S: Sys>(
+        &self,
+        sys: &S,
+        directory: &Path,
+        epochs: LeaderEpochs,
+    ) -> io::Result<()> {
+        let _writing = self.writing.lock().await;
+        self.replace(sys, directory, epochs).await
+    }
+
+    async fn replace<S: Sys>(&self, sys: &S, directory: &Path, epochs: LeaderEpochs) -> io::Result<()> {
+        if *self.contents.borrow() != epochs {
+            sys.replace_file(&directory.join(FILE_NAME), Bytes::from(epochs.to_text())).await?;
+            *self.contents.borrow_mut() = epochs;
+        }
+        Ok(())
+    }
+
+    /// Where the first of these epochs begins that the file lacks, if it lacks one.
+    fn lacks_from(&self, epochs: &LeaderEpochs) -> Option<Offset> {
+        let known = self.contents.borrow();
+        // The first epoch begins later once the log's start has moved. A start moves it there too.
+        let first = epochs.entries().first();
+        let covers = |known: &EpochEntry, entry: &EpochEntry| {
+            known == entry
+                || (Some(entry) == first && known.epoch == entry.epoch && known.start_offset < entry.start_offset)
+        };
+        let lacks = |entry: &&EpochEntry| {
+            let place = known.entries().binary_search_by_key(&entry.epoch, |known| known.epoch);
+            !place.is_ok_and(|place| covers(&known.entries()[place], entry))
+        };
+        epochs.entries().iter().find(lacks).map(|entry| entry.start_offset)
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Writes the leader epochs of the log down, if the file has others.
+    pub(in crate::storage) async fn write_leader_epochs(&self) -> io::Result<()> {
+        // Order: the epochs are read after the wait, so that older ones never replace newer ones.
+        let _writing = self.leader_epoch_file.writing.lock().await;
+        if *self.leader_epoch_file.contents.borrow() == *self.machine.borrow().epochs() {
+            return Ok(());
+        }
+        let epochs = self.machine.borrow().epochs().clone();
+        self.retry_opening(|| self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone())).await
+    }
+
+    /// Forgets the leader epochs that begin at `offset` or later.
+    pub(in crate::storage) async fn truncate_leader_epochs(&self, offset: Offset) -> io::Result<()> {
+        let _writing = self.leader_epoch_file.writing.lock().await;
+        let mut epochs = self.machine.borrow().epochs().clone();
+        epochs.truncate_to(offset);
+        // Order: while the file has such an epoch, the leader must find it in each fetch, and send no records.
+        self.retry_opening(|| self.leader_epoch_file.replace(&self.sys, &self.directory, epochs.clone())).await?;
+        self.machine.borrow_mut().truncate_epochs(offset);
+        Ok(())
+    }
+
+    /// The recovery point: what is below is on the device, and a start takes it for granted. It learns of an epoch from the file
+    /// or from the batches, and reads only those from here on.
+    pub(in crate::storage) fn recovery_point(&self) -> Offset {
+        let machine = self.machine.borrow();
+        let lacks_from = self.leader_epoch_file.lacks_from(machine.epochs());
+        lacks_from.map_or(machine.durable(), |offset| offset.min(machine.durable()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use corelane_core::base::LeaderEpoch;
+
+    use super::*;
+    use crate::sys::linux::ShardOptions;
+    use crate::sys::tokio::{TokioSys, run_shards};
+    use crate::task_sync::all_of;
+
+    /// The file is written some time after the log's start has moved. The recovery point must not fall back meanwhile.
+    #[test]
+    fn a_file_lacks_nothing_when_only_the_start_has_moved() {
+        let mut epochs = LeaderEpochs::default();
+        epochs.assign(LeaderEpoch(1), Offset(0));
+        epochs.assign(LeaderEpoch(2), Offset(10));
+        let file = LeaderEpochFile::new(epochs.clone());
+        epochs.advance_to(Offset(15));
+        assert_eq!(file.lacks_from(&epochs), None);
+        epochs.assign(LeaderEpoch(3), Offset(20));
+        assert_eq!(file.lacks_from(&epochs), Some(Offset(20)));
+    }
+
+    /// An election during a sync: if its update failed, the broker would not begin to lead.
+    #[test]
+    fn updates_at_the_same_time_all_succeed_and_the_last_one_stays() {
+        let epochs = |epoch| {
+            let mut epochs = LeaderEpochs::default();
+            epochs.assign(LeaderEpoch(epoch), Offset(0));
+            epochs
+        };
+        let ran = run_shards(&[0], ShardOptions::default(), move |sys: TokioSys<()>| async move {
+            let (directory, file) = (tempfile::tempdir().unwrap(), LeaderEpochFile::new(LeaderEpochs::default()));
+            let updates = (1..=8).map(|epoch| file.update(&sys, directory.path(), epochs(epoch)));
+            all_of(updates.collect()).await.into_iter().for_each(Result::unwrap);
+            assert_eq!(LeaderEpochFile::read(&sys, directory.path()).await.unwrap(), epochs(8));
+        });
+        ran.unwrap();
+    }
+}

@@ -1,0 +1,165 @@
+//! The data directories of a node, and which of them the log of a partition is in.
+//!
+//! Most nodes have one; there may be one for each disk. Nothing moves between them.
+
+use std::cell::Cell;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use corelane_core::base::{ShardId, Uuid};
+
+use super::checkpoints::{self, Checkpoints, PartitionMarks};
+use super::open_files::OpenFiles;
+use crate::storage::PartitionLog;
+use crate::sys::Sys;
+use crate::task_sync::GroupCommit;
+
+/// A data directory as the start found it.
+#[derive(Clone, Debug)]
+pub(crate) struct LogDirectory {
+    pub(crate) path: PathBuf,
+    /// By which the metadata names it (`directory.id`).
+    pub(crate) id: Uuid,
+    pub(crate) checkpoints: Checkpoints,
+    /// Partitions are kept here. Only a directory of `metadata.log.dir` may have none.
+    pub(crate) has_partitions: bool,
+    /// Logs there that take no records, of all shards.
+    pub(crate) failing_logs: Arc<AtomicUsize>,
+}
+
+impl LogDirectory {
+    fn is_failing(&self) -> bool {
+        self.failing_logs.load(Ordering::Relaxed) > 0
+    }
+}
+
+/// The data directories of a node, that of the metadata log first. A place is an index into them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct LogDirectories(pub(crate) Vec<LogDirectory>);
+
+/// A data directory as one shard uses it.
+#[derive(Default)]
+pub(crate) struct DirectoryUse {
+    /// Syncs of the directory, shared by logs that are opened at the same time.
+    pub(crate) syncs: GroupCommit,
+    /// Logs that this shard has there.
+    logs: Cell<usize>,
+    /// Those of them that take no records.
+    failing_logs: Cell<usize>,
+}
+
+impl DirectoryUse {
+    /// Counts a log that is opened.
+    pub(crate) fn add_log(&self) {
+        self.logs.set(self.logs.get() + 1);
+    }
+
+    /// Counts a log that is gone, or could not be opened.
+    pub(crate) fn remove_log(&self) {
+        self.logs.set(self.logs.get().saturating_sub(1));
+    }
+}
+
+impl LogDirectories {
+    /// That of the metadata log.
+    pub(crate) fn metadata(&self) -> &LogDirectory {
+        self.0.first().expect("a node that starts has a data directory")
+    }
+
+    /// Those that have partitions, with their places.
+    pub(crate) fn of_partitions(&self) -> impl Iterator<Item = (usize, &LogDirectory)> {
+        self.0.iter().enumerate().filter(|(_, directory)| directory.has_partitions)
+    }
+
+    /// Their ids, as a registration lists them.
+    pub(crate) fn ids(&self) -> Vec<Uuid> {
+        let mut ids: Vec<Uuid> = self.of_partitions().map(|(_, directory)| directory.id).collect();
+        ids.sort_unstable();
+        ids
+    }
+
+    /// The place of the directory that a log is in.
+    pub(crate) fn place_of<S: Sys>(&self, log: &PartitionLog<S>) -> usize {
+        match self.0.as_slice() {
+            [] | [_] => 0,
+            all => all.iter().position(|known| log.directory.parent() == Some(&known.path)).unwrap_or(0),
+        }
+    }
+
+    /// Takes note of how many of a shard's logs take no records in each directory.
+    pub(crate) fn note_failing(&self, uses: &[DirectoryUse], failing: &[usize]) {
+        for ((directory, of_shard), now) in self.0.iter().zip(uses).zip(failing) {
+            let before = of_shard.failing_logs.replace(*now);
+            if *now > before {
+                directory.failing_logs.fetch_add(now - before, Ordering::Relaxed);
+            } else if *now < before {
+                directory.failing_logs.fetch_sub(before - now, Ordering::Relaxed);
+            }
+        }
+    }
+
+    /// Those in which a log takes no records.
+    pub(crate) fn failing(&self) -> impl Iterator<Item = &LogDirectory> {
+        self.0.iter().filter(|directory| directory.is_failing())
+    }
+
+    /// Whether this log, or another one in its directory, takes no records.
+    pub(crate) fn has_failed_under<S: Sys>(&self, log: &PartitionLog<S>) -> bool {
+        self.0.get(self.place_of(log)).is_some_and(LogDirectory::is_failing)
+    }
+
+    /// Chooses the directory for the log in a folder called `name`: the one where it is, else the one that is `wanted`, else
+    /// the one in which this shard has the fewest.
+    ///
+    /// # Errors
+    /// The directory at the returned place cannot be read. The log may be there, and an empty one elsewhere would take its place.
+    pub(crate) async fn choose<S: Sys>(
+        &self,
+        sys: &S,
+        uses: &[DirectoryUse],
+        name: &str,
+        wanted: Option<Uuid>,
+    ) -> Result<usize, (usize, io::Error)> {
+        if self.0.len() == 1 {
+            return Ok(0);
+        }
+        for (place, directory) in self.of_partitions() {
+            match sys.list(directory.path.join(name)).await {
+                Ok(_) => return Ok(place),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err((place, error)),
+            }
+        }
+        if let Some((place, _)) = self.of_partitions().find(|(_, directory)| Some(directory.id) == wanted) {
+            return Ok(place);
+        }
+        // Shards begin at different directories, so that their first logs do not meet in one.
+        let ShardId(shard) = sys.shard();
+        let turned = |place: usize| (place + usize::from(shard)) % self.0.len();
+        let logs = |place: usize| uses.get(place).map_or(0, |of_shard| of_shard.logs.get());
+        let fewest = self.of_partitions().min_by_key(|(place, _)| (logs(*place), turned(*place)));
+        Ok(fewest.map_or(0, |(place, _)| place))
+    }
+
+    /// Replaces the checkpoint files of each directory by what `marks` say of its logs.
+    ///
+    /// # Errors
+    /// One cannot be written; those before it are.
+    pub(crate) async fn write_checkpoints<S: Sys>(
+        &self,
+        sys: &S,
+        open_files: &OpenFiles<S>,
+        mut marks: Vec<PartitionMarks>,
+    ) -> io::Result<()> {
+        marks.sort_by_key(|marks| marks.directory);
+        for (place, directory) in self.0.iter().enumerate() {
+            let from = marks.partition_point(|marks| marks.directory < place);
+            let to = marks.partition_point(|marks| marks.directory <= place);
+            let marks = marks.get(from..to).unwrap_or_default();
+            open_files.retry(sys, || checkpoints::write(sys, &directory.path, marks)).await?;
+        }
+        Ok(())
+    }
+}

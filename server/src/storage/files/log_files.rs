@@ -1,0 +1,165 @@
+//! The files that a log holds open, and how it opens others when descriptors are short.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+
+use corelane_core::base::Offset;
+use corelane_core::log::names::SegmentFileKind;
+
+use super::segments::path_of;
+use crate::error_hints::{WithRemedy, lacks_descriptors};
+use crate::storage::{PartitionLog, State};
+use crate::sys::{OpenMode, Sys};
+
+const LOGGER: &str = "corelane_server::storage::log_files";
+
+/// Open files of one segment.
+struct SegmentFiles<S: Sys> {
+    log: Option<S::File>,
+    offset_index: Option<S::File>,
+    time_index: Option<S::File>,
+}
+
+impl<S: Sys> SegmentFiles<S> {
+    fn of_log(log: S::File) -> Self {
+        Self { log: Some(log), offset_index: None, time_index: None }
+    }
+
+    fn slot(&mut self, kind: SegmentFileKind) -> &mut Option<S::File> {
+        match kind {
+            SegmentFileKind::OffsetIndex => &mut self.offset_index,
+            SegmentFileKind::TimeIndex => &mut self.time_index,
+            _ => &mut self.log,
+        }
+    }
+
+    fn close_indexes(&mut self) {
+        self.offset_index = None;
+        self.time_index = None;
+    }
+}
+
+/// Open files of a log's segments, by base offset. The last segment is the active one, whose `.log` is always open.
+pub(in crate::storage) struct LogFiles<S: Sys>(RefCell<BTreeMap<Offset, SegmentFiles<S>>>);
+
+impl<S: Sys> LogFiles<S> {
+    /// Only the `.log` of the active segment is open.
+    pub(in crate::storage) fn new(active: Offset, log: S::File) -> Rc<Self> {
+        Rc::new(Self(RefCell::new(BTreeMap::from([(active, SegmentFiles::of_log(log))]))))
+    }
+
+    /// Closes everything and goes on with another file of the active segment.
+    pub(in crate::storage) fn reset(&self, active: Offset, log: S::File) {
+        *self.0.borrow_mut() = BTreeMap::from([(active, SegmentFiles::of_log(log))]);
+    }
+
+    /// The `.log` of the active segment.
+    pub(in crate::storage) fn active_log(&self) -> S::File {
+        let files = self.0.borrow();
+        let active = files.last_key_value().and_then(|(_, active)| active.log.clone());
+        active.expect("the active segment's log is open")
+    }
+
+    /// The `.log` of a segment, if it is open.
+    pub(in crate::storage) fn log(&self, base: Offset) -> Option<S::File> {
+        self.0.borrow().get(&base).and_then(|files| files.log.clone())
+    }
+
+    fn get(&self, base: Offset, kind: SegmentFileKind) -> Option<S::File> {
+        self.0.borrow_mut().get_mut(&base).and_then(|files| files.slot(kind).clone())
+    }
+
+    fn insert(&self, base: Offset, kind: SegmentFileKind, file: S::File) {
+        let mut files = self.0.borrow_mut();
+        let none = SegmentFiles { log: None, offset_index: None, time_index: None };
+        *files.entry(base).or_insert(none).slot(kind) = Some(file);
+    }
+
+    /// Closes the indexes of the active segment.
+    pub(in crate::storage) fn close_active_indexes(&self) {
+        self.0.borrow_mut().values_mut().next_back().into_iter().for_each(SegmentFiles::close_indexes);
+    }
+
+    /// Makes the segment at `base` the active one.
+    pub(in crate::storage) fn begin_segment(&self, base: Offset, log: S::File) {
+        self.0.borrow_mut().insert(base, SegmentFiles::of_log(log));
+    }
+
+    /// Closes the files of a segment that has ended.
+    pub(in crate::storage) fn close(&self, base: Offset) {
+        self.0.borrow_mut().remove(&base);
+    }
+
+    /// Closes the files of a segment that can be opened again when they are needed: all but the active `.log`.
+    pub(in crate::storage) fn close_unneeded(&self, base: Offset) {
+        let mut files = self.0.borrow_mut();
+        if files.last_key_value().is_none_or(|(active, _)| *active != base) {
+            files.remove(&base);
+        } else if let Some(active) = files.get_mut(&base) {
+            active.close_indexes();
+        }
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// A file of a segment, opened for reading if it is not open.
+    pub(in crate::storage) async fn segment_file(&self, base: Offset, kind: SegmentFileKind) -> io::Result<S::File> {
+        self.opened_file(base, kind, OpenMode::Read).await
+    }
+
+    /// A file of a segment, opened in `mode` if it is not open.
+    pub(in crate::storage) async fn opened_file(
+        &self,
+        base: Offset,
+        kind: SegmentFileKind,
+        mode: OpenMode,
+    ) -> io::Result<S::File> {
+        if let Some(file) = self.files.get(base, kind) {
+            return Ok(file);
+        }
+        let file = self.open_files.open(&self.sys, path_of(&self.directory, base, kind), mode).await?;
+        self.files.insert(base, kind, file.clone());
+        self.open_files.note_opened(&self.sys, &self.files, base);
+        Ok(file)
+    }
+
+    /// Runs an operation that opens files, and waits some seconds if the process has no descriptor for them.
+    pub(in crate::storage) async fn retry_opening<T, F>(&self, operation: impl Fn() -> F) -> io::Result<T>
+    where
+        F: Future<Output = io::Result<T>>,
+    {
+        self.open_files.retry(&self.sys, operation).await
+    }
+
+    /// Runs a sync that opens files, and waits for descriptors until the log is closed. A failed sync fences the log, and
+    /// clients that hold many connections must not be able to cause that.
+    pub(in crate::storage) async fn retry_sync<F>(&self, sync: impl Fn() -> F) -> io::Result<()>
+    where
+        F: Future<Output = io::Result<()>>,
+    {
+        let mut was_logged = false;
+        loop {
+            match self.retry_opening(&sync).await {
+                Err(error) if lacks_descriptors(&error) && self.state.get() != State::Closed => {
+                    if !std::mem::replace(&mut was_logged, true) {
+                        let error = WithRemedy(&error);
+                        tracing::warn!(target: LOGGER, partition = %self.name, %error, "a sync waits until files can be opened");
+                    }
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Makes the names in the log's directory durable.
+    pub(in crate::storage) async fn sync_directory(&self) -> io::Result<()> {
+        self.retry_sync(|| self.sys.sync_directory(self.directory.clone())).await
+    }
+
+    /// Makes the indexes and snapshots durable that were written since their last sync.
+    pub(in crate::storage) async fn sync_files(&self) -> io::Result<()> {
+        self.retry_sync(|| self.unsynced.sync_files(&self.sys, &self.open_files, &self.directory)).await
+    }
+}

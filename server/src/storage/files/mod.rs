@@ -1,0 +1,10 @@
+//! The files and directories of logs, and the checkpoints of a data directory.
+
+pub(crate) mod checkpoints;
+pub(crate) mod directory;
+pub(crate) mod leader_epoch_file;
+pub(crate) mod log_directories;
+pub(crate) mod log_files;
+pub(crate) mod open_files;
+pub(crate) mod segment_lock;
+pub(crate) mod segments;

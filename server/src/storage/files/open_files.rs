@@ -1,0 +1,156 @@
+//! Bounds how many files the logs of a shard hold open, besides the one that each of them appends to.
+//!
+//! | file | open | bound |
+//! | --- | --- | --- |
+//! | the `.log` of the active segment | always | one a partition |
+//! | the `.log` of a segment that has ended | until it is on the device, so that no writeback error is missed | [`ENDED_LOGS_MAX`]; one more segment waits to end |
+//! | files that a roll needs, and those that a sync needs besides the logs | for a moment | [`FILES_AT_ONCE_MAX`] of either kind on a shard |
+//! | files that readers, the cleaner and the indexes need | until others are needed | [`OPENED_SEGMENTS_MAX`] segments, the oldest closed first |
+//!
+//! These bounds do not depend on the limit of the process, so the files of the last row can use up its descriptors. Whoever
+//! then lacks one has them closed: those of its own shard at once, those of the other shards with the next housekeeping.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::io;
+use std::path::PathBuf;
+use std::rc::{Rc, Weak};
+
+use corelane_core::base::Offset;
+use corelane_core::limits::{
+    ENDED_LOGS_MAX, ENDED_LOGS_OF_A_SHARD_MIN, FILES_AT_ONCE_MAX, OPEN_RETRY_MS_MAX, OPEN_WAIT_MS_MAX,
+    OPENED_SEGMENTS_MAX, OPENED_SEGMENTS_OF_A_SHARD_MIN,
+};
+
+use super::log_files::LogFiles;
+use crate::error_hints::lacks_descriptors;
+use crate::sys::{OpenMode, Sys};
+use crate::task_sync::{Mutex, Signal};
+
+/// The files that the logs of a shard hold open.
+pub(crate) struct OpenFiles<S: Sys> {
+    /// Segments with files that can be closed, in the order in which these were opened.
+    opened: RefCell<VecDeque<(Weak<LogFiles<S>>, Offset)>>,
+    ended_logs: Rc<Semaphore>,
+    rolls: Rc<Semaphore>,
+    syncs: Rc<Semaphore>,
+    /// The process ran out of descriptors, and the other shards were not told yet.
+    was_short: Cell<bool>,
+}
+
+/// Permits, handed out in the order in which they were asked for.
+#[derive(Default)]
+struct Semaphore {
+    taken: Cell<usize>,
+    mutex: Mutex,
+    returned: Signal,
+}
+
+impl Semaphore {
+    async fn acquire(self: &Rc<Self>, permits_max: usize) -> Permit {
+        let _guard = self.mutex.lock().await;
+        while self.taken.get() >= permits_max {
+            self.returned.next().await;
+        }
+        self.taken.set(self.taken.get() + 1);
+        Permit(Rc::clone(self))
+    }
+}
+
+/// Permission to hold files open, returned on drop.
+pub(in crate::storage) struct Permit(Rc<Semaphore>);
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.0.taken.set(self.0.taken.get() - 1);
+        self.0.returned.raise();
+    }
+}
+
+impl<S: Sys> Default for OpenFiles<S> {
+    fn default() -> Self {
+        Self {
+            opened: RefCell::default(),
+            ended_logs: Rc::default(),
+            rolls: Rc::default(),
+            syncs: Rc::default(),
+            was_short: Cell::new(false),
+        }
+    }
+}
+
+impl<S: Sys> OpenFiles<S> {
+    /// Waits until one more segment may end. Returns a permit to hold until its log is on the device, and one to hold until
+    /// it has ended.
+    pub(in crate::storage) async fn permit_roll(&self, sys: &S) -> (Permit, Permit) {
+        let ended_logs_max = (ENDED_LOGS_MAX / usize::from(sys.shards())).max(ENDED_LOGS_OF_A_SHARD_MIN);
+        // Order: a roll returns the second permit, only a sync returns the first.
+        let ended_log = self.ended_logs.acquire(ended_logs_max).await;
+        (ended_log, self.rolls.acquire(FILES_AT_ONCE_MAX).await)
+    }
+
+    /// Waits until one more sync may open files.
+    pub(in crate::storage) async fn permit_sync(&self) -> Permit {
+        self.syncs.acquire(FILES_AT_ONCE_MAX).await
+    }
+
+    /// Notes that files of a segment were opened, and closes those of the oldest segments above the bound.
+    pub(in crate::storage) fn note_opened(&self, sys: &S, files: &Rc<LogFiles<S>>, base: Offset) {
+        let segments_max = (OPENED_SEGMENTS_MAX / usize::from(sys.shards())).max(OPENED_SEGMENTS_OF_A_SHARD_MIN);
+        self.opened.borrow_mut().push_back((Rc::downgrade(files), base));
+        self.close_oldest(segments_max);
+    }
+
+    /// Closes the files of the oldest segments until `segments_max` are left.
+    fn close_oldest(&self, segments_max: usize) {
+        let mut opened = self.opened.borrow_mut();
+        while opened.len() > segments_max {
+            let Some((files, base)) = opened.pop_front() else { return };
+            if let Some(files) = files.upgrade() {
+                files.close_unneeded(base);
+            }
+        }
+    }
+
+    /// Closes all files that can be opened again when they are needed.
+    pub(crate) fn close_unneeded(&self) {
+        self.close_oldest(0);
+    }
+
+    /// Frees descriptors if `error` says that the process has none left.
+    pub(crate) fn make_room_after(&self, error: &io::Error) {
+        if lacks_descriptors(error) {
+            self.close_unneeded();
+            self.was_short.set(true);
+        }
+    }
+
+    /// Whether the process ran out of descriptors since the last call. The other shards should then close files too.
+    pub(crate) fn take_shortage(&self) -> bool {
+        self.was_short.take()
+    }
+
+    /// Runs an operation that opens files. While the process has no descriptor left, frees some and repeats the operation, for
+    /// at most [`OPEN_WAIT_MS_MAX`].
+    pub(crate) async fn retry<T, F>(&self, sys: &S, operation: impl Fn() -> F) -> io::Result<T>
+    where
+        F: Future<Output = io::Result<T>>,
+    {
+        let deadline = sys.now().plus_ms(OPEN_WAIT_MS_MAX);
+        let mut wait_ms = 1;
+        loop {
+            match operation().await {
+                Err(error) if lacks_descriptors(&error) && sys.now() < deadline => self.make_room_after(&error),
+                result => return result,
+            }
+            // Helper threads close the files, so their descriptors are not free at once.
+            sys.sleep_until(sys.now().plus_ms(wait_ms)).await;
+            wait_ms = (2 * wait_ms).min(OPEN_RETRY_MS_MAX);
+        }
+    }
+
+    /// Opens a file, and waits for a descriptor as [`retry`](Self::retry) does.
+    pub(in crate::storage) async fn open(&self, sys: &S, path: PathBuf, mode: OpenMode) -> io::Result<S::File> {
+        self.retry(sys, || sys.open(path.clone(), mode)).await
+    }
+}

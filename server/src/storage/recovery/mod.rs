@@ -1,0 +1,356 @@
+//! Recovers a log from its files, as [`corelane_core::log::recovery`] plans. Afterwards the files and the state agree.
+
+pub(crate) mod open;
+pub(crate) mod producer_recovery;
+pub(crate) mod refusal;
+pub(crate) mod segment_scan;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::limits::RECOVERY_CHUNK_BYTES;
+use corelane_core::log::epochs::LeaderEpochs;
+use corelane_core::log::index::IndexBuilder;
+use corelane_core::log::names::{SegmentFile, SegmentFileKind};
+use corelane_core::log::recovery::{CrashScope, LogPlan, SegmentFacts, SegmentPlan};
+use corelane_core::log::{PreviousRun, ProducerStates};
+use corelane_core::partition::{LogSettings, Recovered, Segment};
+use corelane_core::record::{BatchHeader, EndMarker};
+
+use self::producer_recovery::restore_batches;
+use self::segment_scan::{SegmentToScan, trusted_segment};
+use super::cleanup::segment_swap;
+use super::files::leader_epoch_file::LeaderEpochFile;
+use super::files::segments::{open_active, path_of, remove_segments_durably, sync_file};
+use super::sync::unsynced;
+use super::transactions::index::{self, IndexLengths};
+use crate::sys::{OpenMode, Sys};
+
+/// A log that was recovered.
+pub(in crate::storage) struct RecoveredLog<S: Sys> {
+    pub(in crate::storage) recovered: Recovered,
+    /// Base offset of the active segment.
+    pub(in crate::storage) active: Offset,
+    /// The `.log` of the active segment.
+    pub(in crate::storage) active_log: S::File,
+    /// Producer snapshots, by the offsets that name them.
+    pub(in crate::storage) snapshots: BTreeSet<Offset>,
+    pub(in crate::storage) transaction_indexes: IndexLengths,
+    /// Leader epochs as their file has them. The batches may have told of more.
+    pub(in crate::storage) epochs_in_file: LeaderEpochs,
+}
+
+/// Base offset of the segment that appends go to.
+fn active_segment(recovered: &Recovered) -> Offset {
+    recovered.segments.last().map_or(Offset(0), |segment| segment.base)
+}
+
+/// The files in a partition's directory.
+struct Listing {
+    segments: Vec<SegmentFacts>,
+    /// Segments that have a `.txnindex`.
+    with_transaction_index: BTreeSet<Offset>,
+    snapshots: BTreeSet<Offset>,
+}
+
+/// Lists the files, after it has finished an interrupted swap and removed files that have no `.log`.
+async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
+    let mut kinds: BTreeMap<Offset, BTreeSet<SegmentFileKind>> = BTreeMap::new();
+    let mut snapshots = BTreeSet::new();
+    segment_swap::finish_interrupted(sys, directory).await?;
+    for entry in sys.list(directory.to_owned()).await? {
+        match SegmentFile::parse(&entry.name) {
+            Some(SegmentFile { base_offset, kind: SegmentFileKind::ProducerSnapshot, .. }) => {
+                snapshots.insert(base_offset);
+            }
+            Some(SegmentFile { base_offset, kind, .. }) => {
+                kinds.entry(base_offset).or_default().insert(kind);
+            }
+            None => {}
+        }
+    }
+    let (segments, orphans): (BTreeMap<_, _>, BTreeMap<_, _>) =
+        kinds.into_iter().partition(|(_, kinds)| kinds.contains(&SegmentFileKind::Log));
+    for (base, kinds) in orphans {
+        // Their segment was being removed.
+        for kind in kinds {
+            sys.remove_file(path_of(directory, base, kind)).await?;
+        }
+    }
+    let has_index =
+        |(base, kinds): (&Offset, &BTreeSet<_>)| kinds.contains(&SegmentFileKind::TransactionIndex).then_some(*base);
+    let with_transaction_index = segments.iter().filter_map(has_index).collect();
+    let facts = segments.into_iter().map(|(base_offset, kinds)| SegmentFacts {
+        base_offset,
+        has_indexes: kinds.contains(&SegmentFileKind::OffsetIndex) && kinds.contains(&SegmentFileKind::TimeIndex),
+    });
+    Ok(Listing { segments: facts.collect(), with_transaction_index, snapshots })
+}
+
+/// Recovers a log.
+///
+/// # Errors
+/// The disk fails, or the log is [refused](crate::storage::recovery::refusal) for damage outside `scope`.
+pub(in crate::storage) async fn recover<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    settings: &LogSettings,
+    scope: CrashScope,
+) -> io::Result<RecoveredLog<S>> {
+    loop {
+        let log = recover_once(sys, directory, settings, scope).await?;
+        // A producer snapshot beyond the end knows of batches and markers that are gone, as after a cut by hand. It has been
+        // removed now, so the next round begins at an earlier one.
+        if log.recovered.producers.known_to() <= log.recovered.log_end {
+            return Ok(log);
+        }
+    }
+}
+
+async fn recover_once<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    settings: &LogSettings,
+    scope: CrashScope,
+) -> io::Result<RecoveredLog<S>> {
+    let mut listing = list(sys, directory).await?;
+    let epochs_in_file = LeaderEpochFile::read(sys, directory).await?;
+    let (plan, producers) = plan(sys, directory, scope.previous, scope.recovery_point, &mut listing).await?;
+    let mut recovery = Recovery {
+        sys,
+        directory,
+        settings,
+        scope,
+        replay_from: plan.producer_snapshot.unwrap_or(Offset(0)),
+        listing,
+        epochs: epochs_in_file.clone(),
+        epochs_in_file,
+        producers,
+        segments: Vec::with_capacity(plan.segments.len().max(1)),
+        transaction_indexes: IndexLengths::new(),
+        last: None,
+        is_cut: false,
+    };
+    for (place, plan) in plan.segments.iter().enumerate() {
+        recovery.segment(place, plan).await?;
+        if recovery.is_cut {
+            break;
+        }
+    }
+    recovery.finish().await
+}
+
+/// Plans the recovery from the newest producer snapshot that can be read. Removes those that are damaged.
+async fn plan<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    previous: PreviousRun,
+    recovery_point: Offset,
+    listing: &mut Listing,
+) -> io::Result<(LogPlan, ProducerStates)> {
+    loop {
+        let known: Vec<Offset> = listing.snapshots.iter().copied().collect();
+        let plan = LogPlan::new(previous, recovery_point, &listing.segments, &known);
+        let Some(offset) = plan.producer_snapshot else { return Ok((plan, ProducerStates::new())) };
+        let path = path_of(directory, offset, SegmentFileKind::ProducerSnapshot);
+        let bytes = sys.read_file(path.clone()).await?.unwrap_or_default();
+        match ProducerStates::from_snapshot(&bytes, offset) {
+            Ok(producers) => return Ok((plan, producers)),
+            Err(error) => {
+                tracing::warn!(file = %path.display(), %error, "producer snapshot is damaged and not used");
+                sys.remove_file(path).await?;
+                listing.snapshots.remove(&offset);
+            }
+        }
+    }
+}
+
+/// The end of a log, as the scan of its last segment found it.
+struct ScannedEnd<S: Sys> {
+    log: S::File,
+    index: IndexBuilder,
+    next_offset: Offset,
+}
+
+/// A recovery in progress. It handles one segment after the other, the oldest first.
+struct Recovery<'a, S: Sys> {
+    sys: &'a S,
+    directory: &'a Path,
+    settings: &'a LogSettings,
+    scope: CrashScope,
+    /// Batches from here on are not in the producer snapshot.
+    replay_from: Offset,
+    listing: Listing,
+    epochs: LeaderEpochs,
+    epochs_in_file: LeaderEpochs,
+    producers: ProducerStates,
+    /// Segments that are kept.
+    segments: Vec<Segment>,
+    transaction_indexes: IndexLengths,
+    /// Set if the last segment that is kept was scanned.
+    last: Option<ScannedEnd<S>>,
+    /// Batches were lost, so the later segments were removed: offsets would have a gap that was never acknowledged.
+    is_cut: bool,
+}
+
+impl<S: Sys> Recovery<'_, S> {
+    /// Handles the segment at `place` in the listing.
+    async fn segment(&mut self, place: usize, plan: &SegmentPlan) -> io::Result<()> {
+        let base = self.listing.segments[place].base_offset;
+        match *plan {
+            SegmentPlan::Trust => self.trust(base).await,
+            SegmentPlan::Replay { from } => self.scan(place, base, from, None).await,
+            SegmentPlan::Scan { from, checksums_from } => self.scan(place, base, from, Some(checksums_from)).await,
+        }
+    }
+
+    async fn trust(&mut self, base: Offset) -> io::Result<()> {
+        self.segments.push(trusted_segment(self.sys, self.directory, base).await?);
+        if self.listing.with_transaction_index.contains(&base) {
+            let bytes = index::trusted_length(self.sys, self.directory, base).await?;
+            self.transaction_indexes.extend(bytes.map(|bytes| (base, bytes)));
+        }
+        self.last = None;
+        Ok(())
+    }
+
+    async fn scan(
+        &mut self,
+        place: usize,
+        base: Offset,
+        from: Offset,
+        checksums_from: Option<Offset>,
+    ) -> io::Result<()> {
+        let Self { sys, directory, settings, scope, replay_from, .. } = *self;
+        let mut aborted = Vec::new();
+        let mut on_batch = |header: &BatchHeader, marker: Option<EndMarker>| {
+            self.epochs.replay(header.leader_epoch(), header.base_offset());
+            if header.base_offset() >= replay_from {
+                aborted.extend(self.producers.replay(header, marker).and_then(|ended| ended.aborted()));
+            }
+        };
+        let (has_indexes, later) = (self.listing.segments[place].has_indexes, &self.listing.segments[place + 1..]);
+        if later.is_empty() && !has_indexes {
+            // A kill may have interrupted a truncation. Order: the scan makes the indexes again, and so hides that.
+            sync_file(sys, sys.open(path_of(directory, base, SegmentFileKind::Log), OpenMode::Write)).await?;
+            sys.sync_directory(directory.to_owned()).await?;
+        }
+        let segment = SegmentToScan { directory, base, settings, from, checksums_from, has_indexes, later, scope };
+        let scanned = segment.run(sys, &mut on_batch).await?;
+        self.is_cut = scanned.is_cut;
+        if !self.is_cut && self.has_gap_behind(place, scanned.next_offset) {
+            let (next_offset, segments) = (scanned.next_offset.0, later.len());
+            tracing::warn!(directory = %directory.display(), next_offset, segments, "log cut where batches are missing");
+            remove_segments_durably(sys, directory, later).await?;
+            self.is_cut = true;
+        }
+        if self.listing.with_transaction_index.contains(&base) || !aborted.is_empty() {
+            let trusted_to = replay_from.min(scanned.next_offset);
+            let bytes = index::repair(sys, directory, base, trusted_to, &aborted).await?;
+            self.transaction_indexes.extend(bytes.map(|bytes| (base, bytes)));
+        }
+        self.segments.push(scanned.segment);
+        self.last = Some(ScannedEnd { log: scanned.log, index: scanned.index, next_offset: scanned.next_offset });
+        Ok(())
+    }
+
+    /// Whether the segment at `place` has lost whole batches at its end. Only the base offset of the next segment shows that.
+    fn has_gap_behind(&self, place: usize, next_offset: Offset) -> bool {
+        let [segment, next, ..] = &self.listing.segments[place..] else { return false };
+        self.settings.compaction.is_none()
+            && self.scope.has_lost_batches(segment.base_offset, next_offset, next.base_offset)
+    }
+
+    async fn finish(mut self) -> io::Result<RecoveredLog<S>> {
+        let Self { sys, directory, scope: CrashScope { previous, recovery_point, .. }, .. } = self;
+        let (index, log_end, last_log) = match self.last {
+            Some(ScannedEnd { log, index, next_offset }) => (index, next_offset, Some(log)),
+            None if self.segments.is_empty() => {
+                self.segments.push(Segment::new(Offset(0), sys.wall()));
+                (IndexBuilder::new(Offset(0), self.settings.index), Offset(0), None)
+            }
+            None => return Err(io::Error::other("the last segment of a log is always scanned")),
+        };
+        self.epochs.truncate_to(log_end);
+        let mut snapshots = self.listing.snapshots;
+        while let Some(beyond) = snapshots.last().copied().filter(|offset| *offset > log_end) {
+            sys.remove_file(path_of(directory, beyond, SegmentFileKind::ProducerSnapshot)).await?;
+            snapshots.remove(&beyond);
+        }
+        if previous != PreviousRun::Stopped {
+            restore_batches(sys, directory, &self.segments, &mut self.producers).await?;
+        }
+        let durable = match previous {
+            PreviousRun::Stopped => log_end,
+            PreviousRun::SameBoot | PreviousRun::OtherBoot => recovery_point.min(log_end),
+        };
+        let log_start = self.segments.first().map_or(Offset(0), |segment| segment.base);
+        let Self { segments, producers, epochs, epochs_in_file, transaction_indexes, .. } = self;
+        let recovered = Recovered { segments, index, log_start, log_end, durable, producers, epochs };
+        let active = active_segment(&recovered);
+        let active_log = match last_log {
+            Some(log) => log,
+            None => open_active(sys, directory, active).await?,
+        };
+        Ok(RecoveredLog { recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file })
+    }
+}
+
+/// Writes everything that may be unsynced once more, so that the next sync writes it to the device.
+///
+/// Where a sync of the last run failed, the page cache has bytes that the device never got and that the kernel counts as clean.
+/// A sync alone would succeed without them. That is also possible after a loss of power: an earlier start on this boot may have
+/// failed before it had recovered everything.
+pub(in crate::storage) async fn rewrite_unsynced<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    recovered: &Recovered,
+) -> io::Result<()> {
+    let active = active_segment(recovered);
+    for segment in recovered.segments.iter().rev() {
+        let indexed = recovered.index.offsets().walk_start(recovered.durable);
+        let from = if segment.base == active { indexed } else { FilePosition(0) };
+        rewrite(sys, path_of(directory, segment.base, SegmentFileKind::Log), from).await?;
+        for kind in [SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex] {
+            rewrite(sys, path_of(directory, segment.base, kind), FilePosition(0)).await?;
+        }
+        if segment.base <= recovered.durable {
+            break;
+        }
+    }
+    Ok(())
+}
+
+async fn rewrite<S: Sys>(sys: &S, path: PathBuf, from: FilePosition) -> io::Result<()> {
+    let file = sys.open(path, OpenMode::Write).await?;
+    let mut position = from;
+    loop {
+        let chunk = sys.read_at(&file, position, RECOVERY_CHUNK_BYTES).await?;
+        if chunk.is_empty() {
+            return Ok(());
+        }
+        let end = position.plus(chunk.len() as u64);
+        sys.write_at(&file, position, vec![chunk]).await?;
+        position = end;
+        sys.breathe().await;
+    }
+}
+
+/// The files of every segment that may not be wholly on the device. The last run may not have synced them, and the recovery may
+/// have repaired their indexes. The next sync covers them before the recovery point passes them.
+pub(in crate::storage) fn unsynced_files(recovered: &Recovered) -> unsynced::FileSet {
+    let mut files = unsynced::FileSet::new();
+    if recovered.durable >= recovered.log_end {
+        return files;
+    }
+    for segment in recovered.segments.iter().rev() {
+        let kinds = [SegmentFileKind::Log, SegmentFileKind::OffsetIndex, SegmentFileKind::TimeIndex];
+        files.extend(kinds.map(|kind| (segment.base, kind)));
+        if segment.base <= recovered.durable {
+            break;
+        }
+    }
+    files
+}

@@ -1,0 +1,223 @@
+//! Opens a partition's log: creates it if it is new, recovers it otherwise. Opens it again after a failed write.
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::path::Path;
+use std::rc::Rc;
+
+use corelane_core::base::{FilePosition, NodeId};
+use corelane_core::log::PreviousRun;
+use corelane_core::log::names::PartitionDirectory;
+use corelane_core::log::recovery::CrashScope;
+use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
+
+use super::producer_recovery::restore_batches;
+use super::refusal::is_refusal;
+use super::{RecoveredLog, recover, rewrite_unsynced, unsynced_files};
+use crate::metrics::latency::Stages;
+use crate::metrics::traffic::TopicTraffic;
+use crate::storage::append::direct_io::DirectIo;
+use crate::storage::append::pending::PendingAppends;
+use crate::storage::append::queue::AppendQueue;
+use crate::storage::append::reserved_space::ReservedSpace;
+use crate::storage::append::write_batching::WriteBatcher;
+use crate::storage::append::write_failure::WriteFailure;
+use crate::storage::cleanup::cleaner::CleaningState;
+use crate::storage::cleanup::truncation::{Cut, CutsInProgress};
+use crate::storage::files::checkpoints::{Checkpoints, LowerEntries};
+use crate::storage::files::directory;
+use crate::storage::files::leader_epoch_file::LeaderEpochFile;
+use crate::storage::files::log_files::LogFiles;
+use crate::storage::files::open_files::OpenFiles;
+use crate::storage::files::segment_lock::SegmentLock;
+use crate::storage::files::segments::{path_of, sync_file};
+use crate::storage::read::watches::{Notify, Watches};
+use crate::storage::sync::SyncTask;
+use crate::storage::sync::unsynced::{FileSet, Unsynced};
+use crate::storage::sync::writeback::Writeback;
+use crate::storage::transactions::index::TransactionIndexes;
+use crate::storage::transactions::markers_in_progress::MarkersInProgress;
+use crate::storage::transactions::producers::ProducerSnapshots;
+use crate::storage::transactions::verification::{AskCoordinator, TransactionVerification};
+use crate::storage::{OnProgress, PartitionKey, PartitionLog, State};
+use crate::sys::{OpenMode, Sys};
+use crate::task_sync::{GroupCommit, Mutex};
+
+/// Everything that a log needs of its surroundings.
+pub(crate) struct OpenOptions<'a, S: Sys> {
+    /// The data directory.
+    pub(crate) root: &'a Path,
+    /// Syncs of the data directory, shared by logs that are opened at the same time.
+    pub(crate) root_syncs: &'a GroupCommit,
+    pub(crate) topic: &'a str,
+    pub(crate) key: PartitionKey,
+    pub(crate) settings: LogSettings,
+    /// Who leads the partition.
+    pub(crate) leadership: Leadership,
+    /// This broker.
+    pub(crate) node: NodeId,
+    pub(crate) checkpoints: &'a Checkpoints,
+    /// The log is only a cache of one that other nodes have, so any damage in it is cut off.
+    pub(crate) is_cache: bool,
+    pub(crate) lower_entries: LowerEntries,
+    /// Latency histograms of the shard.
+    pub(crate) stages: Rc<Stages>,
+    /// Counters of the topic.
+    pub(crate) traffic: Rc<TopicTraffic>,
+    /// Appends may bypass the page cache where the topic is strict.
+    pub(crate) may_use_direct_io: bool,
+    pub(crate) write_batcher: Rc<WriteBatcher<S>>,
+    pub(crate) open_files: Rc<OpenFiles<S>>,
+    pub(crate) notify: Notify,
+    pub(crate) ask_coordinator: AskCoordinator,
+    /// Told when this node has more of the log, if replicas decide on the high watermark.
+    pub(crate) on_progress: Option<OnProgress>,
+}
+
+/// Opens a partition's log.
+///
+/// # Errors
+/// The disk fails, or the log is [refused](super::refusal) for its content.
+pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Result<Rc<PartitionLog<S>>> {
+    let OpenOptions { root, root_syncs, topic, key, settings, checkpoints, .. } = options;
+    let directory = root.join(PartitionDirectory::live(topic, key.index).name());
+    directory::claim(sys, root, root_syncs, topic, key, &directory).await?;
+    let is_replica = options.on_progress.is_some();
+    let scope =
+        if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
+    let log = recover(sys, &directory, &settings, scope).await?;
+    let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file } = log;
+    recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
+    // Retention writes the epochs last. A follower that is told of an epoch below the log's start cannot cut its log there.
+    recovered.epochs.advance_to(recovered.log_start);
+    if is_replica && checkpoints.previous == PreviousRun::Stopped {
+        // Replicas had not acknowledged everything when this broker stopped. The producers repeat that, perhaps to this broker.
+        restore_batches(sys, &directory, &recovered.segments, &mut recovered.producers).await?;
+    }
+    let mut unsynced = unsynced_files(&recovered);
+    if settings.is_strict() && recovered.durable < recovered.log_end {
+        // No reader has seen the records that the last run did not sync. They are visible from now on.
+        sync_recovered(sys, &directory, &mut recovered, std::mem::take(&mut unsynced)).await?;
+    }
+    let leader_epoch_file = LeaderEpochFile::new(epochs_in_file);
+    let mut machine = Partition::new(settings, options.leadership, recovered, sys.random());
+    if is_replica {
+        // Until the leader or the followers say more, only this much is known to be on other replicas.
+        let known = checkpoints.high_watermark(topic, key.index);
+        machine.set_replicated(known.min(machine.log_end()).max(machine.log_start()));
+    }
+    leader_epoch_file.update(sys, &directory, machine.epochs().clone()).await?;
+    // A checkpoint beyond the log belongs to another topic that had this name.
+    let cleaned_to = machine.settings().compaction.and_then(|_| checkpoints.cleaned_to(topic, key.index));
+    let cleaned_to = cleaned_to.filter(|cleaned| *cleaned <= machine.log_end());
+    Ok(Rc::new(PartitionLog {
+        sys: sys.clone(),
+        stages: options.stages,
+        traffic: options.traffic,
+        key,
+        node: options.node,
+        topic: topic.to_owned(),
+        name: format!("{topic}-{}", key.index),
+        directory,
+        state: Cell::new(State::Serving),
+        is_refused: Cell::new(false),
+        queue: AppendQueue::default(),
+        write_batcher: options.write_batcher,
+        markers: MarkersInProgress::default(),
+        verification: TransactionVerification::new(options.ask_coordinator),
+        pending: PendingAppends::default(),
+        write_failure: WriteFailure::none(sys.now()),
+        cut: Cell::new(Cut::Done),
+        cuts_in_progress: CutsInProgress::default(),
+        lower_entries: options.lower_entries,
+        files: LogFiles::new(active, active_log),
+        open_files: options.open_files,
+        direct_io: DirectIo::new(options.may_use_direct_io),
+        reserved_space: ReservedSpace::default(),
+        writeback: Writeback::new(FilePosition(machine.active().bytes)),
+        unsynced: Unsynced::new(unsynced),
+        sync_task: SyncTask::default(),
+        producer_snapshots: ProducerSnapshots::new(snapshots),
+        producers_expired_at: Cell::new(sys.now()),
+        transaction_indexes: TransactionIndexes::new(transaction_indexes),
+        leader_epoch_file,
+        maintenance: Mutex::default(),
+        is_removal_queued: Cell::new(false),
+        segment_lock: SegmentLock::default(),
+        cleaning: CleaningState::new(cleaned_to, sys.now()),
+        watches: Watches::new(options.notify),
+        has_min_isr: Cell::new(true),
+        on_progress: options.on_progress,
+        machine: RefCell::new(machine),
+    }))
+}
+
+/// Makes everything in a recovered log durable.
+async fn sync_recovered<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    recovered: &mut Recovered,
+    unsynced: FileSet,
+) -> io::Result<()> {
+    rewrite_unsynced(sys, directory, recovered).await?;
+    for (base, kind) in unsynced {
+        sync_file(sys, sys.open(path_of(directory, base, kind), OpenMode::Write)).await?;
+    }
+    sys.sync_directory(directory.to_owned()).await?;
+    recovered.durable = recovered.log_end;
+    Ok(())
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Opens the log again after a failed write: truncates the active segment behind the last good write and recovers the
+    /// state from the files. The caller holds the maintenance mutex and the append queue.
+    pub(in crate::storage) async fn reopen(&self) -> io::Result<()> {
+        self.truncate_to_written().await?;
+        if self.cut.get() == Cut::Failed {
+            return self.finish_cut().await;
+        }
+        self.reload().await
+    }
+
+    /// Cuts off what a failed write has left in the active segment, and returns the segment's length.
+    pub(in crate::storage) async fn truncate_to_written(&self) -> io::Result<u64> {
+        let log = self.files.active_log();
+        // After a failed cut, the file may be shorter than the partition's state says.
+        let bytes = self.sys.len(&log)?.min(self.machine.borrow().written_bytes());
+        self.reserved_space.release(bytes);
+        self.sys.truncate(&log, bytes).await?;
+        Ok(bytes)
+    }
+
+    /// Makes the partition's state anew from the files, in which nothing was changed above the log's end. The caller holds the
+    /// maintenance mutex and the append queue.
+    pub(in crate::storage) async fn reload(&self) -> io::Result<()> {
+        let (settings, durable, log_start) = {
+            let machine = self.machine.borrow();
+            (machine.settings().clone(), machine.durable(), machine.log_start())
+        };
+        // Everything written is in the page cache or on the device, as after a kill on the same boot.
+        let scope = CrashScope::new(PreviousRun::SameBoot, durable, log_start, None);
+        let log = match self.retry_opening(|| recover(&self.sys, &self.directory, &settings, scope)).await {
+            Err(error) if is_refusal(&error) => {
+                self.refuse(&error);
+                return Err(error);
+            }
+            log => log?,
+        };
+        let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, .. } = log;
+        recovered.durable = durable.min(recovered.log_end);
+        self.unsynced.add_files(unsynced_files(&recovered));
+        // Order: the leadership may have changed during the recovery.
+        let leadership = self.machine.borrow().leadership();
+        let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());
+        machine.go_on_from(&self.machine.borrow());
+        *self.machine.borrow_mut() = machine;
+        self.interrupt_readers();
+        self.files.reset(active, active_log);
+        self.producer_snapshots.reset(snapshots);
+        self.transaction_indexes.reset(transaction_indexes);
+        self.write_failure.note_reopened();
+        Ok(())
+    }
+}

@@ -1,0 +1,79 @@
+//! Completes the state of idempotent producers after a crash.
+//!
+//! A producer snapshot lists only the last batch of each producer, but a producer may repeat its last five. Their headers are
+//! read back from the last part of the log.
+
+use std::io;
+use std::path::Path;
+
+use corelane_core::base::{FilePosition, Offset};
+use corelane_core::limits::{TASK_BUDGET_US, WALK_BYTES};
+use corelane_core::log::ProducerStates;
+use corelane_core::log::index::OffsetIndex;
+use corelane_core::log::names::SegmentFileKind;
+use corelane_core::log::read_plan::HeaderWalk;
+use corelane_core::log::recovery::{ProducerScan, producer_scans};
+use corelane_core::partition::Segment;
+
+use crate::storage::files::segments::path_of;
+use crate::sys::{OpenMode, Sys};
+
+const LOGGER: &str = "corelane_server::storage::producer_recovery";
+
+/// Adds the batches that the snapshot does not list, as far as they are in the last part of the log. Skips the rest of a damaged
+/// segment: a repeated batch of it is then refused as out of order, as Kafka always does.
+///
+/// # Errors
+/// The disk cannot be read.
+pub(in crate::storage) async fn restore_batches<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    segments: &[Segment],
+    producers: &mut ProducerStates,
+) -> io::Result<()> {
+    let sizes: Vec<(Offset, u64)> = segments.iter().map(|segment| (segment.base, segment.bytes)).collect();
+    for scan in producer_scans(&sizes, producers.known_to()) {
+        if producers.lacks_batches_from(scan.segment) {
+            run(sys, directory, scan, producers).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn run<S: Sys>(sys: &S, directory: &Path, scan: ProducerScan, producers: &mut ProducerStates) -> io::Result<()> {
+    let open = |kind| sys.open(path_of(directory, scan.segment, kind), OpenMode::Read);
+    let log = open(SegmentFileKind::Log).await?;
+    let mut position = FilePosition(0);
+    if scan.from > position {
+        let index = open(SegmentFileKind::OffsetIndex).await?;
+        let len = usize::try_from(sys.len(&index)?).map_err(io::Error::other)?;
+        let entries = sys.read_at(&index, FilePosition(0), len).await?;
+        let entries = OffsetIndex::new(scan.segment, &entries).ascending_prefix(scan.end);
+        position = entries.at_or_before(scan.from).map_or(position, |entry| entry.position);
+    }
+    let mut yielded_at = sys.now();
+    while position < scan.end {
+        let chunk = sys.read_at(&log, position, WALK_BYTES).await?;
+        let mut walk = HeaderWalk::new(&chunk, position);
+        while let Some(found) = walk.next_header() {
+            let Ok((batch, header)) = found else {
+                let file = path_of(directory, scan.segment, SegmentFileKind::Log);
+                tracing::warn!(target: LOGGER, file = %file.display(), position = walk.position().0, "no batch where one should begin");
+                return Ok(());
+            };
+            if batch.end > scan.end || batch.base_offset >= producers.known_to() {
+                return Ok(());
+            }
+            producers.restore(&header);
+        }
+        if walk.position() <= position {
+            return Ok(());
+        }
+        position = walk.position();
+        if sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
+            sys.breathe().await;
+            yielded_at = sys.now();
+        }
+    }
+    Ok(())
+}

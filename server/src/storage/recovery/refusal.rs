@@ -1,0 +1,62 @@
+//! Logs that cannot be used because of their content: damage that no crash explains, or records in tiered storage.
+//!
+//! A refused log is left as it is, and only its partition is offline. The device works, so the data directory does not count as
+//! failed. Reading the log again would give the same result, so that is left to the next start.
+
+use std::io;
+
+use corelane_core::protocol::ErrorCode;
+
+use crate::storage::append::AppendError;
+use crate::storage::{PartitionLog, State};
+use crate::sys::Sys;
+
+const LOGGER: &str = "corelane_server::storage::refusal";
+
+/// The error of a log that is refused. The message names the cause and the remedy.
+pub(crate) fn refusal(message: impl Into<String>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, message.into())
+}
+
+/// Whether an error is a [`refusal`]. The operating system reports no error of this kind.
+pub(crate) fn is_refusal(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::InvalidData
+}
+
+/// The refusal of a partition whose topic has `remote.storage.enable=true`.
+///
+/// Its local segments are only the end of its log. A leader without tiered storage would announce their first offset as the
+/// log's start, and the next Kafka leader would delete all remote records below it.
+pub(crate) fn tiered_storage() -> io::Error {
+    refusal(
+        "the topic has remote.storage.enable=true, and this version has no tiered storage: as a leader it would make Apache \
+         Kafka delete the remote records. Keep the topic's replicas on Apache Kafka, or turn tiered storage off for the topic \
+         there and start this broker again",
+    )
+}
+
+/// Tells the operator why a partition is offline.
+pub(crate) fn log_refusal(partition: &str, error: &io::Error) {
+    tracing::error!(target: LOGGER, %partition, %error, "log is refused and left as it is; the partition is offline on this broker");
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Takes an open log offline until the next start.
+    pub(crate) fn refuse(&self, error: &io::Error) {
+        if self.is_refused.replace(true) {
+            return;
+        }
+        log_refusal(&self.name, error);
+        self.state.set(State::Fenced);
+        self.tell_readers();
+        self.unsynced.close_logs();
+        self.queue.wake_roll_requesters();
+        let message = format!("the log of {} is refused; the broker's log names the cause", self.name);
+        self.pending.refuse_all(&AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
+    }
+
+    /// Whether the log was refused after it had been opened.
+    pub(crate) fn is_refused(&self) -> bool {
+        self.is_refused.get()
+    }
+}

@@ -1,0 +1,203 @@
+//! Scans one segment in a recovery: cuts off what a crash has torn, refuses other damage, and repairs its indexes.
+
+use std::io;
+use std::path::Path;
+
+use bytes::Bytes;
+use corelane_core::base::{FilePosition, Offset, Timestamp};
+use corelane_core::limits::RECOVERY_CHUNK_BYTES;
+use corelane_core::log::index::{IndexBuilder, TIME_ENTRY_BYTES, TimeIndex, UnwrittenEntries};
+use corelane_core::log::names::SegmentFileKind;
+use corelane_core::log::recovery::{
+    CrashScope, Damage, IndexFiles, ScanDepth, ScanEnd, ScanStep, SegmentFacts, SegmentScan,
+};
+use corelane_core::partition::{LogSettings, Segment};
+use corelane_core::record::header::HEADER_BYTES;
+use corelane_core::record::{BatchHeader, EndMarker};
+
+use super::refusal::refusal;
+use crate::storage::files::segments::{path_of, remove_segments_durably};
+use crate::sys::{OpenMode, Sys};
+
+const LOGGER: &str = "corelane_server::storage::segment_scan";
+
+/// A segment to scan.
+pub(in crate::storage) struct SegmentToScan<'a> {
+    pub(in crate::storage) directory: &'a Path,
+    pub(in crate::storage) base: Offset,
+    pub(in crate::storage) settings: &'a LogSettings,
+    /// The scan reports batches from here on.
+    pub(in crate::storage) from: Offset,
+    /// Batches from here on must have the right checksum. `None` if the segment is trusted and scanned for its producers only.
+    pub(in crate::storage) checksums_from: Option<Offset>,
+    /// Both of its index files exist.
+    pub(in crate::storage) has_indexes: bool,
+    /// The segments behind it. If there are none, appends will go on in this one.
+    pub(in crate::storage) later: &'a [SegmentFacts],
+    pub(in crate::storage) scope: CrashScope,
+}
+
+/// A segment that was scanned.
+pub(in crate::storage) struct ScannedSegment<S: Sys> {
+    pub(in crate::storage) segment: Segment,
+    /// Its `.log`.
+    pub(in crate::storage) log: S::File,
+    pub(in crate::storage) index: IndexBuilder,
+    pub(in crate::storage) next_offset: Offset,
+    /// The segment was truncated, and the later ones were removed.
+    pub(in crate::storage) is_cut: bool,
+}
+
+impl SegmentToScan<'_> {
+    /// Scans the segment, cuts off what a crash has torn, and repairs its index files.
+    pub(in crate::storage) async fn run<S: Sys>(
+        &self,
+        sys: &S,
+        on_batch: &mut impl FnMut(&BatchHeader, Option<EndMarker>),
+    ) -> io::Result<ScannedSegment<S>> {
+        let log = sys.open(path_of(self.directory, self.base, SegmentFileKind::Log), OpenMode::Create).await?;
+        let file_bytes = sys.len(&log)?;
+        // Order: missing indexes are created after the scan. The next start would trust a refused segment that has empty ones.
+        let index_files = if self.has_indexes { Some(self.open_indexes(sys).await?) } else { None };
+        let mut entries = match &index_files {
+            Some((offsets, times)) => (read_whole(sys, offsets).await?, read_whole(sys, times).await?),
+            None => (Bytes::new(), Bytes::new()),
+        };
+        let mut is_trusted = self.checksums_from.is_none();
+        let scan = loop {
+            let mut scan = SegmentScan::new(
+                self.base,
+                FilePosition(file_bytes),
+                ScanDepth { from: self.from, checksums_from: self.checksums_from.unwrap_or(Offset(i64::MAX)) },
+                self.settings.index,
+                IndexFiles { offsets: &entries.0, times: &entries.1 },
+            );
+            match scan_batches(sys, &log, &mut scan, on_batch).await? {
+                // The scan checks the index entry first, so it has not reported any batch yet.
+                ScanEnd::WrongIndex => (entries, is_trusted) = ((Bytes::new(), Bytes::new()), false),
+                ScanEnd::Whole | ScanEnd::Damaged(_) => break scan,
+            }
+        };
+        let good_end = scan.good_end();
+        let next_offset = scan.next_offset();
+        let damage = scan.damage();
+        if let Some(damage) = damage {
+            self.cut(sys, &log, damage).await?;
+        }
+        let is_cut = damage.is_some();
+        let mut index = scan.into_index();
+        if is_trusted && !is_cut {
+            // The index files are on the device and the next start trusts them, so they stay as they are.
+            let segment = trusted_segment(sys, self.directory, self.base).await?;
+            return Ok(ScannedSegment { segment, log, index, next_offset, is_cut });
+        }
+        if !self.later.is_empty() && !is_cut {
+            index.finish();
+        }
+        let UnwrittenEntries { offset_position, offset_entries, time_position, time_entries } = index.take_unwritten();
+        let (offset_index, time_index) = match index_files {
+            Some(files) => files,
+            None => self.open_indexes(sys).await?,
+        };
+        // Order: recovery notices a time entry too many, but not one too few.
+        replace_tail(sys, &time_index, time_position, time_entries).await?;
+        replace_tail(sys, &offset_index, offset_position, offset_entries).await?;
+
+        let header = sys.read_at(&log, FilePosition(0), HEADER_BYTES).await?;
+        let first_timestamp =
+            BatchHeader::parse_stored(&header).map_or(Timestamp::NONE, |header| header.max_timestamp());
+        let segment = Segment {
+            bytes: good_end.0,
+            first_timestamp,
+            largest: index.largest(),
+            ..Segment::new(self.base, sys.wall())
+        };
+        Ok(ScannedSegment { segment, log, index, next_offset, is_cut })
+    }
+
+    /// Opens the offset index and the time index, and creates those that are missing.
+    async fn open_indexes<S: Sys>(&self, sys: &S) -> io::Result<(S::File, S::File)> {
+        let open = |kind| sys.open(path_of(self.directory, self.base, kind), OpenMode::Create);
+        Ok((open(SegmentFileKind::OffsetIndex).await?, open(SegmentFileKind::TimeIndex).await?))
+    }
+
+    /// Ends the log in front of `damage`.
+    ///
+    /// # Errors
+    /// A [refusal](super::refusal) if no crash explains the damage. No file is changed then.
+    async fn cut<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
+        let path = path_of(self.directory, self.base, SegmentFileKind::Log);
+        let Damage { kind, position, next_offset, .. } = damage;
+        let examined = sys.read_at(log, position, damage.examined_bytes()).await?;
+        let (scope, is_last) = (self.scope, self.later.is_empty());
+        if let Some(why) = sys.work(move || scope.refusal(&damage, is_last, &examined)).await {
+            return Err(refusal(format!(
+                "{} is damaged at byte {position}, where offset {next_offset} is next: {kind}. No crash explains that, because \
+                 {why}, so nothing was cut. Stop the broker, and restore the file, or remove the partition's directory if \
+                 another replica leads it, or give up the records from there on: truncate the file to {position} bytes \
+                 and remove the later segments",
+                path.display()
+            )));
+        }
+        tracing::warn!(
+            target: LOGGER, segment = %path.display(),
+            bytes = sys.len(log)?.saturating_sub(position.0),
+            next_offset = next_offset.0,
+            reason = ?kind,
+            "log cut at its last good batch"
+        );
+        // Order: while a later segment is left, the damage tells the next start to remove it.
+        remove_segments_durably(sys, self.directory, self.later).await?;
+        sys.truncate(log, position.0).await?;
+        sys.sync_data(log).await
+    }
+}
+
+/// A segment whose files are taken as they are.
+pub(in crate::storage) async fn trusted_segment<S: Sys>(
+    sys: &S,
+    directory: &Path,
+    base: Offset,
+) -> io::Result<Segment> {
+    let log = sys.open(path_of(directory, base, SegmentFileKind::Log), OpenMode::Read).await?;
+    let times = sys.open(path_of(directory, base, SegmentFileKind::TimeIndex), OpenMode::Read).await?;
+    let bytes = sys.len(&log)?;
+    let end = sys.len(&times)?;
+    let last = end.saturating_sub(end % TIME_ENTRY_BYTES as u64).saturating_sub(TIME_ENTRY_BYTES as u64);
+    let entry = sys.read_at(&times, FilePosition(last), TIME_ENTRY_BYTES).await?;
+    let largest = TimeIndex::new(base, &entry).last();
+    let segment = Segment::new(base, sys.wall());
+    Ok(Segment { bytes, largest: largest.unwrap_or(segment.largest), ..segment })
+}
+
+/// Feeds a segment's file to a scan until it ends. Reports each good batch, and its marker if it has one.
+pub(in crate::storage) async fn scan_batches<S: Sys>(
+    sys: &S,
+    log: &S::File,
+    scan: &mut SegmentScan,
+    on_batch: &mut impl FnMut(&BatchHeader, Option<EndMarker>),
+) -> io::Result<ScanEnd> {
+    loop {
+        match scan.step() {
+            ScanStep::Done(end) => return Ok(end),
+            ScanStep::Read { position, bytes_min } => {
+                let chunk = sys.read_at(log, position, bytes_min.max(RECOVERY_CHUNK_BYTES)).await?;
+                scan.feed(&chunk, &mut *on_batch);
+                sys.breathe().await;
+            }
+        }
+    }
+}
+
+/// Replaces everything from `position` on by `entries`. Most files end there already.
+async fn replace_tail<S: Sys>(sys: &S, file: &S::File, position: FilePosition, entries: Bytes) -> io::Result<()> {
+    if sys.len(file)? != position.0 {
+        sys.truncate(file, position.0).await?;
+    }
+    if entries.is_empty() { Ok(()) } else { sys.write_at(file, position, vec![entries]).await }
+}
+
+async fn read_whole<S: Sys>(sys: &S, file: &S::File) -> io::Result<Bytes> {
+    let len = usize::try_from(sys.len(file)?).map_err(io::Error::other)?;
+    sys.read_at(file, FilePosition(0), len).await
+}

@@ -1,0 +1,175 @@
+//! Everything of a log that may not be on the device yet, besides the active segment's file.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
+
+use corelane_core::base::{Monotonic, Offset};
+use corelane_core::limits::UNSYNCED_BYTES_MAX;
+use corelane_core::log::names::SegmentFileKind;
+
+use crate::metrics::report::UnsyncedReport;
+use crate::storage::files::log_files::LogFiles;
+use crate::storage::files::open_files::{OpenFiles, Permit};
+use crate::storage::files::segments::{path_of, sync_file};
+use crate::sys::{OpenMode, Sys};
+
+/// Files of a log's directory, by the offset that names them.
+pub(in crate::storage) type FileSet = BTreeSet<(Offset, SegmentFileKind)>;
+
+/// The `.log` of a segment that has ended. It stays open until it is synced.
+struct EndedLog<S: Sys> {
+    log: S::File,
+    _permit: Permit,
+}
+
+/// What the next sync of a log must cover.
+pub(in crate::storage) struct Unsynced<S: Sys> {
+    /// Bytes that were appended since the last sync began.
+    bytes: Cell<u64>,
+    /// When the first record was written that no sync covers yet.
+    since: Cell<Option<Monotonic>>,
+    /// Bytes that were appended since the log was opened, and how many of them are on the device.
+    appended_bytes: Cell<u64>,
+    durable_bytes: Cell<u64>,
+    /// What the sync in flight covers: those bytes up to here, and since when the first of them waits.
+    syncing: Cell<(u64, Option<Monotonic>)>,
+    /// Logs of segments that have ended.
+    ended_logs: RefCell<BTreeMap<Offset, EndedLog<S>>>,
+    /// Indexes of ended segments, and producer snapshots. The recovery point must not pass them before they are synced.
+    files: RefCell<FileSet>,
+    /// The directory has names that are not on the device.
+    has_new_names: Cell<bool>,
+}
+
+impl<S: Sys> Unsynced<S> {
+    /// For a log that was just opened: `files` and the directory's names may not be on the device.
+    pub(in crate::storage) fn new(files: FileSet) -> Self {
+        Self {
+            bytes: Cell::new(0),
+            since: Cell::new(None),
+            appended_bytes: Cell::new(0),
+            durable_bytes: Cell::new(0),
+            syncing: Cell::default(),
+            ended_logs: RefCell::default(),
+            files: RefCell::new(files),
+            has_new_names: Cell::new(true),
+        }
+    }
+
+    /// Whether nothing but the active segment's file can need a sync.
+    pub(in crate::storage) fn is_empty(&self) -> bool {
+        !self.has_new_names.get() && self.files.borrow().is_empty() && self.ended_logs.borrow().is_empty()
+    }
+
+    /// Counts appended bytes. True, and the count begins anew, once there are so many that a recovery would take long.
+    pub(in crate::storage) fn add_bytes(&self, bytes: u64) -> bool {
+        self.appended_bytes.set(self.appended_bytes.get() + bytes);
+        let bytes = self.bytes.get() + bytes;
+        let is_much = bytes >= UNSYNCED_BYTES_MAX;
+        self.bytes.set(if is_much { 0 } else { bytes });
+        is_much
+    }
+
+    /// Notes that records were written at `now` which need a sync.
+    pub(in crate::storage) fn note_record(&self, now: Monotonic) {
+        if self.since.get().is_none() {
+            self.since.set(Some(now));
+        }
+    }
+
+    /// Age of the oldest record that no sync covers.
+    pub(in crate::storage) fn age_ms(&self, now: Monotonic) -> Option<u64> {
+        self.since.get().map(|since| now.since_ns(since) / 1_000_000)
+    }
+
+    pub(in crate::storage) fn add_files(&self, files: impl IntoIterator<Item = (Offset, SegmentFileKind)>) {
+        self.files.borrow_mut().extend(files);
+    }
+
+    /// Notes that the directory has a new name.
+    pub(in crate::storage) fn add_name(&self) {
+        self.has_new_names.set(true);
+    }
+
+    /// Keeps the `.log` of a segment that has ended open until it is synced.
+    pub(in crate::storage) fn add_ended_log(&self, base: Offset, log: S::File, permit: Permit) {
+        self.ended_logs.borrow_mut().insert(base, EndedLog { log, _permit: permit });
+    }
+
+    /// Closes the logs of ended segments below `durable_segment`, the first that may not be on the device.
+    pub(in crate::storage) fn close_logs_below(&self, durable_segment: Offset) {
+        self.ended_logs.borrow_mut().retain(|base, _| *base >= durable_segment);
+    }
+
+    /// Closes all logs of ended segments: no sync will follow.
+    pub(in crate::storage) fn close_logs(&self) {
+        self.ended_logs.borrow_mut().clear();
+    }
+
+    /// Begins a sync of the segments from `first` to `last`. Returns their logs.
+    pub(in crate::storage) fn begin_sync(&self, first: Offset, last: Offset, files: &LogFiles<S>) -> Vec<S::File> {
+        self.bytes.set(0);
+        self.syncing.set((self.appended_bytes.get(), self.since.take()));
+        let ended = self.ended_logs.borrow();
+        let last_log = if ended.contains_key(&last) { None } else { files.log(last) };
+        let ended = ended.range(first..).filter(|(base, _)| **base <= last);
+        ended.map(|(_, ended)| ended.log.clone()).chain(last_log).collect()
+    }
+
+    /// The sync that was begun last has ended well.
+    pub(in crate::storage) fn end_sync(&self) {
+        let (bytes, _) = self.syncing.take();
+        // Meanwhile more may have been written past the page cache.
+        self.durable_bytes.set(self.durable_bytes.get().max(bytes));
+    }
+
+    /// Everything that was appended is on the device without a sync.
+    pub(in crate::storage) fn note_durable(&self) {
+        self.durable_bytes.set(self.appended_bytes.get());
+    }
+
+    /// What a loss of power would take.
+    pub(in crate::storage) fn report(&self, now: Monotonic) -> UnsyncedReport {
+        let (_, syncing_since) = self.syncing.get();
+        let since = syncing_since.or(self.since.get());
+        UnsyncedReport {
+            bytes: self.appended_bytes.get() - self.durable_bytes.get(),
+            age_ms: since.map_or(0, |since| now.since_ns(since) / 1_000_000),
+        }
+    }
+
+    /// Syncs the indexes and snapshots.
+    pub(in crate::storage) async fn sync_files(
+        &self,
+        sys: &S,
+        open_files: &OpenFiles<S>,
+        directory: &Path,
+    ) -> io::Result<()> {
+        let files = self.files.take();
+        if files.is_empty() {
+            return Ok(());
+        }
+        let _permit = open_files.permit_sync().await;
+        for (base, kind) in files.iter().copied() {
+            let path = path_of(directory, base, kind);
+            if let Err(error) = sync_file(sys, open_files.open(sys, path, OpenMode::Write)).await {
+                self.add_files(files);
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Syncs the directory if it has new names.
+    pub(in crate::storage) async fn sync_names(&self, sys: &S, directory: &Path) -> io::Result<()> {
+        if self.has_new_names.replace(false)
+            && let Err(error) = sys.sync_directory(directory.to_owned()).await
+        {
+            self.has_new_names.set(true);
+            return Err(error);
+        }
+        Ok(())
+    }
+}

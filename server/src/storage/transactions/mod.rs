@@ -1,0 +1,6 @@
+//! The state of idempotent producers and transactions in one partition.
+
+pub(crate) mod index;
+pub(crate) mod markers_in_progress;
+pub(crate) mod producers;
+pub(crate) mod verification;

@@ -1,0 +1,84 @@
+//! The idempotent producers of a partition: who they are, and the snapshots from which a recovery knows them.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::io;
+use std::rc::Rc;
+
+use bytes::Bytes;
+use corelane_core::base::{FilePosition, Offset, ProducerId};
+use corelane_core::log::names::SegmentFileKind;
+use corelane_core::log::producers::ProducerEntry;
+
+use crate::storage::PartitionLog;
+use crate::storage::files::segments::path_of;
+use crate::sys::{OpenMode, Sys};
+
+/// Producer snapshots that are kept: one may be damaged, and one may lie beyond what was synced.
+const SNAPSHOTS_KEPT: usize = 3;
+
+/// A producer that has written to a partition.
+#[derive(Clone, Debug)]
+pub struct ActiveProducer {
+    /// Its id.
+    pub id: ProducerId,
+    /// Its state.
+    pub entry: ProducerEntry,
+}
+
+/// The producers that a partition knows.
+pub(crate) fn producers<S: Sys>(log: Option<Rc<PartitionLog<S>>>) -> Option<Vec<ActiveProducer>> {
+    let log = log?;
+    let machine = log.machine.borrow();
+    Some(machine.producers().iter().map(|(id, entry)| ActiveProducer { id, entry: entry.clone() }).collect())
+}
+
+/// The producer snapshots in a partition's directory, by the offsets that name them.
+pub(in crate::storage) struct ProducerSnapshots(RefCell<BTreeSet<Offset>>);
+
+impl ProducerSnapshots {
+    pub(in crate::storage) fn new(offsets: BTreeSet<Offset>) -> Self {
+        Self(RefCell::new(offsets))
+    }
+
+    /// Takes over what a recovery found.
+    pub(in crate::storage) fn reset(&self, offsets: BTreeSet<Offset>) {
+        *self.0.borrow_mut() = offsets;
+    }
+
+    fn add(&self, offset: Offset) {
+        self.0.borrow_mut().insert(offset);
+    }
+
+    /// Forgets the oldest snapshot, if there are more than are kept.
+    fn take_surplus(&self) -> Option<Offset> {
+        let mut offsets = self.0.borrow_mut();
+        if offsets.len() > SNAPSHOTS_KEPT { offsets.pop_first() } else { None }
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Writes a snapshot of the producers as of the log's end.
+    pub(in crate::storage) fn write_producer_snapshot(&self) -> impl Future<Output = io::Result<()>> + '_ {
+        // Taken now: appends may go on while it is written.
+        let (end, contents) = {
+            let machine = self.machine.borrow();
+            (machine.log_end(), machine.producers().to_snapshot())
+        };
+        self.store_producer_snapshot(end, contents)
+    }
+
+    /// Writes a snapshot as of `end`, and removes the oldest above [`SNAPSHOTS_KEPT`].
+    pub(in crate::storage) async fn store_producer_snapshot(&self, end: Offset, contents: Bytes) -> io::Result<()> {
+        let path = path_of(&self.directory, end, SegmentFileKind::ProducerSnapshot);
+        let file = self.open_files.open(&self.sys, path, OpenMode::Create).await?;
+        self.sys.truncate(&file, 0).await?;
+        self.sys.write_at(&file, FilePosition(0), vec![contents]).await?;
+        self.unsynced.add_files([(end, SegmentFileKind::ProducerSnapshot)]);
+        self.producer_snapshots.add(end);
+        while let Some(oldest) = self.producer_snapshots.take_surplus() {
+            self.sys.remove_file(path_of(&self.directory, oldest, SegmentFileKind::ProducerSnapshot)).await?;
+        }
+        Ok(())
+    }
+}

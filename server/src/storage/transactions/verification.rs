@@ -1,0 +1,171 @@
+//! Verifies transactions (KIP-890): a batch that would begin one here waits until the coordinator of its transactional id
+//! has confirmed that this partition takes part.
+//!
+//! The batch waits beside the append queue, so it delays no other producer. Later batches of the same producer wait behind
+//! it. All of them enter the queue together, in the order in which they came. The partition's state checks them once more
+//! when they are admitted, because the transaction may have ended meanwhile.
+//!
+//! The answer and the marker that ends the transaction travel apart, so the marker may arrive first. A batch behind that marker
+//! would begin a transaction that no coordinator ends. So a guard is taken before the coordinator is asked, the marker removes
+//! it, and the answer counts only while the guard is in place. Guards live in memory only.
+//!
+//! An offset commit in a transaction is verified before its coordinator hears of it
+//! ([`PartitionLog::verify_transaction`]). The batch that it leads to does not wait here.
+//!
+//! Each waiting batch belongs to a request in progress, which bounds them as it bounds the queue. They are in the row
+//! *queued* of the table in [`append`](crate::storage::append): not acknowledged, visible to nobody, gone after a crash.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::future::Future;
+use std::pin::Pin;
+use std::rc::Rc;
+
+use corelane_core::base::{ProducerEpoch, ProducerId};
+use corelane_core::coordinator::Claim;
+use corelane_core::log::producers::VerificationGuard;
+use corelane_core::partition::Leadership;
+use corelane_core::protocol::ErrorCode;
+use corelane_core::record::BatchHeader;
+
+use crate::storage::append::queue::QueuedBatch;
+use crate::storage::append::{Acks, AppendError, AppendResult, Incoming};
+use crate::storage::{PartitionKey, PartitionLog, State};
+use crate::sys::Sys;
+
+/// Asks the coordinator of a transactional id whether a partition takes part in its transaction.
+pub(crate) type AskCoordinator =
+    Rc<dyn Fn(Claim, PartitionKey) -> Pin<Box<dyn Future<Output = Result<(), ErrorCode>>>>>;
+
+/// A transaction that is being verified.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Guarded {
+    producer: ProducerId,
+    epoch: ProducerEpoch,
+    guard: Option<VerificationGuard>,
+}
+
+/// The batches of a partition that wait for a coordinator, by transaction.
+pub(in crate::storage) struct TransactionVerification {
+    waiting: RefCell<BTreeMap<Guarded, VecDeque<QueuedBatch>>>,
+    /// Counted here because the partition's state is made anew when its log is opened again.
+    last_guard: Cell<u64>,
+    ask_coordinator: AskCoordinator,
+}
+
+impl TransactionVerification {
+    pub(in crate::storage) fn new(ask_coordinator: AskCoordinator) -> Self {
+        Self { waiting: RefCell::default(), last_guard: Cell::new(0), ask_coordinator }
+    }
+
+    /// Adds a batch behind those of its transaction. True if it is the first of them.
+    fn add(&self, guarded: Guarded, queued: QueuedBatch) -> bool {
+        let mut waiting = self.waiting.borrow_mut();
+        let waiting = waiting.entry(guarded).or_default();
+        waiting.push_back(queued);
+        waiting.len() == 1
+    }
+
+    fn take(&self, guarded: Guarded) -> VecDeque<QueuedBatch> {
+        self.waiting.borrow_mut().remove(&guarded).unwrap_or_default()
+    }
+
+    /// Asks the coordinator. Producers go on with a newer epoch after INVALID_PRODUCER_EPOCH, but give up after
+    /// PRODUCER_FENCED, so they get the former.
+    async fn ask(&self, claim: Claim, partition: PartitionKey) -> Result<(), ErrorCode> {
+        let answer = (self.ask_coordinator)(claim, partition).await;
+        answer.map_err(|code| match code {
+            ErrorCode::PRODUCER_FENCED => ErrorCode::INVALID_PRODUCER_EPOCH,
+            code => code,
+        })
+    }
+}
+
+impl<S: Sys> PartitionLog<S> {
+    /// Appends like [`append`](Self::append), after the batch's transaction was verified if that is necessary.
+    pub(crate) fn append_verified(
+        self: &Rc<Self>,
+        batch: Incoming,
+        claim: Option<Claim>,
+        acks: Acks,
+    ) -> impl Future<Output = AppendResult> + use<S> {
+        let (queued, result) = self.queued(batch, acks);
+        match claim {
+            Some(claim) if self.needs_verification(&queued, &claim) => self.hold_back(claim, queued),
+            _ => self.enqueue(queued),
+        }
+        result.take()
+    }
+
+    /// Verifies a transaction before anything of it is written here, unless it is open or verified already.
+    pub(crate) async fn verify_transaction(&self, claim: Claim) -> Result<(), ErrorCode> {
+        let Claim { producer, epoch, adds, .. } = claim;
+        if !self.machine.borrow().must_verify_producer(producer, epoch, adds) {
+            return Ok(());
+        }
+        let guarded = self.take_guard(&claim);
+        self.verification.ask(claim, self.key).await?;
+        // Another commit of the same transaction may have begun it meanwhile.
+        if !self.machine.borrow().must_verify_producer(producer, epoch, adds) {
+            return Ok(());
+        }
+        self.accept_answer(guarded).map_err(|error| match error.code {
+            ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::NOT_COORDINATOR,
+            code => code,
+        })
+    }
+
+    fn needs_verification(&self, queued: &QueuedBatch, claim: &Claim) -> bool {
+        let Claim { producer, epoch, adds, .. } = *claim;
+        let machine = self.machine.borrow();
+        let guarded = Guarded { producer, epoch, guard: machine.producers().guard(producer, epoch) };
+        let begins = |header: BatchHeader| machine.must_verify(&header, adds);
+        self.verification.waiting.borrow().contains_key(&guarded) || queued.header().is_some_and(begins)
+    }
+
+    fn take_guard(&self, claim: &Claim) -> Guarded {
+        let Claim { producer, epoch, adds, .. } = *claim;
+        let fresh = VerificationGuard(self.verification.last_guard.get() + 1);
+        self.verification.last_guard.set(fresh.0);
+        Guarded { producer, epoch, guard: self.machine.borrow_mut().guard_verification(producer, epoch, adds, fresh) }
+    }
+
+    fn hold_back(self: &Rc<Self>, claim: Claim, queued: QueuedBatch) {
+        let guarded = self.take_guard(&claim);
+        if let Some(header) = queued.header() {
+            self.machine.borrow_mut().await_verification(&header, claim.adds);
+        }
+        if self.verification.add(guarded, queued) {
+            self.sys.spawn("claim", Rc::clone(self).verify_waiting(claim, guarded));
+        }
+    }
+
+    /// Queues or refuses the waiting batches of a transaction, as its coordinator says.
+    async fn verify_waiting(self: Rc<Self>, claim: Claim, guarded: Guarded) {
+        let answer = self.verification.ask(claim, self.key).await;
+        let waiting = self.verification.take(guarded);
+        match answer.map_err(|code| self.not_in_transaction(code)).and_then(|()| self.accept_answer(guarded)) {
+            Ok(()) => waiting.into_iter().for_each(|queued| self.enqueue(queued)),
+            Err(error) => waiting.into_iter().for_each(|queued| queued.refuse(error.clone())),
+        }
+    }
+
+    /// Lets a transaction begin that its coordinator has confirmed, unless it has ended since the question.
+    fn accept_answer(&self, Guarded { producer, epoch, guard }: Guarded) -> Result<(), AppendError> {
+        // A log loses its guards when it is cut or a write fails. The producer can try again then.
+        if matches!(self.machine.borrow().leadership(), Leadership::Theirs(_)) {
+            return Err(self.led_elsewhere());
+        }
+        if self.state.get() != State::Serving {
+            return Err(self.unavailable());
+        }
+        let mut machine = self.machine.borrow_mut();
+        machine.producers().check_guard(producer, epoch, guard).map_err(|code| self.not_in_transaction(code))?;
+        machine.verify(producer, epoch);
+        Ok(())
+    }
+
+    fn not_in_transaction(&self, code: ErrorCode) -> AppendError {
+        AppendError::new(code, format!("{} does not take part in the transaction: {code}", self.name))
+    }
+}
