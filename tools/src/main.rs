@@ -3,42 +3,10 @@
 //! Each subcommand is a file of its own. They share the driver of `corelane_perf`, which moves the
 //! bytes of the client in `corelane_client`, and [`failure`], which words what went wrong.
 
-mod acls;
-mod admin;
-mod arguments;
-mod broker_settings;
-mod certificates;
-mod check;
-mod client_properties;
-mod cluster;
-mod cluster_move;
-mod cluster_status;
-mod configs;
-mod console_format;
-mod consume;
-mod deserializer;
-mod failure;
-mod format;
-mod format_directories;
-mod groups;
-mod internal_records;
+mod commands;
 mod kafka_tools;
-mod log;
-mod log_dump;
-mod name_pattern;
-mod offsets;
-mod output;
-mod perf;
-mod produce;
-mod quotas;
-mod reassignment;
 mod records;
-mod start;
-mod time;
-mod topics;
-mod transactions;
-mod users;
-mod web;
+mod support;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -46,8 +14,13 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
 
-use crate::failure::Failure;
+use crate::commands::{
+    acls, certificates, check, cluster, configs, consume, delete_records, format, groups, log_dump, offsets, perf,
+    produce, quotas, start, topics, transactions, users, web,
+};
 use crate::kafka_tools::ServerStart;
+use crate::support::failure::Failure;
+use crate::support::{logging, output};
 
 /// A Kafka-compatible event broker, and the tools to work with one.
 #[derive(Debug, Parser)]
@@ -62,7 +35,7 @@ enum Command {
     /// Start a broker.
     Start(start::Start),
     /// Prepare the data directories of a broker of a cluster.
-    Format(format_directories::Format),
+    Format(format::Format),
     /// List, create, describe, change and delete topics.
     Topics(topics::Topics),
     /// Send lines of the standard input as records.
@@ -88,7 +61,7 @@ enum Command {
     /// Print where partitions begin and end, and where a time is in them.
     Offsets(offsets::Offsets),
     /// Delete the records before an offset.
-    Records(records::Records),
+    Records(delete_records::Records),
     /// Print what the cluster is: brokers, versions, features, quorum, log directories.
     Cluster(cluster::Cluster),
     /// Serve the web console for a cluster of Corelane or Apache Kafka.
@@ -119,7 +92,7 @@ enum Command {
 
 fn main() -> ExitCode {
     corelane_admin::install_panic_hook();
-    let levels = log::start();
+    let levels = logging::start();
     let line = match ServerStart::of(std::env::args_os().collect()) {
         ServerStart::Background(outcome) => return exit_code(outcome, "kafka-server-start"),
         ServerStart::Foreground(line) => line,

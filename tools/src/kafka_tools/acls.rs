@@ -6,10 +6,10 @@ use std::io::BufRead;
 use clap::{ArgGroup, Parser};
 
 use super::Bootstrap;
-use crate::acls::{Entry, Resource, Resources, Rights, Wanted, add, list, list_of, print, remove, to_add};
-use crate::admin::Admin;
-use crate::failure::Failure;
-use crate::output::line;
+use crate::commands::acls::{Entry, Resource, Resources, Rights, Wanted, add, list, list_of, print, remove, to_add};
+use crate::support::admin::Admin;
+use crate::support::failure::Failure;
+use crate::support::output::line;
 
 /// List, add and remove ACLs.
 #[derive(Debug, Parser)]

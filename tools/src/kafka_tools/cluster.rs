@@ -3,8 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use super::Bootstrap;
-use crate::cluster;
-use crate::failure::Failure;
+use crate::commands::cluster;
+use crate::support::failure::Failure;
 
 /// Print what a cluster is, or unregister a broker.
 #[derive(Debug, Parser)]

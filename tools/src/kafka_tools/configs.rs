@@ -4,9 +4,9 @@ use clap::{ArgGroup, Parser};
 use corelane_client::ErrorCode;
 
 use super::Bootstrap;
-use crate::configs::{Changes, EntityArguments, alter, describe};
-use crate::failure::Failure;
-use crate::output::line;
+use crate::commands::configs::{Changes, EntityArguments, alter, describe};
+use crate::support::failure::Failure;
+use crate::support::output::line;
 
 /// Describe and change what topics, brokers and groups are set to.
 #[derive(Debug, Parser)]

@@ -6,13 +6,13 @@ use clap::{ArgGroup, Parser};
 use corelane_client::{ConsumerOptions, IsolationLevel, MemberOptions, StartOffset};
 
 use super::Bootstrap;
-use crate::arguments::{parse_pair, read_properties};
-use crate::client_properties::Properties;
-use crate::console_format::ConsoleFormat;
-use crate::consume::{Consume, Isolation, parse_offset};
-use crate::failure::Failure;
-use crate::format::Format;
-use crate::output::note;
+use crate::commands::consume::{Consume, Isolation, parse_offset};
+use crate::records::console_format::ConsoleFormat;
+use crate::records::print::Format;
+use crate::support::arguments::{parse_pair, read_properties};
+use crate::support::client_properties::Properties;
+use crate::support::failure::Failure;
+use crate::support::output::note;
 use corelane_perf::report::wall_clock;
 
 /// Print the records of topics.

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use crate::failure::Failure;
-use crate::log_dump::{DumpOptions, dump};
+use crate::commands::log_dump::{DumpOptions, dump};
+use crate::support::failure::Failure;
 
 /// Explain segments, indexes and snapshots of a data directory.
 #[derive(Debug, Parser)]

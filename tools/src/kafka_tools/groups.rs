@@ -5,13 +5,13 @@ use corelane_client::ErrorCode;
 
 use super::Bootstrap;
 use super::telling::{exception, words};
-use crate::admin::Admin;
-use crate::failure::Failure;
-use crate::groups::{
+use crate::commands::groups::{
     Listing, ResetOptions, View, Whose, delete_groups, delete_offsets, describe, group_names, list, list_all,
     parse_topics, reset, validate_regex,
 };
-use crate::output::{line, note, table};
+use crate::support::admin::Admin;
+use crate::support::failure::Failure;
+use crate::support::output::{line, note, table};
 
 /// List, describe, move and delete consumer groups.
 #[derive(Debug, Parser)]

@@ -27,10 +27,10 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, Parser};
 use corelane_client::Address;
 
-use crate::admin::Admin;
-use crate::arguments::ClusterArguments;
-use crate::client_properties::Properties;
-use crate::failure::Failure;
+use crate::support::admin::Admin;
+use crate::support::arguments::ClusterArguments;
+use crate::support::client_properties::Properties;
+use crate::support::failure::Failure;
 pub(crate) use server::ServerStart;
 use telling::Telling;
 
@@ -121,7 +121,7 @@ pub(crate) fn run(mut line: Vec<OsString>) -> Option<ExitCode> {
             return None;
         }
         let names: Vec<&str> = TOOLS.iter().map(|(tool, _)| *tool).collect();
-        crate::output::note(format!("corelane: it cannot stand in for {name}, only for {}", names.join(", ")));
+        crate::support::output::note(format!("corelane: it cannot stand in for {name}, only for {}", names.join(", ")));
         return Some(ExitCode::FAILURE);
     };
     if line.iter().any(|argument| argument == "--version") {
@@ -149,7 +149,7 @@ pub(crate) fn run(mut line: Vec<OsString>) -> Option<ExitCode> {
             ExitCode::from(u8::from(error.use_stderr()))
         }
         Err(help) => {
-            crate::output::note(help);
+            crate::support::output::note(help);
             ExitCode::FAILURE
         }
     })

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use clap::Parser;
 
 use super::Bootstrap;
-use crate::admin::TopicPartition;
-use crate::failure::Failure;
-use crate::name_pattern::NamePattern;
-use crate::offsets::Query;
-use crate::records;
+use crate::commands::delete_records;
+use crate::commands::offsets::Query;
+use crate::support::admin::TopicPartition;
+use crate::support::failure::Failure;
+use crate::support::name_pattern::NamePattern;
 
 /// Print where partitions begin and end, and where a time is in them.
 #[derive(Debug, Parser)]
@@ -88,8 +88,8 @@ pub(super) struct DeleteRecords {
 impl DeleteRecords {
     /// Deletes them.
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let wanted = records::parse_file(&self.offset_json_file)?;
-        records::report(&records::delete(&mut self.bootstrap.admin()?, &wanted)?)
+        let wanted = delete_records::parse_file(&self.offset_json_file)?;
+        delete_records::report(&delete_records::delete(&mut self.bootstrap.admin()?, &wanted)?)
     }
 }
 

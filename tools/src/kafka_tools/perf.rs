@@ -5,8 +5,8 @@ use std::ffi::OsString;
 
 use clap::Parser;
 
-use crate::failure::Failure;
-use crate::perf::{ConsumerArguments, EndToEndArguments, ProducerArguments};
+use crate::commands::perf::{ConsumerArguments, EndToEndArguments, ProducerArguments};
+use crate::support::failure::Failure;
 
 /// Send records and tell throughput and latency.
 #[derive(Debug, Parser)]

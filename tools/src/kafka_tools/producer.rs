@@ -7,10 +7,10 @@ use corelane_client::{Acks, ProducerOptions};
 use corelane_core::record::Codec;
 
 use super::Bootstrap;
-use crate::arguments::{parse_pair, read_properties};
-use crate::failure::Failure;
-use crate::output::note;
-use crate::produce::{CodecName, HeaderSyntax, LineSyntax, Produce, Split, parse_acks};
+use crate::commands::produce::{CodecName, HeaderSyntax, LineSyntax, Produce, Split, parse_acks};
+use crate::support::arguments::{parse_pair, read_properties};
+use crate::support::failure::Failure;
+use crate::support::output::note;
 
 /// Send lines of the standard input as records.
 #[derive(Debug, Parser)]

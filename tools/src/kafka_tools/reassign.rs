@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Bootstrap;
 use super::telling::{exception, words};
-use crate::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic, numbers};
-use crate::arguments::read_text;
-use crate::failure::Failure;
-use crate::output::line;
-use crate::reassignment::throttle::{self, Move};
-use crate::reassignment::{self, moving, stored};
+use crate::commands::reassignment::throttle::{self, Move};
+use crate::commands::reassignment::{self, moving, stored};
+use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic, numbers};
+use crate::support::arguments::read_text;
+use crate::support::failure::Failure;
+use crate::support::output::line;
 
 /// Move partitions to other brokers.
 #[derive(Debug, Parser)]

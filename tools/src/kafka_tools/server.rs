@@ -10,9 +10,9 @@ use std::process::{Command, Stdio};
 use clap::Parser;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::arguments::read_properties;
-use crate::failure::Failure;
-use crate::output::{line, note};
+use crate::support::arguments::read_properties;
+use crate::support::failure::Failure;
+use crate::support::output::{line, note};
 
 /// Name under which a broker is started, by which it is found again.
 const START: &str = "kafka-server-start";

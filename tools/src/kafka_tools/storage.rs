@@ -10,10 +10,10 @@ use clap::{Args, Parser, Subcommand};
 use corelane_core::config::BrokerConfig;
 use corelane_core::log::MetaProperties;
 
-use crate::arguments::read_settings;
-use crate::failure::Failure;
-use crate::format_directories::{self, Directories, check_cluster_id, identity, random_id};
-use crate::output::{line, note};
+use crate::commands::format::{self, Directories, check_cluster_id, identity, random_id};
+use crate::support::arguments::read_settings;
+use crate::support::failure::Failure;
+use crate::support::output::{line, note};
 
 /// What Kafka calls the metadata that its release writes; scripts print it, nothing depends on it.
 const METADATA_VERSION: &str = "4.3-IV0";
@@ -92,7 +92,7 @@ fn read_config(path: &Path) -> Result<BrokerConfig, Failure> {
 
 fn info(config: &BrokerConfig) -> Result<(), Failure> {
     let (mut found, mut problems, mut first): (Vec<String>, Vec<String>, Option<MetaProperties>) = Default::default();
-    for directory in format_directories::all(config) {
+    for directory in format::all(config) {
         let name = directory.display().to_string();
         match fs::metadata(&directory) {
             Err(_) => problems.push(format!("{name} does not exist")),

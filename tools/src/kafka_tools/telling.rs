@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use corelane_client::ErrorCode;
 
-use crate::failure::Failure;
-use crate::output::{self, note};
+use crate::support::failure::Failure;
+use crate::support::output::{self, note};
 
 /// How one tool tells a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

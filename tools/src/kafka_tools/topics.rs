@@ -10,12 +10,12 @@ use corelane_core::protocol::messages::create_topics_request::{
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
 
 use super::Bootstrap;
-use crate::admin::Admin;
-use crate::arguments::parse_pair;
-use crate::failure::Failure;
-use crate::name_pattern::NamePattern;
-use crate::output::line;
-use crate::topics::{self, Filter};
+use crate::commands::topics::{self, Filter};
+use crate::support::admin::Admin;
+use crate::support::arguments::parse_pair;
+use crate::support::failure::Failure;
+use crate::support::name_pattern::NamePattern;
+use crate::support::output::line;
 
 /// Create, list, describe, change and delete topics.
 #[derive(Debug, Parser)]

@@ -1,0 +1,258 @@
+//! `corelane acls`: who may do what.
+
+mod selection;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::{Args, Subcommand};
+use corelane_client::{Destination, ErrorCode};
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::create_acls_request::AclCreation;
+use corelane_core::protocol::messages::delete_acls_request::DeleteAclsFilter;
+use corelane_core::protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
+use corelane_core::security::acl::{Operation, PatternType, Permission, ResourceType};
+use serde::Serialize;
+
+pub(crate) use self::selection::{Entry, Resource, Resources, Rights, Wanted};
+use crate::support::admin::Admin;
+use crate::support::arguments::ClusterArguments;
+use crate::support::failure::Failure;
+use crate::support::output::{OutputArguments, line, print_json};
+
+/// Arguments of `corelane acls`.
+#[derive(Args, Debug)]
+pub(crate) struct Acls {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Print ACLs: all of them, or those of the resources that are named.
+    List {
+        #[command(flatten)]
+        cluster: ClusterArguments,
+        #[command(flatten)]
+        output: OutputArguments,
+        #[command(flatten)]
+        resources: Resources,
+        /// Only those for this principal, such as User:alice; may be given several times.
+        #[arg(long, value_name = "PRINCIPAL")]
+        principal: Vec<String>,
+    },
+    /// Allow or deny something.
+    Add {
+        #[command(flatten)]
+        cluster: ClusterArguments,
+        #[command(flatten)]
+        resources: Resources,
+        #[command(flatten)]
+        rights: Rights,
+    },
+    /// Take ACLs back, and print them.
+    Remove {
+        #[command(flatten)]
+        cluster: ClusterArguments,
+        #[command(flatten)]
+        resources: Resources,
+        #[command(flatten)]
+        rights: Rights,
+        /// Remove all ACLs of the resources, whoever they are for.
+        #[arg(long, conflicts_with_all = ["allow_principal", "deny_principal", "producer", "consumer"])]
+        all: bool,
+    },
+}
+
+impl Acls {
+    /// Does what is asked.
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        match &self.action {
+            Action::List { cluster, output, resources, principal } => {
+                let mut acls = list(&mut cluster.admin()?, resources)?;
+                if !principal.is_empty() {
+                    acls.values_mut().for_each(|entries| entries.retain(|entry| principal.contains(&entry.principal)));
+                    acls.retain(|_, entries| !entries.is_empty());
+                }
+                if output.json { print_json(rows(&acls)) } else { print("Current ACLs", &acls) }
+            }
+            Action::Add { cluster, resources, rights } => {
+                let wanted = to_add(resources, rights)?;
+                add(&mut cluster.admin()?, &wanted)?;
+                print("Added ACLs", &wanted)
+            }
+            Action::Remove { cluster, resources, rights, all } => {
+                if !all && !rights.has_principals() {
+                    return Err(Failure::of_usage("say whose ACLs: --allow-principal or --deny-principal, or --all"));
+                }
+                let wanted = rights.on(resources)?;
+                let removed = remove(&mut cluster.admin()?, &wanted)?;
+                if removed.is_empty() {
+                    return Err(
+                        Failure::new("there is no such ACL").remedy("`corelane acls list` prints those there are.")
+                    );
+                }
+                print("Removed ACLs", &removed)
+            }
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Row {
+    resource_type: String,
+    resource_name: String,
+    pattern_type: String,
+    principal: String,
+    host: String,
+    operation: String,
+    permission: String,
+}
+
+fn rows(acls: &Wanted) -> Vec<Row> {
+    let row = |resource: &Resource, entry: &Entry| Row {
+        resource_type: resource.kind.to_string(),
+        resource_name: resource.name.clone(),
+        pattern_type: resource.pattern.to_string(),
+        principal: entry.principal.clone(),
+        host: entry.host.clone(),
+        operation: entry.operation.to_string(),
+        permission: entry.permission.to_string(),
+    };
+    acls.iter().flat_map(|(resource, entries)| entries.iter().map(move |entry| row(resource, entry))).collect()
+}
+
+/// Prints ACLs in the layout of kafka-acls.sh.
+pub(crate) fn print(what: &str, acls: &Wanted) -> Result<(), Failure> {
+    acls.iter().try_for_each(|(resource, entries)| {
+        line(format!("{what} for resource `{resource}`:"))?;
+        entries.iter().try_for_each(|entry| line(format!("\t{entry}")))?;
+        line("")
+    })
+}
+
+/// What can be stored: each resource with those who may do something with it, or may not.
+pub(crate) fn to_add(resources: &Resources, rights: &Rights) -> Result<Wanted, Failure> {
+    if !resources.are_storable() {
+        return Err(Failure::of_usage("--resource-pattern-type: an ACL is literal or prefixed"));
+    }
+    if !rights.has_principals() {
+        return Err(Failure::of_usage("say for whom: --allow-principal or --deny-principal"));
+    }
+    rights.on(resources)
+}
+
+fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Failure {
+    let said = message.map_or("", |message| &**message);
+    let text = if said.is_empty() { code.message() } else { said };
+    let failure = Failure::new(format!("{text} ({})", code.name())).refused(code, said);
+    match code {
+        ErrorCode::SECURITY_DISABLED => failure.remedy(
+            "The broker asks nobody for rights. Set authorizer.class.name=org.apache.kafka.metadata.authorizer.\
+             StandardAuthorizer in its file, and super.users for yourself.",
+        ),
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => {
+            failure.remedy("This takes the right Alter on the cluster, or Describe to list, or a super user.")
+        }
+        _ => failure,
+    }
+}
+
+/// The ACLs of these resources; all if none is named.
+pub(crate) fn list(admin: &mut Admin, resources: &Resources) -> Result<Wanted, Failure> {
+    let all = resources.all();
+    if all.is_empty() {
+        return list_of(admin, None);
+    }
+    let mut found = Wanted::new();
+    for resource in &all {
+        for (resource, entries) in list_of(admin, Some(resource))? {
+            found.entry(resource).or_default().extend(entries);
+        }
+    }
+    Ok(found)
+}
+
+/// The ACLs of one resource, or all.
+pub(crate) fn list_of(admin: &mut Admin, resource: Option<&Resource>) -> Result<Wanted, Failure> {
+    let request = DescribeAclsRequest {
+        resource_type_filter: resource.map_or(ResourceType::ANY, |each| each.kind).0,
+        pattern_type_filter: resource.map_or(PatternType::ANY, |each| each.pattern).0,
+        resource_name_filter: resource.map(|each| KafkaString::copied(&each.name)),
+        principal_filter: None,
+        host_filter: None,
+        operation: Operation::ANY.0,
+        permission_type: Permission::ANY.0,
+    };
+    let response = admin.call(Destination::Any, request)?;
+    if !response.error_code.is_none() {
+        return Err(refused(response.error_code, response.error_message.as_ref()));
+    }
+    let mut found = Wanted::new();
+    for resource in response.resources {
+        let entries = resource.acls.iter().map(|acl| Entry {
+            principal: acl.principal.to_string(),
+            host: acl.host.to_string(),
+            operation: Operation(acl.operation),
+            permission: Permission(acl.permission_type),
+        });
+        let pattern = PatternType(resource.pattern_type);
+        let name = resource.resource_name.to_string();
+        found
+            .entry(Resource { kind: ResourceType(resource.resource_type), name, pattern })
+            .or_default()
+            .extend(entries);
+    }
+    Ok(found)
+}
+
+/// Adds ACLs; what is there already stays.
+pub(crate) fn add(admin: &mut Admin, wanted: &Wanted) -> Result<(), Failure> {
+    let creation = |resource: &Resource, entry: &Entry| AclCreation {
+        resource_type: resource.kind.0,
+        resource_name: KafkaString::copied(&resource.name),
+        resource_pattern_type: resource.pattern.0,
+        principal: KafkaString::copied(&entry.principal),
+        host: KafkaString::copied(&entry.host),
+        operation: entry.operation.0,
+        permission_type: entry.permission.0,
+    };
+    let creations = wanted.iter().flat_map(|(resource, all)| all.iter().map(move |entry| creation(resource, entry)));
+    let response = admin.call(Destination::Any, CreateAclsRequest { creations: creations.collect() })?;
+    let failed = response.results.iter().find(|result| !result.error_code.is_none());
+    failed.map_or(Ok(()), |result| Err(refused(result.error_code, result.error_message.as_ref())))
+}
+
+/// Removes ACLs, and gives those that were there. A resource without entries means all of its ACLs.
+pub(crate) fn remove(admin: &mut Admin, wanted: &Wanted) -> Result<Wanted, Failure> {
+    let filter = |resource: &Resource, entry: Option<&Entry>| DeleteAclsFilter {
+        resource_type_filter: resource.kind.0,
+        resource_name_filter: Some(KafkaString::copied(&resource.name)),
+        pattern_type_filter: resource.pattern.0,
+        principal_filter: entry.map(|entry| KafkaString::copied(&entry.principal)),
+        host_filter: entry.map(|entry| KafkaString::copied(&entry.host)),
+        operation: entry.map_or(Operation::ANY, |entry| entry.operation).0,
+        permission_type: entry.map_or(Permission::ANY, |entry| entry.permission).0,
+    };
+    let filters = wanted.iter().flat_map(|(resource, entries)| match entries.is_empty() {
+        true => vec![filter(resource, None)],
+        false => entries.iter().map(|entry| filter(resource, Some(entry))).collect(),
+    });
+    let response = admin.call(Destination::Any, DeleteAclsRequest { filters: filters.collect() })?;
+    let mut removed: BTreeMap<Resource, BTreeSet<Entry>> = BTreeMap::new();
+    for result in response.filter_results {
+        if !result.error_code.is_none() {
+            return Err(refused(result.error_code, result.error_message.as_ref()));
+        }
+        for acl in result.matching_acls {
+            if !acl.error_code.is_none() {
+                return Err(refused(acl.error_code, acl.error_message.as_ref()));
+            }
+            let (kind, pattern) = (ResourceType(acl.resource_type), PatternType(acl.pattern_type));
+            let (operation, permission) = (Operation(acl.operation), Permission(acl.permission_type));
+            let entry =
+                Entry { principal: acl.principal.to_string(), host: acl.host.to_string(), operation, permission };
+            removed.entry(Resource { kind, name: acl.resource_name.to_string(), pattern }).or_default().insert(entry);
+        }
+    }
+    Ok(removed)
+}

@@ -1,0 +1,327 @@
+//! `corelane certificates`: a certificate authority for development, and what a broker and its clients need of it.
+
+mod settings;
+
+use std::fs::OpenOptions;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use clap::Args;
+use corelane_core::base::Uuid;
+use corelane_core::security::certificates::subject_name;
+use corelane_core::security::stores::{PrivateKey, StoreRandom, read_key_store, write_key_store, write_trust_store};
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use jiff::{Timestamp, ToSpan};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, date_time_ymd,
+};
+
+use super::format::random_bits;
+use crate::support::failure::Failure;
+use crate::support::output::line;
+
+/// Of the authority. It signs for as long as anybody develops with it.
+const AUTHORITY_DAYS: u32 = 3_650;
+const AUTHORITY_NAME: &str = "Corelane development CA";
+/// Keys are for their owner alone.
+const SECRET: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
+
+/// Arguments of `corelane certificates`.
+#[derive(Args, Debug)]
+pub(crate) struct Certificates {
+    /// Where the files go. A directory that has an authority already gets more certificates by it.
+    directory: PathBuf,
+    /// A name or address by which clients reach the broker; may be given several times. The first one is advertised
+    /// [default: localhost, unless there is a broker's certificate already].
+    #[arg(long, value_name = "HOST", value_parser = parse_host)]
+    host: Vec<String>,
+    /// A client with a certificate, for which the broker knows it as User:NAME; may be given several times.
+    #[arg(long, value_name = "NAME", value_parser = parse_client)]
+    client: Vec<String>,
+    /// Days for which certificates are valid.
+    #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+}
+
+fn parse_host(text: &str) -> Result<String, String> {
+    let is_address = text.parse::<std::net::IpAddr>().is_ok();
+    let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '*');
+    match !text.is_empty() && (is_address || text.chars().all(is_name)) {
+        true => Ok(text.to_owned()),
+        false => Err("write a name or an address without a port, such as broker1.example.org or 10.0.0.7".to_owned()),
+    }
+}
+
+fn parse_client(text: &str) -> Result<String, String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '@');
+    match text {
+        "ca" | "broker" | "client" => Err("files of this name are for something else".to_owned()),
+        _ if text.is_empty() || text.starts_with(['.', '-']) || !text.chars().all(is_plain) => {
+            Err("use letters, digits and . _ - @; files get this name too".to_owned())
+        }
+        _ => Ok(text.to_owned()),
+    }
+}
+
+/// A file that is written.
+struct NewFile {
+    name: String,
+    contents: Vec<u8>,
+    mode: u32,
+}
+
+impl NewFile {
+    fn new(name: impl Into<String>, contents: impl Into<Vec<u8>>, mode: u32) -> Self {
+        Self { name: name.into(), contents: contents.into(), mode }
+    }
+}
+
+/// The key of an authority, and its certificate.
+struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    certificate: Vec<u8>,
+}
+
+/// A key and its certificate, in DER.
+struct Identity {
+    key: Vec<u8>,
+    certificate: Vec<u8>,
+}
+
+impl Certificates {
+    /// Makes the files, or none if one of them is there.
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        let directory = std::path::absolute(&self.directory)?;
+        std::fs::create_dir_all(&directory).map_err(|error| of_path(&directory, &error))?;
+        let mut files = Vec::new();
+        let authority = match Authority::read(&directory)? {
+            Some(authority) => authority,
+            None => Authority::create(&mut files)?,
+        };
+
+        let is_new = !files.is_empty();
+        let hosts = if is_new && self.host.is_empty() { vec!["localhost".to_owned()] } else { self.host.clone() };
+        if let Some(advertised) = hosts.first() {
+            let broker = authority.issue("broker", &hosts, self.days)?;
+            files.push(NewFile::new("broker.pem", authority.key_store_pem(&broker), SECRET));
+            // Somebody who renews the certificate keeps the settings.
+            if !directory.join("broker.properties").exists() {
+                files.push(NewFile::new("broker.properties", settings::of_broker(&directory, advertised), PUBLIC));
+            }
+        }
+        if is_new {
+            files.push(NewFile::new("client.properties", settings::of_java_client(&directory, None), PUBLIC));
+            files.push(NewFile::new("client.conf", settings::of_librdkafka(&directory, None), PUBLIC));
+        }
+        for name in &self.client {
+            let client = authority.issue(name, &[], self.days)?;
+            let password = Uuid::from_random(random_bits()?).to_string();
+            let chain: [&[u8]; 2] = [&client.certificate, &authority.certificate];
+            let store = write_key_store(name, &client.key, &chain, &password, &store_random()?);
+            files.push(NewFile::new(format!("{name}.pem"), authority.key_store_pem(&client), SECRET));
+            files.push(NewFile::new(format!("{name}.p12"), store, SECRET));
+            let java = settings::of_java_client(&directory, Some((name, &password)));
+            files.push(NewFile::new(format!("{name}.properties"), java, SECRET));
+            files.push(NewFile::new(format!("{name}.conf"), settings::of_librdkafka(&directory, Some(name)), PUBLIC));
+        }
+        if files.is_empty() {
+            return Err(Failure::new(format!("{} has an authority already", directory.display()))
+                .remedy("Say what it signs: --client NAME, or --host HOST for a broker."));
+        }
+        write_all(&directory, &files)?;
+        self.tell(&directory, &files, hosts.first())
+    }
+
+    fn tell(&self, directory: &Path, files: &[NewFile], host: Option<&String>) -> Result<(), Failure> {
+        let names: Vec<&str> = files.iter().map(|file| file.name.as_str()).collect();
+        line(format!("Created in {}: {}", directory.display(), names.join(", ")))?;
+        let client = self.client.first().map_or("client", String::as_str);
+        let path = |name: &str| self.directory.join(name).display().to_string();
+        let address = format!("{}:{}", host.map_or("HOST", String::as_str), settings::PORT);
+        line("")?;
+        if host.is_some() {
+            line(format!("  corelane start --config {}", path("broker.properties")))?;
+        }
+        let properties = path(&format!("{client}.properties"));
+        line(format!("  corelane topics list --bootstrap-server {address} --command-config {properties}"))?;
+        line(format!("  kcat -b {address} -F {} -L", path(&format!("{client}.conf"))))
+    }
+}
+
+fn of_path(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::new(format!("{}: {error}", path.display()))
+}
+
+/// Writes new files. Nothing is written if one of them is there already.
+fn write_all(directory: &Path, files: &[NewFile]) -> Result<(), Failure> {
+    let there: Vec<&str> =
+        files.iter().map(|file| file.name.as_str()).filter(|name| directory.join(name).exists()).collect();
+    if !there.is_empty() {
+        let names = there.join(", ");
+        return Err(Failure::new(format!("{} has these files already: {names}", directory.display()))
+            .remedy("Remove them if they are to be made anew, or name another directory."));
+    }
+    for NewFile { name, contents, mode } in files {
+        let path = directory.join(name);
+        let created = OpenOptions::new().write(true).create_new(true).mode(*mode).open(&path);
+        created.and_then(|mut file| file.write_all(contents)).map_err(|error| of_path(&path, &error))?;
+    }
+    Ok(())
+}
+
+fn store_random() -> Result<StoreRandom, Failure> {
+    let mut random = [0; size_of::<StoreRandom>()];
+    for part in random.chunks_mut(16) {
+        part.copy_from_slice(&random_bits()?.to_be_bytes());
+    }
+    Ok(random)
+}
+
+impl Authority {
+    /// Makes a new one, and adds its files.
+    fn create(files: &mut Vec<NewFile>) -> Result<Self, Failure> {
+        let key = KeyPair::generate().map_err(unsigned)?;
+        let params = Self::params()?;
+        let certificate = params.self_signed(&key).map_err(unsigned)?.der().to_vec();
+        let store = write_trust_store("ca", &certificate, settings::TRUST_STORE_PASSWORD, &store_random()?);
+        files.push(NewFile::new("ca.pem", pem("CERTIFICATE", &certificate), PUBLIC));
+        files.push(NewFile::new("ca.key", pem("PRIVATE KEY", key.serialized_der()), SECRET));
+        files.push(NewFile::new("ca.p12", store, PUBLIC));
+        Ok(Self { issuer: Issuer::new(params, key), certificate })
+    }
+
+    /// The one that this command has made in a directory.
+    fn read(directory: &Path) -> Result<Option<Self>, Failure> {
+        let (key, certificate) = (directory.join("ca.key"), directory.join("ca.pem"));
+        if !key.exists() && !certificate.exists() {
+            return Ok(None);
+        }
+        let read = |path: &Path| std::fs::read(path).map_err(|error| of_path(path, &error));
+        let store = [read(&key)?, read(&certificate)?].concat();
+        let foreign = || {
+            Failure::new(format!("{}: no authority that this command has made", certificate.display()))
+                .remedy("Name another directory, or sign certificates with the tool that made this one.")
+        };
+        let entry = read_key_store(&store, None, None)
+            .map_err(|why| Failure::new(format!("{} and ca.pem: {why}", key.display())))?;
+        let certificate = entry.chain.into_iter().next().ok_or_else(foreign)?;
+        let PrivateKey::Pkcs8(der) = entry.key else { return Err(foreign()) };
+        if subject_name(&certificate).is_none_or(|name| name != format!("CN={AUTHORITY_NAME}")) {
+            return Err(foreign());
+        }
+        let key = KeyPair::try_from(der).map_err(|_| foreign())?;
+        Ok(Some(Self { issuer: Issuer::new(Self::params()?, key), certificate }))
+    }
+
+    fn params() -> Result<CertificateParams, Failure> {
+        let mut params = params(AUTHORITY_NAME, &[], AUTHORITY_DAYS)?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        Ok(params)
+    }
+
+    /// Signs a certificate for a broker that is reached by these hosts, or for a client, which has none.
+    fn issue(&self, name: &str, hosts: &[String], days: u32) -> Result<Identity, Failure> {
+        let mut params = params(name, hosts, days)?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        if !hosts.is_empty() {
+            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+        }
+        let key = KeyPair::generate().map_err(unsigned)?;
+        let certificate = params.signed_by(&key, &self.issuer).map_err(unsigned)?.der().to_vec();
+        Ok(Identity { key: key.serialized_der().to_vec(), certificate })
+    }
+
+    /// Key, certificate and authority in one file, which Kafka, librdkafka and Corelane take as a key store.
+    fn key_store_pem(&self, identity: &Identity) -> String {
+        let certificates = [&identity.certificate, &self.certificate].map(|each| pem("CERTIFICATE", each)).concat();
+        pem("PRIVATE KEY", &identity.key) + &certificates
+    }
+}
+
+/// Some clients look up `localhost`, and then check the address.
+fn with_loopback(hosts: &[String]) -> Vec<String> {
+    let mut all = hosts.to_vec();
+    if hosts.iter().any(|host| host == "localhost") {
+        all.extend(["127.0.0.1".to_owned(), "::1".to_owned()]);
+    }
+    all.sort();
+    all.dedup();
+    all
+}
+
+fn params(name: &str, hosts: &[String], days: u32) -> Result<CertificateParams, Failure> {
+    let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
+    let moment = |date: Date| date_time_ymd(date.year().into(), date.month().unsigned_abs(), date.day().unsigned_abs());
+    let of_date = |error: jiff::Error| Failure::new(format!("--days: {error}"));
+    let mut params = CertificateParams::new(with_loopback(hosts)).map_err(unsigned)?;
+    // Clocks differ.
+    params.not_before = moment(today.yesterday().map_err(of_date)?);
+    params.not_after = moment(today.checked_add(i64::from(days).days()).map_err(of_date)?);
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    Ok(params)
+}
+
+fn unsigned(error: rcgen::Error) -> Failure {
+    Failure::new(format!("a certificate could not be made: {error}"))
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    let text = BASE64.encode(der);
+    let lines: Vec<&str> = text.as_bytes().chunks(64).filter_map(|line| std::str::from_utf8(line).ok()).collect();
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn certificates(directory: &Path, host: &[&str], client: &[&str]) -> Certificates {
+        let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
+        Certificates { directory: directory.to_owned(), host: texts(host), client: texts(client), days: 10 }
+    }
+
+    #[test]
+    fn what_is_there_stays() {
+        let directory = tempfile::tempdir().unwrap();
+        certificates(directory.path(), &[], &["ann"]).run().unwrap();
+        let read = |name: &str| std::fs::read(directory.path().join(name)).unwrap();
+        let (authority, ann) = (read("ca.pem"), read("ann.pem"));
+        let refused = certificates(directory.path(), &[], &["bob", "ann"]).run().unwrap_err().to_string();
+        assert!(refused.contains("ann.pem") && !refused.contains("bob.pem"), "{refused}");
+        assert!(!directory.path().join("bob.pem").exists());
+        certificates(directory.path(), &[], &["bob"]).run().unwrap();
+        assert!((read("ca.pem"), read("ann.pem")) == (authority.clone(), ann));
+        assert!(read_key_store(&read("bob.pem"), None, None).unwrap().chain.len() == 2);
+
+        let foreign = rcgen::generate_simple_self_signed(["x".to_owned()]).unwrap();
+        std::fs::write(directory.path().join("ca.pem"), pem("CERTIFICATE", foreign.cert.der())).unwrap();
+        std::fs::write(directory.path().join("ca.key"), pem("PRIVATE KEY", foreign.signing_key.serialized_der()))
+            .unwrap();
+        let refused = certificates(directory.path(), &[], &["eve"]).run().unwrap_err().to_string();
+        assert!(refused.contains("no authority that this command has made"), "{refused}");
+    }
+
+    #[test]
+    fn names_and_hosts_that_cannot_be_are_refused() {
+        for host in ["", "broker:9092", "http://broker", "a b"] {
+            assert!(parse_host(host).is_err(), "{host}");
+        }
+        for host in ["localhost", "::1", "*.example.org"] {
+            assert!(parse_host(host).is_ok(), "{host}");
+        }
+        for client in ["", "ca", "broker", "../x", ".x", "a,b"] {
+            assert!(parse_client(client).is_err(), "{client}");
+        }
+    }
+}

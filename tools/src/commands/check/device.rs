@@ -1,0 +1,130 @@
+//! Measures a data directory with a temporary file without a name, of which nothing is left whatever ends the process.
+
+use std::fs::File;
+use std::io::{self, IoSliceMut, Write};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rustix::io::{Errno, ReadWriteFlags, preadv2};
+
+use super::finding::{Finding, SyncTimes};
+use super::mounts::Mount;
+
+/// Small writes that are measured, each with its own sync.
+const SYNCS_MAX: usize = 100;
+/// Time after which no further write is begun.
+const DURATION_MAX: Duration = Duration::from_secs(5);
+const WRITE_BYTES: usize = 4096;
+
+/// Median from which a device is slow. Solid-state disks take less, and disks that spin take about this long.
+const MEDIAN_US_MIN: u64 = 10_000;
+/// Time of a single write from which something else holds the device up.
+const WORST_US_MIN: u64 = 100_000;
+
+/// Measured properties of a data directory's file system.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Measured {
+    pub(super) syncs: SyncTimes,
+    /// Whether a read can be told to return at once if the page cache does not have the data.
+    pub(super) can_read_without_waiting: bool,
+}
+
+/// Writes small pieces to a temporary file, as a log grows, and waits for the device after each.
+pub(super) fn measure(directory: &Path) -> io::Result<Measured> {
+    let mut file = tempfile::tempfile_in(directory)?;
+    let begun = Instant::now();
+    let mut times_us = Vec::with_capacity(SYNCS_MAX);
+    while times_us.len() < SYNCS_MAX && (times_us.is_empty() || begun.elapsed() < DURATION_MAX) {
+        let started = Instant::now();
+        file.write_all(&[0x5a; WRITE_BYTES])?;
+        file.sync_data()?;
+        times_us.push(u64::try_from(started.elapsed().as_micros()).unwrap_or(u64::MAX));
+    }
+    times_us.sort_unstable();
+    let time_us = |index: usize| times_us.get(index).copied().unwrap_or_default();
+    let syncs = times_us.len();
+    Ok(Measured {
+        syncs: SyncTimes { syncs, median_us: time_us(syncs / 2), worst_us: time_us(syncs - 1) },
+        can_read_without_waiting: can_read_without_waiting(&file)?,
+    })
+}
+
+fn can_read_without_waiting(file: &File) -> io::Result<bool> {
+    let mut bytes = [0; WRITE_BYTES];
+    loop {
+        match preadv2(file, &mut [IoSliceMut::new(&mut bytes)], 0, ReadWriteFlags::NOWAIT) {
+            Ok(_) | Err(Errno::AGAIN) => return Ok(true),
+            Err(Errno::OPNOTSUPP) => return Ok(false),
+            Err(Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+}
+
+/// Whether the device takes long to make a write durable.
+pub(super) fn syncs(times: SyncTimes) -> Finding {
+    let ms = |us: u64| format!("{}.{:02} ms", us / 1000, us % 1000 / 10);
+    let SyncTimes { syncs, median_us, worst_us } = times;
+    let found = format!("median {}, worst {} ({syncs} writes of 4 KiB)", ms(median_us), ms(worst_us));
+    let why = "With flush.messages=1, a record is acknowledged after such a write. Other topics do not wait for it.";
+    let finding = if median_us >= MEDIAN_US_MIN {
+        Finding::costs(found, why, "set `log.dirs` to a directory on a faster disk")
+    } else if worst_us >= WORST_US_MIN {
+        let fix = "`pidstat -d 1` shows what else writes to the disk; set `log.dirs` to a disk that nothing else uses";
+        Finding::costs(found, why, fix)
+    } else {
+        Finding::fine(found)
+    };
+    Finding { measured: Some(times), ..finding }
+}
+
+/// Whether a shard can read from the page cache by itself.
+///
+/// Measured in four pairs of runs at 1,000 records/s: the median from producer to consumer was 0.2 ms with the data on ext4,
+/// and 0.3 to 1.2 ms on an overlay of the same ext4.
+pub(super) fn reads(can_read_without_waiting: bool, mount: Option<&Mount>) -> Finding {
+    if can_read_without_waiting {
+        return Finding::fine("from the page cache without a helper thread");
+    }
+    let fix = match mount.map(|mount| mount.kind.as_str()) {
+        Some("overlay") => {
+            "keep the data outside the container's image: `docker run --volume corelane:/the/data/directory`"
+        }
+        _ => "set `log.dirs` to a directory on ext4 or xfs",
+    };
+    Finding::costs(
+        "only by a helper thread",
+        "The file system cannot say whether a read would wait for a device, so each read passes through another thread.",
+        fix,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::check::finding::Verdict;
+
+    #[test]
+    fn measuring_leaves_no_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let measured = measure(directory.path()).unwrap();
+        assert!((1..=SYNCS_MAX).contains(&measured.syncs.syncs));
+        assert!(measured.syncs.median_us <= measured.syncs.worst_us);
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+        // The file has no name while it is written to either.
+        let _file = tempfile::tempfile_in(directory.path()).unwrap();
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
+        assert!(measure(&directory.path().join("nowhere")).is_err());
+    }
+
+    #[test]
+    fn a_device_is_slow_by_its_median_or_by_its_worst() {
+        let judged = |median_us, worst_us| syncs(SyncTimes { syncs: 100, median_us, worst_us });
+        assert_eq!(judged(9_999, 99_999).verdict, Verdict::Fine);
+        assert_eq!(judged(450, 99_990).found, "median 0.45 ms, worst 99.99 ms (100 writes of 4 KiB)");
+        let slow = judged(10_000, 200_000);
+        assert!(slow.verdict == Verdict::Costs && slow.fix.unwrap().contains("faster disk"));
+        let disturbed = judged(500, 100_000);
+        assert!(disturbed.verdict == Verdict::Costs && disturbed.fix.unwrap().contains("pidstat"));
+    }
+}

@@ -1,0 +1,298 @@
+//! `corelane cluster move` and `corelane cluster moves`: plan moves of replicas, carry them out and watch them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use serde::Serialize;
+
+use super::ask_registered;
+use crate::commands::reassignment::plan::{Layout, NoPlace, Step};
+use crate::commands::reassignment::throttle::{self, Move};
+use crate::commands::reassignment::{Refusal, StoredReplica, moving, racks, reassign, stored};
+use crate::support::admin::{Admin, TopicPartition, numbers};
+use crate::support::failure::Failure;
+use crate::support::output::{line, note, print_json, table};
+
+/// Between two looks at what is being moved.
+const LOOK: Duration = Duration::from_millis(500);
+/// Between two lines that say how far it is.
+const TELL: Duration = Duration::from_secs(5);
+
+/// What moves where.
+#[derive(Args, Debug)]
+pub(crate) struct MoveArguments {
+    /// Take every replica off these brokers. Without this, numbers of replicas are evened out.
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    from: Vec<i32>,
+    /// Brokers that get replicas; without this, all that are up.
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    to: Vec<i32>,
+    /// Only these topics.
+    #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
+    topic: Vec<String>,
+    /// Copy at most so many bytes a second, on each broker and in each direction.
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    throttle: Option<u64>,
+    /// Print the plan and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not wait until everything is moved.
+    #[arg(long)]
+    no_wait: bool,
+}
+
+/// What to do about moves in progress.
+#[derive(Args, Debug)]
+pub(crate) struct MovesArguments {
+    /// Wait until everything is moved, then take throttles away.
+    #[arg(long, conflicts_with = "cancel")]
+    wait: bool,
+    /// Leave everything that is being moved where it was.
+    #[arg(long)]
+    cancel: bool,
+}
+
+#[derive(Serialize)]
+struct StepRow<'a> {
+    topic: &'a str,
+    partition: i32,
+    from: i32,
+    to: i32,
+    bytes: u64,
+}
+
+#[derive(Serialize)]
+struct Moving {
+    topic: String,
+    partition: i32,
+    adding: Vec<i32>,
+    removing: Vec<i32>,
+    copied_bytes: u64,
+    bytes: u64,
+}
+
+/// Plans moves and carries them out.
+pub(crate) fn move_replicas(admin: &mut Admin, arguments: &MoveArguments, json: bool) -> Result<(), Failure> {
+    let (before, after, steps) = plan(admin, arguments)?;
+    let stored = stored(admin)?;
+    let size = |at: &TopicPartition| largest(&stored, at, before.replicas.get(at).map_or(&[], Vec::as_slice));
+    let rows: Vec<StepRow<'_>> = steps
+        .iter()
+        .map(|Step { partition: at, from, to }| StepRow {
+            topic: &at.topic,
+            partition: at.partition,
+            from: *from,
+            to: *to,
+            bytes: size(at),
+        })
+        .collect();
+    let bytes: u64 = rows.iter().map(|row| row.bytes).sum();
+    if json {
+        print_json(&rows)?;
+    } else if !rows.is_empty() {
+        let cells = |row: &StepRow<'_>| {
+            let numbers = [row.partition.to_string(), row.from.to_string(), row.to.to_string()];
+            [vec![row.topic.to_owned()], numbers.to_vec(), vec![in_mib(row.bytes)]].concat()
+        };
+        let rows: Vec<Vec<String>> = rows.iter().map(cells).collect();
+        table(&["TOPIC", "PARTITION", "FROM", "TO", "SIZE"], &[], &rows).iter().try_for_each(line)?;
+    }
+    let replicas = if steps.len() == 1 { "replica" } else { "replicas" };
+    if steps.is_empty() {
+        note("Nothing has to move.");
+        return Ok(());
+    }
+    note(format!("{} {replicas} to move, {} to copy.", steps.len(), in_mib(bytes)));
+    if arguments.dry_run {
+        note("Nothing was changed. Leave out --dry-run to carry this out.");
+        return Ok(());
+    }
+    carry_out(admin, &before, &after, &steps, arguments)
+}
+
+fn carry_out(
+    admin: &mut Admin,
+    before: &Layout,
+    after: &Layout,
+    steps: &[Step],
+    arguments: &MoveArguments,
+) -> Result<(), Failure> {
+    if !moving(admin)?.is_empty() {
+        let failure = Failure::new("other partitions are being moved");
+        return Err(failure.remedy("watch them with `corelane cluster moves --wait`, or end them with --cancel"));
+    }
+    let moved: BTreeSet<&TopicPartition> = steps.iter().map(|step| &step.partition).collect();
+    let replicas = |layout: &Layout, at: &TopicPartition| layout.replicas.get(at).cloned().unwrap_or_default();
+    let moves: Vec<Move> = moved
+        .iter()
+        .map(|at| Move { partition: (*at).clone(), from: replicas(before, at), to: replicas(after, at) })
+        .collect();
+    if let Some(rate) = arguments.throttle {
+        throttle::limit(admin, &moves, rate)?;
+    }
+    let refused = reassign(admin, moves.iter().map(|each| (&each.partition, Some(each.to.clone()))))?;
+    if !refused.is_empty() {
+        // All of the plan, or nothing.
+        let moving = moving(admin)?;
+        reassign(
+            admin,
+            moves.iter().map(|each| &each.partition).filter(|at| moving.contains_key(*at)).map(|at| (at, None)),
+        )?;
+        if arguments.throttle.is_some() {
+            lift_throttles(admin)?;
+        }
+    }
+    accepted(&refused)?;
+    if arguments.no_wait {
+        note(
+            "They are on their way. `corelane cluster moves --wait` watches them and takes a throttle away at the end.",
+        );
+        return Ok(());
+    }
+    note("Ctrl-C ends the watching, not the moves; `corelane cluster moves` shows them, and ends them with --cancel.");
+    wait(admin)?;
+    // Throttles of others stay.
+    if arguments.throttle.is_some() { lift_throttles(admin) } else { Ok(()) }
+}
+
+fn accepted(refused: &[Refusal]) -> Result<(), Failure> {
+    let words = |refusal: &Refusal| match refusal.message.as_str() {
+        "" => refusal.say(refusal.code.message()),
+        message => refusal.say(message),
+    };
+    if refused.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::new(refused.iter().map(words).collect::<Vec<_>>().join("\n")))
+    }
+}
+
+/// Where replicas are and where they are to be.
+fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout, Vec<Step>), Failure> {
+    let racks: BTreeMap<i32, Option<String>> = racks(admin)?.into_iter().map(|(id, rack)| (id.0, rack)).collect();
+    let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let there: Vec<i32> = racks.keys().copied().collect();
+    if let Some(id) = arguments.to.iter().find(|id| !there.contains(id)) {
+        return Err(Failure::new(format!("--to {id}: there is no such broker; up are {}", ids(&there))));
+    }
+    if let Some(id) = arguments.to.iter().find(|id| arguments.from.contains(id)) {
+        return Err(Failure::of_usage(format!("broker {id} is in --from and in --to")));
+    }
+    let names = Some(arguments.topic.as_slice()).filter(|names| !names.is_empty());
+    let mut before = Layout { racks, ..Layout::default() };
+    for topic in admin.topics(names)? {
+        let name = topic.name.as_deref().unwrap_or_default();
+        if !topic.error_code.is_none() {
+            return Err(Failure::of_topic(name, topic.error_code, ""));
+        }
+        let partitions = topic.partitions.into_iter();
+        before.replicas.extend(
+            partitions.map(|each| (TopicPartition::new(name, each.partition_index.0), numbers(&each.replica_nodes))),
+        );
+    }
+    // A broker that is down, or no longer registered, may still have replicas to take off it.
+    let mut known: BTreeSet<i32> = ask_registered(admin)?.brokers.iter().map(|broker| broker.broker_id.0).collect();
+    known.extend(before.replicas.values().flatten());
+    if let Some(id) = arguments.from.iter().find(|id| !known.contains(id)) {
+        let known = ids(&Vec::from_iter(known));
+        return Err(Failure::new(format!("--from {id}: there is no such broker; there are {known}")));
+    }
+    let to: BTreeSet<i32> = if arguments.to.is_empty() { &there } else { &arguments.to }.iter().copied().collect();
+    let from: BTreeSet<i32> = arguments.from.iter().copied().collect();
+    let mut after = before.clone();
+    let steps = if from.is_empty() {
+        after.even_out(&to)
+    } else {
+        after.empty(&from, &to).map_err(|NoPlace(at, id)| {
+            let failure = Failure::new(format!("{at} has no other broker to go to from {id}"));
+            failure.remedy("name more brokers with --to, start another one, or give the topic fewer replicas")
+        })?
+    };
+    Ok((before, after, steps))
+}
+
+/// Prints what is being moved, waits for its end, or ends it.
+pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -> Result<(), Failure> {
+    if arguments.wait {
+        wait(admin)?;
+        return lift_throttles(admin);
+    }
+    let moving = ask(admin)?;
+    if arguments.cancel {
+        let partitions: Vec<TopicPartition> =
+            moving.iter().map(|each| TopicPartition::new(&each.topic, each.partition)).collect();
+        let refused = reassign(admin, partitions.iter().map(|at| (at, None)))?;
+        accepted(&refused)?;
+        lift_throttles(admin)?;
+        return line(format!("{} partitions stay where they were.", partitions.len()));
+    }
+    if json {
+        return print_json(moving);
+    }
+    if moving.is_empty() {
+        return line("Nothing is being moved.");
+    }
+    let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let cells = |each: &Moving| {
+        let copied = format!("{} of {}", in_mib(each.copied_bytes), in_mib(each.bytes));
+        vec![each.topic.clone(), each.partition.to_string(), ids(&each.removing), ids(&each.adding), copied]
+    };
+    let rows: Vec<Vec<String>> = moving.iter().map(cells).collect();
+    table(&["TOPIC", "PARTITION", "FROM", "TO", "COPIED"], &[], &rows).iter().try_for_each(line)
+}
+
+/// What is being moved, and how far it is.
+fn ask(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
+    let moving = moving(admin)?;
+    let stored = if moving.is_empty() { BTreeMap::new() } else { stored(admin)? };
+    let progress = moving.into_iter().map(|(at, each)| {
+        let there: Vec<i32> = each.replicas.iter().copied().filter(|id| !each.adding_replicas.contains(id)).collect();
+        let size = largest(&stored, &at, &there);
+        let copied = each.adding_replicas.iter().map(|id| largest(&stored, &at, &[*id]).min(size)).sum();
+        Moving {
+            topic: at.topic,
+            partition: at.partition,
+            bytes: size * each.adding_replicas.len() as u64,
+            copied_bytes: copied,
+            adding: each.adding_replicas,
+            removing: each.removing_replicas,
+        }
+    });
+    Ok(progress.collect())
+}
+
+/// Says how far the moves are until they have ended.
+fn wait(admin: &mut Admin) -> Result<(), Failure> {
+    let mut told: Option<Instant> = None;
+    loop {
+        let moving = ask(admin)?;
+        if moving.is_empty() {
+            break;
+        }
+        if told.is_none_or(|at| at.elapsed() >= TELL) {
+            told = Some(Instant::now());
+            let sum = |bytes: fn(&Moving) -> u64| in_mib(moving.iter().map(bytes).sum());
+            let (copied, all) = (sum(|each| each.copied_bytes), sum(|each| each.bytes));
+            line(format!("{} partitions are being moved, {copied} of {all} copied", moving.len()))?;
+        }
+        std::thread::sleep(LOOK);
+    }
+    line("Everything is where it should be.")
+}
+
+fn lift_throttles(admin: &mut Admin) -> Result<(), Failure> {
+    let topics = throttle::throttled_topics(admin)?;
+    let brokers = admin.brokers()?.into_iter().map(|id| id.0).collect();
+    throttle::lift(admin, &brokers, &topics)
+}
+
+/// Bytes of a partition on that of these brokers which has most of it.
+fn largest(stored: &BTreeMap<(TopicPartition, i32), StoredReplica>, at: &TopicPartition, on: &[i32]) -> u64 {
+    on.iter().filter_map(|id| stored.get(&(at.clone(), *id))).map(|replica| replica.bytes).max().unwrap_or_default()
+}
+
+fn in_mib(bytes: u64) -> String {
+    const MIB: u64 = 1 << 20;
+    format!("{}.{} MiB", bytes / MIB, bytes % MIB * 10 / MIB)
+}

@@ -1,0 +1,160 @@
+//! `corelane cluster status`: which brokers and controllers there are, and which partitions lack replicas.
+
+use std::collections::BTreeMap;
+
+use corelane_client::ErrorCode;
+use corelane_core::base::NodeId;
+use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
+use serde::Serialize;
+
+use super::{ask_quorum, ask_registered};
+use crate::support::admin::{Admin, numbers};
+use crate::support::failure::Failure;
+use crate::support::output::{line, print_json, table};
+
+/// Time that the controllers have for their answer. A broker would look for one for longer.
+const QUORUM_TIMEOUT_MS: u64 = 10_000;
+
+#[derive(Serialize)]
+struct Status {
+    cluster_id: String,
+    controllers: Vec<Controller>,
+    brokers: Vec<Broker>,
+    /// Partitions that lack replicas, or a leader.
+    lacking: Vec<Lacking>,
+}
+
+#[derive(Serialize)]
+struct Controller {
+    id: i32,
+    leads: bool,
+    /// Records of the metadata log that it lacks.
+    lag: i64,
+}
+
+#[derive(Serialize)]
+struct Broker {
+    id: i32,
+    host: String,
+    port: i32,
+    rack: Option<String>,
+    /// The controllers let nobody use it.
+    fenced: bool,
+    leads: usize,
+    replicas: usize,
+}
+
+#[derive(Serialize)]
+struct Lacking {
+    topic: String,
+    partition: i32,
+    leader: Option<i32>,
+    replicas: Vec<i32>,
+    in_sync: Vec<i32>,
+}
+
+/// Prints how the cluster is. If no controller answers, it prints what the brokers know and then fails.
+pub(crate) fn status(admin: &mut Admin, json: bool) -> Result<(), Failure> {
+    let mut status = ask_brokers(admin)?;
+    // Last, since a question without an answer holds up its connection.
+    let asked = ask_controllers(admin).map(|controllers| status.controllers = controllers);
+    if json { print_json([status]) } else { print(&status) }?;
+    asked
+}
+
+fn print(status: &Status) -> Result<(), Failure> {
+    line(format!("Cluster {}\n", status.cluster_id))?;
+    let controllers = status.controllers.iter().map(|each| {
+        vec![each.id.to_string(), if each.leads { "leads" } else { "follows" }.to_owned(), each.lag.to_string()]
+    });
+    if !status.controllers.is_empty() {
+        print_table(&["CONTROLLER", "STATE", "LAG"], controllers)?;
+        line("")?;
+    }
+    let brokers = status.brokers.iter().map(|each| {
+        vec![
+            each.id.to_string(),
+            format!("{}:{}", each.host, each.port),
+            each.rack.clone().unwrap_or_else(|| "-".to_owned()),
+            if each.fenced { "fenced" } else { "up" }.to_owned(),
+            each.leads.to_string(),
+            each.replicas.to_string(),
+        ]
+    });
+    print_table(&["BROKER", "ADDRESS", "RACK", "STATE", "LEADS", "REPLICAS"], brokers)?;
+    line("")?;
+    if status.lacking.is_empty() {
+        return line("All replicas are in sync.");
+    }
+    let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let lacking = status.lacking.iter().map(|each| {
+        vec![
+            each.topic.clone(),
+            each.partition.to_string(),
+            each.leader.map_or_else(|| "none".to_owned(), |leader| leader.to_string()),
+            ids(&each.replicas),
+            ids(&each.in_sync),
+        ]
+    });
+    print_table(&["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], lacking)
+}
+
+fn print_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Result<(), Failure> {
+    table(header, &[], &rows.collect::<Vec<_>>()).iter().try_for_each(line)
+}
+
+fn ask_controllers(admin: &mut Admin) -> Result<Vec<Controller>, Failure> {
+    let (quorum, _) = admin.within(QUORUM_TIMEOUT_MS, ask_quorum).map_err(|failure| match failure.code() {
+        // A broker has just answered, so the silence is not its own.
+        None | Some(ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_CONTROLLER) => Failure::new("no controller answers")
+            .remedy(
+                "Check that most of the controllers run, and that the brokers reach them. \
+                 Until then, leaders and in-sync replicas are what the brokers heard last.",
+            ),
+        Some(_) => failure.during("the controllers cannot be listed"),
+    })?;
+    let end = quorum.current_voters.iter().map(|voter| voter.log_end_offset).max().unwrap_or_default();
+    let controllers = quorum.current_voters.iter().map(|voter| Controller {
+        id: voter.replica_id.0,
+        leads: voter.replica_id == quorum.leader_id,
+        lag: end - voter.log_end_offset,
+    });
+    Ok(controllers.collect())
+}
+
+fn ask_brokers(admin: &mut Admin) -> Result<Status, Failure> {
+    let cluster = ask_registered(admin)?;
+    let (mut leads, mut replicas) = (BTreeMap::new(), BTreeMap::new());
+    let mut lacking = Vec::new();
+    for topic in admin.topics(None)? {
+        for partition in &topic.partitions {
+            *leads.entry(partition.leader_id).or_insert(0) += 1;
+            for replica in &partition.replica_nodes {
+                *replicas.entry(*replica).or_insert(0) += 1;
+            }
+            if partition.leader_id < NodeId(0) || partition.isr_nodes.len() < partition.replica_nodes.len() {
+                lacking.push(Lacking {
+                    topic: topic.name.as_deref().unwrap_or_default().to_owned(),
+                    partition: partition.partition_index.0,
+                    leader: (partition.leader_id >= NodeId(0)).then_some(partition.leader_id.0),
+                    replicas: numbers(&partition.replica_nodes),
+                    in_sync: numbers(&partition.isr_nodes),
+                });
+            }
+        }
+    }
+    lacking.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    let count = |counts: &BTreeMap<NodeId, usize>, id: NodeId| counts.get(&id).copied().unwrap_or_default();
+    let broker = |broker: &DescribeClusterBroker| Broker {
+        id: broker.broker_id.0,
+        host: broker.host.to_string(),
+        port: broker.port,
+        rack: broker.rack.as_ref().map(ToString::to_string),
+        fenced: broker.is_fenced,
+        leads: count(&leads, broker.broker_id),
+        replicas: count(&replicas, broker.broker_id),
+    };
+    let mut brokers: Vec<Broker> = cluster.brokers.iter().map(broker).collect();
+    brokers.sort_by_key(|broker| broker.id);
+    Ok(Status { cluster_id: cluster.cluster_id.to_string(), controllers: Vec::new(), brokers, lacking })
+}

@@ -1,0 +1,95 @@
+//! Reading as a member of a group: partitions come and go, and what was printed is committed.
+
+use std::collections::BTreeSet;
+use std::io::{BufWriter, Write};
+use std::sync::atomic::Ordering;
+
+use corelane_client::{ConsumerOptions, MemberOptions, StartOffset};
+use corelane_perf::driver::Driver;
+use corelane_perf::reader::{GroupReader, ReadError};
+
+use super::{Consume, OUTPUT_BYTES, interrupt, note_unavailable};
+use crate::support::failure::Failure;
+
+/// Milliseconds for the last commit and the goodbye.
+const LEAVE_MS: u64 = 10_000;
+/// Heartbeats in the time after which a silent member is let go.
+const HEARTBEATS_IN_SESSION: u32 = 3;
+const HEARTBEAT_INTERVAL_MS: u64 = 3_000;
+
+/// Reads until enough was printed, or somebody interrupts; then commits and leaves.
+pub(super) fn read(
+    consume: &Consume,
+    group: &str,
+    topics: BTreeSet<String>,
+    driver: &mut Driver,
+    printed: &mut u64,
+) -> Result<(), Failure> {
+    let interrupted = interrupt::watch(driver.waker()).map_err(|error| Failure::from(error).during("signals"))?;
+    let member = match &consume.membership {
+        Some(member) => MemberOptions { group: group.to_owned(), topics, ..member.clone() },
+        None => {
+            let mut member = MemberOptions::new(group, topics);
+            member.instance_id.clone_from(&consume.group_instance_id);
+            member.session_timeout_ms = consume.session_timeout_ms;
+            let interval_ms = u64::from(consume.session_timeout_ms / HEARTBEATS_IN_SESSION).max(1);
+            member.heartbeat_interval_ms = interval_ms.min(HEARTBEAT_INTERVAL_MS);
+            member.assignors.clone_from(&consume.assignor);
+            member
+        }
+    };
+    let start = match (consume.from_beginning, consume.offset) {
+        (true, _) => StartOffset::Earliest,
+        // Only a file of properties says this for a group.
+        (_, Some(start)) => start,
+        _ => StartOffset::Latest,
+    };
+    let options = ConsumerOptions { isolation: consume.isolation(), reset: Some(start), ..consume.fetching };
+    let mut reader = GroupReader::new(member, options, start, driver.now());
+
+    let outcome = read_on(consume, group, driver, &mut reader, printed, || interrupted.load(Ordering::Relaxed));
+    let deadline = driver.now().plus_ms(LEAVE_MS);
+    let left = reader.leave(driver, deadline);
+    outcome?;
+    left.map_err(|error| failure(group, &error))
+}
+
+fn failure(group: &str, error: &ReadError) -> Failure {
+    match error {
+        ReadError::Partition(..) => Failure::new(error.to_string()),
+        ReadError::Member(_) => Failure::new(format!("group {group}: {error}")),
+        ReadError::NoGoodbye => Failure::new(format!("group {group}: its coordinator does not answer"))
+            .remedy("What was printed last may not be committed, and would then be read again."),
+    }
+}
+
+fn read_on(
+    consume: &Consume,
+    group: &str,
+    driver: &mut Driver,
+    reader: &mut GroupReader,
+    printed: &mut u64,
+    is_interrupted: impl Fn() -> bool,
+) -> Result<(), Failure> {
+    let mut out = BufWriter::with_capacity(OUTPUT_BYTES, std::io::stdout().lock());
+    let mut last_record = driver.now();
+    while consume.max_messages.is_none_or(|max| *printed < max) && !is_interrupted() {
+        reader.step(driver);
+        let now = driver.now();
+        if let Some(batch) = reader.poll_batch().map_err(|error| failure(group, &error))? {
+            last_record = now;
+            let next = consume.print(&mut out, &batch, printed)?;
+            // Nothing is committed before it is out.
+            out.flush()?;
+            reader.consumed(&batch, next);
+            continue;
+        }
+        let gives_up = consume.timeout_ms.map(|ms| last_record.plus_ms(ms));
+        if (consume.exit && reader.is_at_end(now)) || gives_up.is_some_and(|at| at <= now) {
+            return Ok(());
+        }
+        std::iter::from_fn(|| reader.poll_unavailable()).for_each(note_unavailable);
+        reader.wait(driver, gives_up);
+    }
+    Ok(())
+}

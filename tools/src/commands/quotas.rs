@@ -1,0 +1,212 @@
+//! `corelane quotas`: how much clients and addresses may use of each broker.
+
+use clap::{Args, Subcommand};
+use corelane_client::{Destination, ErrorCode};
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
+use corelane_core::protocol::messages::describe_client_quotas_request::ComponentData;
+use corelane_core::protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
+use serde::Serialize;
+
+use crate::support::admin::Admin;
+use crate::support::arguments::ClusterArguments;
+use crate::support::failure::Failure;
+use crate::support::output::{OutputArguments, line, print_json, table};
+
+/// Types of matches in a filter.
+const EXACT: i8 = 0;
+const DEFAULT: i8 = 1;
+
+/// Arguments of `corelane quotas`.
+#[derive(Args, Debug)]
+pub(crate) struct Quotas {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Print quotas: all, or those of the clients that are named.
+    List {
+        #[command(flatten)]
+        cluster: ClusterArguments,
+        #[command(flatten)]
+        output: OutputArguments,
+        #[command(flatten)]
+        entity: EntityArguments,
+    },
+    /// Set quotas; those that are not named stay.
+    ///
+    /// Clients have producer_byte_rate and consumer_byte_rate (bytes a second), request_percentage (100 is one thread)
+    /// and controller_mutation_rate (partitions a second). Addresses have connection_creation_rate.
+    Set {
+        #[command(flatten)]
+        cluster: ClusterArguments,
+        #[command(flatten)]
+        entity: EntityArguments,
+        /// Quotas and their values, such as producer_byte_rate=1000000.
+        #[arg(required = true, value_name = "QUOTA=VALUE", value_parser = parse_quota)]
+        quotas: Vec<(String, f64)>,
+    },
+    /// Remove quotas.
+    Remove {
+        #[command(flatten)]
+        cluster: ClusterArguments,
+        #[command(flatten)]
+        entity: EntityArguments,
+        /// Those that are removed [default: all].
+        #[arg(value_name = "QUOTA")]
+        quotas: Vec<String>,
+    },
+}
+
+/// Whose quotas. A user and a client may be named together.
+#[derive(Args, Debug)]
+struct EntityArguments {
+    /// A user.
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// Each user that has no quota of its own.
+    #[arg(long, conflicts_with = "user")]
+    default_user: bool,
+    /// The clients with this client id.
+    #[arg(long, value_name = "ID")]
+    client: Option<String>,
+    /// Each client id that has no quota of its own.
+    #[arg(long, conflicts_with = "client")]
+    default_client: bool,
+    /// An address.
+    #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["user", "default_user", "client", "default_client"])]
+    ip: Option<String>,
+    /// Each address that has no quota of its own.
+    #[arg(long, conflicts_with_all = ["ip", "user", "default_user", "client", "default_client"])]
+    default_ip: bool,
+}
+
+/// A quota of an entity, whose parts without a name are defaults.
+#[derive(Serialize)]
+struct Row {
+    entity: Vec<Part>,
+    quota: String,
+    value: f64,
+}
+
+#[derive(Serialize)]
+struct Part {
+    r#type: String,
+    name: Option<String>,
+}
+
+fn parse_quota(text: &str) -> Result<(String, f64), String> {
+    let (name, value) = text.split_once('=').ok_or("it is not of the form QUOTA=VALUE")?;
+    let value = value.parse().map_err(|_| format!("`{value}` is no number"))?;
+    Ok((name.to_owned(), value))
+}
+
+impl EntityArguments {
+    /// Types and names; none is the default.
+    fn parts(&self) -> Vec<(&'static str, Option<&str>)> {
+        let all = [
+            ("user", &self.user, self.default_user),
+            ("client-id", &self.client, self.default_client),
+            ("ip", &self.ip, self.default_ip),
+        ];
+        let named = all.into_iter().filter(|(_, name, is_default)| name.is_some() || *is_default);
+        named.map(|(kind, name, _)| (kind, name.as_deref())).collect()
+    }
+}
+
+impl Quotas {
+    /// Does what is asked.
+    pub(crate) fn run(&self) -> Result<(), Failure> {
+        match &self.action {
+            Action::List { cluster, output, entity } => {
+                let rows = rows(&mut cluster.admin()?, &entity.parts(), false)?;
+                if output.json { print_json(rows) } else { print(&rows) }
+            }
+            Action::Set { cluster, entity, quotas } => {
+                let quotas = quotas.iter().map(|(name, value)| (name.clone(), Some(*value))).collect();
+                alter(&mut cluster.admin()?, &entity.parts(), quotas)
+            }
+            Action::Remove { cluster, entity, quotas } => {
+                let (mut admin, parts) = (cluster.admin()?, entity.parts());
+                let mut names = quotas.clone();
+                if names.is_empty() && !parts.is_empty() {
+                    names = rows(&mut admin, &parts, true)?.into_iter().map(|row| row.quota).collect();
+                }
+                alter(&mut admin, &parts, names.into_iter().map(|name| (name, None)).collect())
+            }
+        }
+    }
+}
+
+/// The quotas of all entities with these parts, or with no others.
+fn rows(admin: &mut Admin, parts: &[(&'static str, Option<&str>)], strict: bool) -> Result<Vec<Row>, Failure> {
+    let component = |(kind, name): &(&'static str, Option<&str>)| ComponentData {
+        entity_type: (*kind).into(),
+        match_type: if name.is_some() { EXACT } else { DEFAULT },
+        r#match: name.map(KafkaString::copied),
+    };
+    let request = DescribeClientQuotasRequest { components: parts.iter().map(component).collect(), strict };
+    let response = admin.call(Destination::Any, request)?;
+    check(response.error_code, response.error_message.as_deref())?;
+    let mut rows = Vec::new();
+    for entry in response.entries.unwrap_or_default() {
+        for value in &entry.values {
+            let part = |part: &corelane_core::protocol::messages::describe_client_quotas_response::EntityData| Part {
+                r#type: part.entity_type.to_string(),
+                name: part.entity_name.as_ref().map(ToString::to_string),
+            };
+            let entity = entry.entity.iter().map(part).collect();
+            rows.push(Row { entity, quota: value.key.to_string(), value: value.value });
+        }
+    }
+    Ok(rows)
+}
+
+fn print(rows: &[Row]) -> Result<(), Failure> {
+    let cells = rows.iter().map(|row| {
+        let name = |kind: &str| match row.entity.iter().find(|part| part.r#type == kind) {
+            None => "-".to_owned(),
+            Some(part) => part.name.clone().unwrap_or_else(|| "(default)".to_owned()),
+        };
+        vec![name("user"), name("client-id"), name("ip"), row.quota.clone(), row.value.to_string()]
+    });
+    let cells: Vec<_> = cells.collect();
+    table(&["USER", "CLIENT", "IP", "QUOTA", "VALUE"], &[], &cells).iter().try_for_each(line)
+}
+
+fn alter(
+    admin: &mut Admin,
+    parts: &[(&'static str, Option<&str>)],
+    quotas: Vec<(String, Option<f64>)>,
+) -> Result<(), Failure> {
+    if parts.is_empty() {
+        return Err(Failure::of_usage("say whose quotas: --user, --client, --ip, or one of their defaults"));
+    }
+    if quotas.is_empty() {
+        return Err(Failure::new("there is no such quota").remedy("`corelane quotas list` prints what is set."));
+    }
+    let part = |(kind, name): &(&'static str, Option<&str>)| EntityData {
+        entity_type: (*kind).into(),
+        entity_name: name.map(KafkaString::copied),
+    };
+    let op = |(key, value): (String, Option<f64>)| OpData {
+        key: key.into(),
+        value: value.unwrap_or_default(),
+        remove: value.is_none(),
+    };
+    let entry = EntryData { entity: parts.iter().map(part).collect(), ops: quotas.into_iter().map(op).collect() };
+    let request = AlterClientQuotasRequest { entries: vec![entry], validate_only: false };
+    let response = admin.call(Destination::Any, request)?;
+    response.entries.iter().try_for_each(|entry| check(entry.error_code, entry.error_message.as_deref()))?;
+    line("Quotas changed.")
+}
+
+fn check(code: ErrorCode, message: Option<&str>) -> Result<(), Failure> {
+    if code.is_none() {
+        return Ok(());
+    }
+    let text = message.filter(|text| !text.is_empty()).unwrap_or(code.message());
+    Err(Failure::new(format!("{text} ({})", code.name())).refused(code, message.unwrap_or_default()))
+}

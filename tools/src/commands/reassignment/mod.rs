@@ -1,0 +1,116 @@
+//! Moving replicas between brokers: where they are, what is being moved, and how the controllers are asked to move more.
+
+pub(crate) mod plan;
+pub(crate) mod throttle;
+
+use std::collections::BTreeMap;
+
+use corelane_client::{Destination, ErrorCode};
+use corelane_core::base::NodeId;
+use corelane_core::protocol::KafkaString;
+use corelane_core::protocol::messages::alter_partition_reassignments_request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use corelane_core::protocol::messages::list_partition_reassignments_response::OngoingPartitionReassignment;
+use corelane_core::protocol::messages::{
+    AlterPartitionReassignmentsRequest, DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
+};
+
+use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic};
+use crate::support::failure::Failure;
+
+/// A replica on a broker's disk.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredReplica {
+    pub(crate) log_dir: String,
+    pub(crate) bytes: u64,
+}
+
+/// What every broker has on its disks, by partition and broker.
+pub(crate) fn stored(admin: &mut Admin) -> Result<BTreeMap<(TopicPartition, i32), StoredReplica>, Failure> {
+    let mut stored = BTreeMap::new();
+    for node in admin.brokers()? {
+        for result in admin.call(Destination::Node(node), DescribeLogDirsRequest { topics: None })?.results {
+            for topic in &result.topics {
+                for each in &topic.partitions {
+                    let at = TopicPartition::new(&topic.name, each.partition_index.0);
+                    let bytes = u64::try_from(each.partition_size).unwrap_or_default();
+                    stored.insert((at, node.0), StoredReplica { log_dir: result.log_dir.to_string(), bytes });
+                }
+            }
+        }
+    }
+    Ok(stored)
+}
+
+/// Partitions that are being moved, with what is known of it.
+pub(crate) fn moving(admin: &mut Admin) -> Result<BTreeMap<TopicPartition, OngoingPartitionReassignment>, Failure> {
+    let request = ListPartitionReassignmentsRequest { timeout_ms: CHANGE_TIMEOUT_MS, topics: None };
+    let response = admin.call(Destination::Controller, request)?;
+    if !response.error_code.is_none() {
+        let code = response.error_code;
+        return Err(Failure::new(response.error_message.map_or(code.message().to_owned(), |text| text.to_string())));
+    }
+    let mut moving = BTreeMap::new();
+    for topic in response.topics {
+        for each in topic.partitions {
+            moving.insert(TopicPartition::new(&topic.name, each.partition_index), each);
+        }
+    }
+    Ok(moving)
+}
+
+/// Why controllers refuse to move a partition, or all of them.
+pub(crate) struct Refusal {
+    pub(crate) partition: Option<TopicPartition>,
+    pub(crate) code: ErrorCode,
+    /// What they say themselves, which may be nothing.
+    pub(crate) message: String,
+}
+
+impl Refusal {
+    fn new(partition: Option<TopicPartition>, code: ErrorCode, message: Option<KafkaString>) -> Option<Self> {
+        let message = message.map_or_else(String::new, |text| text.to_string());
+        (!code.is_none()).then_some(Self { partition, code, message })
+    }
+
+    /// Puts the partition before these words.
+    pub(crate) fn say(&self, words: &str) -> String {
+        self.partition.as_ref().map_or_else(|| words.to_owned(), |at| format!("{at}: {words}"))
+    }
+}
+
+/// Gives partitions other replicas, or with `None` leaves them where they were. Gives what is refused.
+pub(crate) fn reassign<'a>(
+    admin: &mut Admin,
+    wanted: impl IntoIterator<Item = (&'a TopicPartition, Option<Vec<i32>>)>,
+) -> Result<Vec<Refusal>, Failure> {
+    let mut topics = Vec::new();
+    for (name, partitions) in by_topic(wanted) {
+        let partitions = partitions
+            .into_iter()
+            .map(|(partition_index, replicas)| ReassignablePartition { partition_index, replicas });
+        topics.push(ReassignableTopic { name: KafkaString::copied(name), partitions: partitions.collect() });
+    }
+    let request = AlterPartitionReassignmentsRequest {
+        timeout_ms: CHANGE_TIMEOUT_MS,
+        topics,
+        ..AlterPartitionReassignmentsRequest::default()
+    };
+    let response = admin.call(Destination::Controller, request)?;
+    let mut refused: Vec<Refusal> =
+        Refusal::new(None, response.error_code, response.error_message).into_iter().collect();
+    for topic in response.responses {
+        refused.extend(topic.partitions.into_iter().filter_map(|each| {
+            let at = TopicPartition::new(&topic.name, each.partition_index);
+            Refusal::new(Some(at), each.error_code, each.error_message)
+        }));
+    }
+    Ok(refused)
+}
+
+/// The brokers that are up, with their racks.
+pub(crate) fn racks(admin: &mut Admin) -> Result<BTreeMap<NodeId, Option<String>>, Failure> {
+    let brokers = admin.metadata(Some(&[]))?.brokers.into_iter();
+    Ok(brokers.map(|broker| (broker.node_id, broker.rack.map(|rack| rack.to_string()))).collect())
+}

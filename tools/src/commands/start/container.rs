@@ -1,0 +1,137 @@
+//! `corelane start --from-environment`: the broker of a container, which is told by variables and mounted files what to do.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use corelane_core::config::{BrokerConfig, Environment, MOUNTED_CONFIG, Notice, Setting};
+use rustix::fs::{Access, access};
+
+use crate::commands::format::{Directories, all, identity};
+use crate::support::broker_settings::{BrokerSettings, read_file, refused};
+use crate::support::failure::Failure;
+
+/// Where people mount the settings of a broker: in the images of apache/kafka and of Bitnami.
+const SETTINGS: &[&str] = &["/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"];
+/// Where the data are, as in apache/kafka's image.
+const DATA_DIRECTORY: &str = "/var/lib/kafka/data";
+/// Where they are if there is a volume for Bitnami's image, and where that may be mounted.
+const BITNAMI_DATA_DIRECTORY: &str = "/bitnami/kafka/data";
+const BITNAMI_VOLUMES: [&str; 3] = ["/bitnami", "/bitnami/kafka", BITNAMI_DATA_DIRECTORY];
+/// The cluster of every node of apache/kafka's image that is told none.
+const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+/// Variables that Bitnami's image also reads from the file that `NAME_FILE` names.
+const FROM_FILES: &[&str] = &[
+    "KAFKA_CLUSTER_ID",
+    "KAFKA_KRAFT_CLUSTER_ID",
+    "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS",
+    "KAFKA_CFG_SASL_ENABLED_MECHANISMS",
+    "KAFKA_TLS_CLIENT_AUTH",
+];
+
+/// What a container says about its broker.
+pub(super) struct Container {
+    environment: Environment,
+    /// The folder with the settings, if a variable names it.
+    mounted: Option<PathBuf>,
+}
+
+impl Container {
+    /// Reads the variables of this process.
+    pub(super) fn look() -> Result<Self, Failure> {
+        let text = |value: std::ffi::OsString| value.to_string_lossy().into_owned();
+        let mut variables: BTreeMap<String, String> =
+            std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
+        for name in FROM_FILES {
+            if let Some(path) = variables.remove(&format!("{name}_FILE")).filter(|path| !path.is_empty()) {
+                let content = fs::read_to_string(&path);
+                let content = content.map_err(|error| Failure::from(error).during(&format!("{name}_FILE: {path}")))?;
+                variables.insert((*name).to_owned(), content.trim().to_owned());
+            }
+        }
+        let mounted = variables.get(MOUNTED_CONFIG).filter(|folder| !folder.is_empty()).map(PathBuf::from);
+        let environment = Environment::read(&variables).map_err(|errors| refused(&errors))?;
+        Ok(Self { environment, mounted })
+    }
+
+    /// The settings of the broker: a file, then the variables, then the command line.
+    pub(super) fn read(&self, arguments: &BrokerSettings) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
+        let file = match (arguments.file()?, self.settings_file()) {
+            (Some(settings), _) => settings,
+            (None, Some(path)) => read_file(&path)?,
+            (None, None) => Vec::new(),
+        };
+        let mut settings = self.environment.over(file);
+        if !settings.iter().any(|setting| matches!(setting.name.as_str(), "log.dirs" | "log.dir")) {
+            let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+            settings.push(Setting::built_in("log.dirs", data_directory(&mounts)));
+        }
+        settings.extend(arguments.overrides()?);
+        let (config, notices) = BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?;
+        Ok((config, [self.environment.notices.clone(), notices].concat()))
+    }
+
+    fn settings_file(&self) -> Option<PathBuf> {
+        let named = self.mounted.iter().map(|folder| folder.join("server.properties"));
+        named.chain(SETTINGS.iter().map(PathBuf::from)).find(|path| path.exists())
+    }
+
+    /// Gives new data directories their identity, if the node is told its cluster or has to share it with others.
+    pub(super) fn prepare(&self, config: &BrokerConfig) -> Result<(), Failure> {
+        let directories = all(config);
+        directories.iter().try_for_each(|directory| check_writable(directory))?;
+        let told = self.environment.cluster_id.as_deref();
+        let Some(mut cluster_id) = told.or(config.cluster.as_ref().map(|_| CLUSTER_ID)).map(str::to_owned) else {
+            return Ok(());
+        };
+        if self.environment.is_bitnami {
+            // There, the directory knows better.
+            let found = directories.iter().find_map(|directory| identity(directory).transpose()).transpose()?;
+            cluster_id = found.map_or(cluster_id, |found| found.cluster_id);
+        }
+        let directories = Directories::look(config, &cluster_id).map_err(|failure| {
+            failure.remedy("Mount an empty volume, or give the variables of the node that this one belongs to.")
+        })?;
+        directories.empty.iter().try_for_each(|directory| directories.format(directory))
+    }
+}
+
+/// Where the data are among these mounts, in the words of proc(5): the fifth one of a line is the mount point.
+fn data_directory(mounts: &str) -> &'static str {
+    let mut points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
+    if points.any(|point| BITNAMI_VOLUMES.contains(&point)) { BITNAMI_DATA_DIRECTORY } else { DATA_DIRECTORY }
+}
+
+/// A volume often belongs to the user of another image.
+fn check_writable(directory: &Path) -> Result<(), Failure> {
+    let Some(existing) = directory.ancestors().find(|path| path.exists()) else { return Ok(()) };
+    if access(existing, Access::WRITE_OK | Access::EXEC_OK).is_ok() {
+        return Ok(());
+    }
+    let (owner, user) = (fs::metadata(existing)?.uid(), rustix::process::geteuid().as_raw());
+    let path = existing.display();
+    Err(Failure::new(format!(
+        "{path} belongs to user {owner}, and the broker runs as user {user}, which cannot write there"
+    ))
+    .remedy(format!("Run the container as that user (docker run --user {owner}), or `chown -R {user} {path}`.")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_go_to_the_volume_that_is_mounted() {
+        let line =
+            |point: &str| format!("1 2 0:3 / / rw - overlay o rw\n31 1 8:1 /volumes/x {point} rw - ext4 /dev/a rw\n");
+        for (point, directory) in [
+            ("/var/lib/kafka/data", "/var/lib/kafka/data"),
+            ("/bitnami", "/bitnami/kafka/data"),
+            ("/bitnami/kafka", "/bitnami/kafka/data"),
+            ("/somewhere", "/var/lib/kafka/data"),
+        ] {
+            assert_eq!(data_directory(&line(point)), directory, "{point}");
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Starts what a broker serves over HTTP: health checks and metrics, the console, and the schema registry.
+
+use std::io::Write;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+
+use corelane_admin::{Web, WebOptions};
+use corelane_client::Address;
+use corelane_core::config::{BrokerConfig, Listener, WebAccess, WebConfig};
+use corelane_server::metrics::questions::{Asker, Questions, questions};
+use corelane_server::node::Ready;
+use corelane_server::sys::linux::block_signals;
+use corelane_tls::TlsConnector;
+use corelane_tokio_client::Cluster;
+
+use crate::commands::web::{listen, reach};
+use crate::support::arguments::ClusterArguments;
+use crate::support::client_properties::Properties;
+use crate::support::failure::Failure;
+
+/// The console and the registry of a broker that is not ready yet.
+pub(super) struct OwnWeb {
+    web: Web,
+    cluster: Cluster,
+    /// The listener that they use, as it is advertised. `None` if a file says how they reach the cluster.
+    advertised: Option<Listener>,
+}
+
+/// Opens the configured ports. The shards must answer the returned questions.
+pub(super) fn start(config: &BrokerConfig, shards: usize) -> Result<(Option<Arc<Questions>>, Option<OwnWeb>), Failure> {
+    if config.admin_address.is_none() && config.web.is_none() {
+        return Ok((None, None));
+    }
+    // The threads inherit this: a SIGTERM must come to the shards and not to them, where it would end the process.
+    block_signals()?;
+    let (asker, pushes, questions) = questions(shards);
+    if let Some(address) = &config.admin_address {
+        corelane_admin::start(address, asker.clone(), pushes)?;
+    }
+    let web = config.web.clone().map(|web| OwnWeb::listen(config, web, asker)).transpose()?;
+    let has_console = config.web.as_ref().is_some_and(|web| web.console_address.is_some());
+    Ok(((config.admin_address.is_some() || has_console).then_some(questions), web))
+}
+
+impl OwnWeb {
+    fn listen(config: &BrokerConfig, web: WebConfig, asker: Asker) -> Result<Self, Failure> {
+        let ((cluster, mechanisms), advertised) = match web.access {
+            WebAccess::Listener(index) => {
+                let security = &config.security[index];
+                let tls =
+                    security.protocol.has_tls().then(|| TlsConnector::open(security, &|path| std::fs::read(path)));
+                let tls = tls.transpose().map_err(|error| Failure::new(error.to_string()))?;
+                let cluster = Cluster { tls, ..Cluster::new(Vec::new()) };
+                ((cluster, security.password_mechanisms()), Some(config.advertised[index].clone()))
+            }
+            WebAccess::ClientConfig(file) => {
+                let properties = Properties::read(Some(Path::new(&file)), &[])?;
+                if properties.get("bootstrap.servers").is_none() {
+                    return Err(Failure::new(format!("{file} names no broker; add bootstrap.servers=HOST:PORT")));
+                }
+                (reach(properties, &ClusterArguments::of(Vec::new()))?, None)
+            }
+        };
+        let options = WebOptions {
+            console_address: web.console_address,
+            console_password: web.console_password,
+            search_bytes_per_second: web.search_bytes_per_second,
+            registry_address: web.registry_address,
+            registry_topic: web.registry_topic,
+            mechanisms,
+            https: web.https,
+            shards: Some(asker),
+        };
+        Ok(Self { web: listen(options, "corelane.console.password")?, cluster, advertised })
+    }
+
+    /// Begins to serve. Only now is the broker's port known, if the system chose it.
+    pub(super) fn serve(mut self, ready: &Ready) {
+        if let Some(Listener { name, host, port }) = self.advertised
+            && let Some((_, addresses)) = ready.listening.iter().find(|(listener, _)| *listener == name)
+            && let Some(local) = addresses.first()
+        {
+            let address = Address { host, port: if port == 0 { local.port() } else { port } };
+            self.cluster.config.bootstrap = vec![address.clone()];
+            self.cluster.shortcut = Some((address, connectable(*local)));
+        }
+        // The broker serves whether or not anybody reads this.
+        let _ = writeln!(std::io::stdout().lock(), "{}", self.web.locations());
+        self.web.serve(self.cluster);
+    }
+}
+
+/// The address at which this machine reaches a socket that listens on `address`.
+fn connectable(address: SocketAddr) -> SocketAddr {
+    match address {
+        _ if !address.ip().is_unspecified() => address,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, address.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, address.port()).into(),
+    }
+}

@@ -1,0 +1,119 @@
+//! `corelane start`: reads and checks the settings, then hands over to the server.
+
+use std::io::Write;
+
+use clap::Args;
+use corelane_core::config::{BrokerConfig, Notice, Place};
+
+use corelane_core::limits::SHARDS_MAX;
+use corelane_server::logging::Logging;
+use corelane_server::node::Ready;
+use corelane_server::node::process;
+use corelane_server::sys::linux::allowed_cores;
+
+use self::container::Container;
+use self::cores::Cores;
+use crate::support::broker_settings::BrokerSettings;
+use crate::support::failure::Failure;
+
+mod container;
+mod cores;
+mod hang_up;
+mod host_name;
+mod http;
+mod service;
+
+/// Arguments of `corelane start`.
+#[derive(Args, Debug)]
+pub(crate) struct Start {
+    #[command(flatten)]
+    settings: BrokerSettings,
+    /// Cores to run on: a number of cores, or which ones, as 0,1 or 2-5. All that the process may use by default.
+    #[arg(long, value_name = "CORES", value_parser = Cores::parse)]
+    cores: Option<Cores>,
+    /// Shards to start, for tests and benchmarks. They are placed on the cores in turn. One for each core by default; more
+    /// than that make the broker slower.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=SHARDS_MAX as i64))]
+    shards: Option<u16>,
+    /// Take settings from the environment variables of Kafka's container images too (KAFKA_..., KAFKA_CFG_...). They win over
+    /// a file, and are for a container: without --config, a server.properties that is mounted there counts.
+    #[arg(long)]
+    from_environment: bool,
+}
+
+impl Start {
+    /// Runs a broker until it is told to stop.
+    pub(crate) fn run(&self, log: Logging) -> Result<(), Failure> {
+        let container = if self.from_environment { Some(Container::look()?) } else { None };
+        let (mut config, mut notices) = match &container {
+            Some(container) => container.read(&self.settings)?,
+            None => self.settings.read()?,
+        };
+        if let Some(container) = &container {
+            container.prepare(&config)?;
+        }
+        if config.advertises_machine() {
+            const REMEDY: &str = "set advertised.listeners=PLAINTEXT://host:port";
+            let name = match host_name::canonical_host_name() {
+                Ok(name) => name,
+                Err(why) if config.cluster.is_some() => {
+                    return Err(Failure::new(format!("{why}: other brokers have to connect to this one; {REMEDY}")));
+                }
+                Err(why) => {
+                    let message = format!(
+                        "{why}: clients are told localhost, which only those on this machine can connect to; {REMEDY}"
+                    );
+                    notices.push(Notice { place: Place::BuiltIn, message });
+                    "localhost".to_owned()
+                }
+            };
+            config.name_machine(&name);
+        }
+        {
+            let mut out = std::io::stdout().lock();
+            writeln!(out, "corelane {}: data in {}", env!("CARGO_PKG_VERSION"), config.log_dir)?;
+            out.flush()?;
+            let mut notes = std::io::stderr().lock();
+            for notice in notices {
+                writeln!(notes, "corelane: {notice}")?;
+            }
+            let open: Vec<String> = config.open_to_everybody().map(ToString::to_string).collect();
+            if !open.is_empty() {
+                let listeners = open.join(" and ");
+                writeln!(notes, "corelane: other machines can use {listeners} without a login (see docs/security.md)")?;
+            }
+        }
+        serve(config, self.cores.clone(), self.shards, log)
+    }
+}
+
+/// Hands over to the server.
+fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: Logging) -> Result<(), Failure> {
+    let allowed = allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
+    let cores: Vec<usize> = match cores {
+        Some(cores) => cores.choose(&allowed).map_err(Failure::new)?,
+        // A container may be given less time than its cores have.
+        None => allowed.into_iter().take(std::thread::available_parallelism().map_or(1, usize::from)).collect(),
+    };
+    let cores: Vec<usize> = cores.iter().copied().cycle().take(shards.map_or(cores.len(), usize::from)).collect();
+    hang_up::stop_at_hang_up()?;
+    // Before the logs are opened: a long recovery must not look like a broker that is stuck.
+    let (questions, web) = http::start(&config, cores.len())?;
+    let started = std::time::Instant::now();
+    let announce = move |ready: Ready| {
+        let listening = ready.listening.iter().map(|(name, addresses)| {
+            let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+            format!("{name} on {}", addresses.join(" and "))
+        });
+        let listening: Vec<String> = listening.collect();
+        let (partitions, ms) = (ready.partitions, started.elapsed().as_millis());
+        let noun = if partitions == 1 { "partition" } else { "partitions" };
+        // The broker serves whether or not anybody reads this.
+        let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {partitions} {noun}", listening.join(", "));
+        if let Some(web) = web {
+            web.serve(&ready);
+        }
+        service::tell_ready();
+    };
+    process::run(config, &cores, log, questions, Box::new(announce)).map_err(|error| Failure::new(error.to_string()))
+}

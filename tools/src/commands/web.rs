@@ -1,0 +1,139 @@
+//! `corelane console` and `corelane registry`: the same servers as inside a broker, in front of any cluster.
+
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, value_parser};
+use corelane_admin::{Web, WebOptions};
+use corelane_client::Address;
+use corelane_core::config::{ListenerSecurity, STORES, SecurityProtocol, Setting};
+use corelane_core::metadata::check_topic_name;
+use corelane_tokio_client::Cluster;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+
+use crate::support::arguments::{ClusterArguments, read_settings};
+use crate::support::client_properties::Properties;
+use crate::support::failure::Failure;
+use crate::support::output::note;
+
+/// It is no flag because other users of the machine can read a command line.
+const PASSWORD_VARIABLE: &str = "CORELANE_CONSOLE_PASSWORD";
+
+/// Arguments of `corelane console`.
+#[derive(Args, Debug)]
+pub(crate) struct Console {
+    /// Where to serve the console.
+    #[arg(long, value_name = "HOST:PORT", default_value = "localhost:8080", value_parser = parse_address)]
+    address: (String, u16),
+    /// Serve a schema registry there too. The console needs it to show schemas and to decode records.
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_address)]
+    registry_address: Option<(String, u16)>,
+    /// The topic that stores the schemas.
+    #[arg(long, value_name = "TOPIC", default_value = "_schemas", value_parser = parse_topic)]
+    #[arg(requires = "registry_address")]
+    registry_topic: String,
+    /// How fast all searches together may read.
+    #[arg(long, value_name = "BYTES", default_value_t = 64 << 20, value_parser = value_parser!(u64).range(1 << 20..))]
+    search_bytes_per_second: u64,
+    #[command(flatten)]
+    server: ServerArguments,
+}
+
+/// Arguments of `corelane registry`.
+#[derive(Args, Debug)]
+pub(crate) struct Registry {
+    /// Where to serve the registry.
+    #[arg(long, value_name = "HOST:PORT", default_value = "localhost:8081", value_parser = parse_address)]
+    address: (String, u16),
+    /// The topic that stores the schemas.
+    #[arg(long, default_value = "_schemas", value_parser = parse_topic)]
+    topic: String,
+    #[command(flatten)]
+    server: ServerArguments,
+}
+
+#[derive(Args, Debug)]
+struct ServerArguments {
+    /// Serve HTTPS. The file sets ssl.keystore.location and, if needed, ssl.keystore.password and ssl.key.password.
+    #[arg(long, value_name = "FILE")]
+    https_config: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: ClusterArguments,
+}
+
+impl Console {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        self.server.serve(WebOptions {
+            console_address: Some(self.address),
+            console_password: std::env::var(PASSWORD_VARIABLE).ok().filter(|password| !password.is_empty()),
+            search_bytes_per_second: self.search_bytes_per_second,
+            registry_address: self.registry_address,
+            registry_topic: self.registry_topic,
+            ..WebOptions::default()
+        })
+    }
+}
+
+impl Registry {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let Self { address, topic, server } = self;
+        server.serve(WebOptions { registry_address: Some(address), registry_topic: topic, ..WebOptions::default() })
+    }
+}
+
+impl ServerArguments {
+    /// Serves until SIGTERM or SIGINT. All state is in the cluster, so there is nothing to finish.
+    fn serve(mut self, options: WebOptions) -> Result<(), Failure> {
+        let mut stop = Signals::new([SIGTERM, SIGINT])?;
+        let properties = Properties::read(self.cluster.take_file().as_deref(), &[])?;
+        let (cluster, mechanisms) = reach(properties, &self.cluster)?;
+        let https = self.https_config.as_deref().map(read_https_config).transpose()?;
+        let web = listen(WebOptions { mechanisms, https, ..options }, PASSWORD_VARIABLE)?;
+        writeln!(std::io::stdout().lock(), "ready: {}", web.locations())?;
+        web.serve(cluster);
+        stop.forever().next();
+        Ok(())
+    }
+}
+
+/// How a cluster is reached, and the mechanisms by which users log in there as themselves.
+pub(crate) fn reach(
+    mut properties: Properties,
+    arguments: &ClusterArguments,
+) -> Result<(Cluster, Vec<String>), Failure> {
+    let mechanisms = properties.user_mechanisms()?;
+    let cluster = properties.cluster(arguments, false)?;
+    properties.finish()?;
+    Ok((Cluster { config: cluster.client, tls: cluster.tls, shortcut: None }, mechanisms))
+}
+
+/// Opens the ports, and prints what the operator must know about access.
+pub(crate) fn listen(options: WebOptions, password_source: &str) -> Result<Web, Failure> {
+    let web = Web::listen(options)?;
+    web.notices(password_source).iter().for_each(|notice| note(format!("corelane: {notice}")));
+    Ok(web)
+}
+
+/// Refuses other settings than those of a key store: to ignore `ssl.client.auth` would let more clients in.
+fn read_https_config(file: &Path) -> Result<ListenerSecurity, Failure> {
+    let settings = read_settings(file)?;
+    match settings.iter().find(|it| !(it.name.starts_with("ssl.key") && STORES.contains(&it.name.as_str()))) {
+        None => Ok(ListenerSecurity::of_client(SecurityProtocol::Ssl, &settings)),
+        Some(Setting { name, place, .. }) => Err(Failure::new(format!(
+            "{place}: {name}: HTTPS takes only ssl.keystore.* and ssl.key.password; remove it"
+        ))),
+    }
+}
+
+fn parse_address(text: &str) -> Result<(String, u16), String> {
+    // Without a port, `Address` would take a broker's.
+    if !text.contains(':') || text.ends_with(']') {
+        return Err("write it as host:port".to_owned());
+    }
+    Address::parse(text).map(|address| (address.host, address.port))
+}
+
+fn parse_topic(name: &str) -> Result<String, String> {
+    check_topic_name(name).map(|()| name.to_owned()).map_err(|error| error.to_string())
+}

@@ -1,0 +1,6 @@
+//! Turns records into text.
+
+pub(crate) mod console_format;
+pub(crate) mod deserializer;
+pub(crate) mod internal_records;
+pub(crate) mod print;

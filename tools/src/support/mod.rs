@@ -1,0 +1,11 @@
+//! The parts that commands share: arguments, settings, requests to a cluster, output and failures.
+
+pub(crate) mod admin;
+pub(crate) mod arguments;
+pub(crate) mod broker_settings;
+pub(crate) mod client_properties;
+pub(crate) mod failure;
+pub(crate) mod logging;
+pub(crate) mod name_pattern;
+pub(crate) mod output;
+pub(crate) mod time;
