@@ -6,7 +6,7 @@
 FROM rust:1-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked --package corelane-tools
+RUN cargo build --release --locked --package corelane
 RUN apt-get update && packaging/container/root /image target/release/corelane
 
 FROM scratch

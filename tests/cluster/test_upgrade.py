@@ -23,7 +23,7 @@ def build_released() -> Path:
     if not source.exists():
         subprocess.run(["git", "worktree", "add", "--detach", source, RELEASED], cwd=REPOSITORY, check=True)
     subprocess.run(
-        ["cargo", "build", "--locked", "--package", "corelane-tools"],
+        ["cargo", "build", "--locked", "--bin", "corelane"],
         cwd=source, env={**os.environ, "CARGO_TARGET_DIR": str(target)}, check=True,
     )
     return target / "debug" / "corelane"

@@ -1,4 +1,4 @@
-"""`corelane check` on machines that lack something for real. tools/tests/check.rs has its output and exit status."""
+"""`corelane check` on machines that lack something for real. tools/bin/tests/check.rs has its output and exit status."""
 
 import errno
 import json

@@ -90,7 +90,9 @@ enum Command {
     },
 }
 
-fn main() -> ExitCode {
+/// Runs the command that the arguments of the process name.
+#[must_use]
+pub fn run() -> ExitCode {
     corelane_admin::install_panic_hook();
     let levels = logging::start();
     let line = match ServerStart::of(std::env::args_os().collect()) {
