@@ -1,4 +1,4 @@
-# Alerts for Prometheus. docs/monitoring.md says what to do about each.
+# Alerts for Prometheus. docs/operate/monitoring.md says what to do about each.
 
 groups:
   - name: corelane

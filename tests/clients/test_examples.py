@@ -26,7 +26,7 @@ def test_readme(broker):
 
 
 def test_streaming_this_machine(broker):
-    produce, consume = programs("docs/streaming-this-machine.md", broker)
+    produce, consume = programs("docs/start/streaming-this-machine.md", broker)
     sent = run(produce, "3")
     assert [line.split(":")[0] for line in sent] == ["offset 0", "offset 1", "offset 2"], sent
     read = run(consume)

@@ -1,4 +1,4 @@
-"""Makes the pictures of docs/console.md. Run it in tests/: .work/venv/bin/python -m console.screenshots"""
+"""Makes the pictures of docs/operate/console.md. Run it in tests/: .work/venv/bin/python -m console.screenshots"""
 
 import io
 import json

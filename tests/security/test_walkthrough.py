@@ -1,4 +1,4 @@
-"""The first section of docs/security.md works as it is typed. Only the port is another."""
+"""The first section of docs/operate/security.md works as it is typed. Only the port is another."""
 
 import os
 import re

@@ -1,5 +1,5 @@
 //! Avro, JSON Schema and Protobuf for the schema registry and the console: parsing, canonical text, compatibility, and
-//! conversion of records from and to JSON. docs/schema-formats.md describes the rules.
+//! conversion of records from and to JSON. docs/reference/schema-formats.md describes the rules.
 //!
 //! Schemas and records come from users, and this code runs in the broker's process. Every call is therefore bounded in
 //! time, memory and stack by [`limits`]. Nothing here does I/O: the caller supplies the schemas that are referred to.

@@ -244,7 +244,7 @@ fn meaning(name: &str, value: &str) -> Meaning {
             return Meaning::Nothing;
         }
         let message = "users and passwords are not taken from such variables; name users by those of the settings \
-                       (docs/security.md), and remove this one";
+                       (docs/operate/security.md), and remove this one";
         return Meaning::Refused(message.to_owned());
     }
     if let Some(wanted) = name.strip_suffix("_COMMAND") {

@@ -12,7 +12,7 @@
 //!
 //! The high watermark is a consequence, never set: it follows `written`, or `durable` where the topic is strict
 //! (`flush.messages=1`). So is what is acknowledged: as much as is written, less what `flush.messages` wants synced
-//! first. An answer that promises something is made from these and nothing else. `docs/durability.md` walks through
+//! first. An answer that promises something is made from these and nothing else. `docs/reference/durability.md` walks through
 //! the crash at each step.
 //!
 //! In a cluster one more thing limits the high watermark: what the other replicas have. Whoever knows them says so by

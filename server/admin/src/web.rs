@@ -122,11 +122,13 @@ impl Web {
         }
         for Server { name, has_login, .. } in self.servers().filter(|server| !server.address.ip().is_loopback()) {
             if !has_login {
-                notices
-                    .push(format!("other machines can use the {name} without a login (see docs/schema-registry.md)"));
+                notices.push(format!(
+                    "other machines can use the {name} without a login (see docs/operate/schema-registry.md)"
+                ));
             } else if self.options.https.is_none() {
-                notices
-                    .push(format!("passwords reach the {name} unencrypted; turn on HTTPS (see docs/configuration.md)"));
+                notices.push(format!(
+                    "passwords reach the {name} unencrypted; turn on HTTPS (see docs/reference/configuration.md)"
+                ));
             }
         }
         notices

@@ -11,8 +11,8 @@ use corelane_core::config::{Allowed, BROKER, ConfigType, Definition, Dynamic, Ef
 use corelane_server::SERVED;
 use corelane_tidy::{files, root};
 
-const CONFIGURATION: &str = "docs/configuration.md";
-const COMPATIBILITY: &str = "docs/compatibility.md";
+const CONFIGURATION: &str = "docs/reference/configuration.md";
+const COMPATIBILITY: &str = "docs/reference/compatibility.md";
 const END: &str = "<!-- end -->";
 
 /// Where in a document the part that a mark begins is.

@@ -80,7 +80,10 @@ impl Start {
             let open: Vec<String> = config.open_to_everybody().map(ToString::to_string).collect();
             if !open.is_empty() {
                 let listeners = open.join(" and ");
-                writeln!(notes, "corelane: other machines can use {listeners} without a login (see docs/security.md)")?;
+                writeln!(
+                    notes,
+                    "corelane: other machines can use {listeners} without a login (see docs/operate/security.md)"
+                )?;
             }
         }
         serve(config, self.cores.clone(), self.shards, log)
