@@ -11,12 +11,12 @@ pub mod log;
 pub mod metadata;
 pub mod partition;
 pub mod pattern;
-pub mod question;
 pub mod quota;
 pub mod record;
 pub mod replication;
 pub mod security;
 pub mod telemetry;
+pub mod typed_request;
 pub use corelane_ring as ring;
 pub mod fetch_session;
 #[cfg(any(test, feature = "test-support"))]

@@ -88,7 +88,7 @@ pub const PEER_IDLE_MS_MAX: u64 = 60_000;
 
 /// Milliseconds between two questions to a coordinator that is ending the transaction before
 /// (`add.partitions.to.txn.retry.backoff.ms`).
-pub const CLAIM_RETRY_MS: u64 = 20;
+pub const VERIFICATION_RETRY_MS: u64 = 20;
 
 /// Milliseconds for which a client's request is offered to the controllers.
 pub const FORWARDED_MS_MAX: u64 = 60_000;
@@ -291,7 +291,7 @@ pub const QUICK_MEMORY_DIVISOR: usize = 4;
 pub const SERVED_BYTES_FREE: usize = 1024 * 1024;
 
 /// Questions about groups or transactions that one request puts to coordinators at the same time.
-pub const ASKED_AT_ONCE_MAX: usize = 256;
+pub const REQUESTED_AT_ONCE_MAX: usize = 256;
 
 /// Names in one request that are answered although they stand there before.
 pub const REPEATS_ANSWERED_MAX: usize = 100;
@@ -370,7 +370,7 @@ pub const APPEND_GROUP_BYTES_MAX: usize = 1024 * 1024;
 
 /// Room on the disk that a partition whose write has failed waits for before it takes records again: as much as one
 /// write takes.
-pub const RESUME_ROOM_BYTES: u64 = APPEND_GROUP_BYTES_MAX as u64;
+pub const RESUME_FREE_BYTES: u64 = APPEND_GROUP_BYTES_MAX as u64;
 
 /// Time between two looks of such a partition whether it can take records again.
 pub const RESUME_INTERVAL_MS: u64 = 1_000;
@@ -442,10 +442,10 @@ pub const PORT_WAIT_MS_MAX: u64 = 2_000;
 pub const STOP_WAIT_MS_MAX: u64 = 5_000;
 
 /// Time between two looks of a shard for questions of the admin plane.
-pub const QUESTION_LOOK_MS: u64 = 50;
+pub const METRICS_POLL_MS: u64 = 50;
 
 /// Questions of the admin plane that wait for one shard. More are refused: it stands still.
-pub const QUESTIONS_MAX: usize = 8;
+pub const METRICS_QUERIES_MAX: usize = 8;
 
 /// Clients whose telemetry a shard remembers; Kafka's limit for a broker.
 pub const TELEMETRY_CLIENTS_MAX: usize = 16_384;
@@ -526,7 +526,7 @@ pub const LAGGING_PARTITIONS_MAX: usize = 1_000;
 pub const TASK_BUDGET_US: u64 = 300;
 
 /// Questions of one connection in a row that all went to one other shard, after which the connection moves there.
-pub const MOVE_AFTER_QUESTIONS: u32 = 16;
+pub const MOVE_AFTER_REQUESTS: u32 = 16;
 
 /// Time over which a shard looks how busy it is.
 pub const LOAD_WINDOW_MS: u64 = 1_000;
@@ -609,7 +609,7 @@ pub const TRANSACTION_LOAD_FACTOR: usize = 4;
 pub const TRANSACTION_APPENDS_MAX: usize = 4 * 1024;
 
 /// Partitions that wait at one coordinator until their transactions can begin; more are told to come again.
-pub const TRANSACTION_CLAIMS_MAX: usize = 16 * 1024;
+pub const TRANSACTION_VERIFICATIONS_MAX: usize = 16 * 1024;
 
 /// Bytes of a batch of `__transaction_state` where nothing is said of it (Kafka's default of `max.message.bytes`).
 pub const TRANSACTION_BATCH_BYTES_MAX: usize = OFFSETS_BATCH_BYTES_MAX;
@@ -668,7 +668,7 @@ pub const DELETE_RECORDS_TRIES_MAX: u32 = 30;
 pub const DELETE_RECORDS_RETRY_MS: u64 = 100;
 
 /// Room on the disk that the metadata log keeps for changes that give room again: some thousand deletions of topics.
-pub const METADATA_ROOM_BYTES: u64 = 256 * 1024;
+pub const METADATA_RESERVE_BYTES: u64 = 256 * 1024;
 
 /// Time between two looks whether the records of coordinators are where they belong, at the one start that moves them.
 pub const RELOCATION_LOOK_MS: u64 = 1;

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 
 use corelane_client::{ConsumerOptions, FetchedBatch, MemberOptions, StartOffset};
 
-use crate::crew::{self, Placement, PlacementError, Slot, Watch};
 use crate::driver::{Cluster, Traffic};
 use crate::payload::Text;
 use crate::reader::{GroupReader, ReadError};
 use crate::report::{Report, Window, pace};
 use crate::slo::Measured;
+use crate::workers::{self, Placement, PlacementError, Slot, Watch};
 
 /// Milliseconds after which a consumer looks whether the others have read the rest.
 const LOOK_MS: u64 = 100;
@@ -215,7 +215,7 @@ pub fn run(load: &ConsumerLoad, mut interim: impl FnMut(&Consumed, &Consumed)) -
         interim(&total, &total.since(&told));
         told = total;
     });
-    let (course, ends) = crew::run(&load.placement, load.consumers, watch, |slot| consume(&shared, slot))?;
+    let (course, ends) = workers::run(&load.placement, load.consumers, watch, |slot| consume(&shared, slot))?;
     let mut traffic = Traffic::default();
     ends.iter().for_each(|(_, its_traffic)| traffic.add(its_traffic));
     let last_at = ends.iter().map(|(read_until, _)| *read_until).max().unwrap_or(begun);

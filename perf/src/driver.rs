@@ -297,7 +297,7 @@ impl Driver {
         match self.sockets.remove(&link) {
             Some(socket) if !socket.channel.is_open() => {
                 let reason = format!("{reason} in the TLS handshake; perhaps its listener has no TLS");
-                self.client.handle_cut_off(now, link, reason);
+                self.client.handle_disconnect(now, link, reason);
             }
             _ => self.client.handle_closed(now, link, reason),
         }

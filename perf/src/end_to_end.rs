@@ -19,10 +19,10 @@ use corelane_client::{
 };
 use corelane_core::base::Monotonic;
 
-use crate::crew::{Course, Placement, Watch};
 use crate::driver::{Cluster, Driver, Waker};
 use crate::payload::RecordHeaders;
 use crate::report::{Report, pace, wall_clock};
+use crate::workers::{Course, Placement, Watch};
 
 /// Bytes that the number of a record takes at the start of its value.
 pub const NUMBER_BYTES: usize = 8;

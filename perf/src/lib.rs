@@ -7,7 +7,6 @@
 pub mod bare;
 pub mod comparison;
 pub mod consumer;
-pub mod crew;
 pub mod driver;
 pub mod end_to_end;
 pub mod groups;
@@ -22,3 +21,4 @@ pub mod report;
 pub mod run_file;
 mod secure;
 pub mod slo;
+pub mod workers;

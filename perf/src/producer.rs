@@ -16,10 +16,10 @@ use corelane_client::{
 use corelane_core::base::Monotonic;
 use corelane_core::record::Header;
 
-use crate::crew::{self, Course, Placement, PlacementError, Slot, Watch};
 use crate::driver::{Cluster, Driver, Traffic};
 use crate::payload::{RecordMaker, RecordSpec, Text};
 use crate::report::{Report, pace, wall_clock};
+use crate::workers::{self, Course, Placement, PlacementError, Slot, Watch};
 
 /// Time that a topic which is not there has to appear: a broker may create it when it is named.
 const TOPIC_APPEARS_MS: u64 = 5_000;
@@ -129,7 +129,7 @@ pub fn run(load: &ProducerLoad, interim: impl FnMut(&Report)) -> Result<Produced
     let text = Arc::new(Text::of(&load.spec));
     let watch = Watch::new(load.interval, interim);
     let threads = load.threads.min(usize::try_from(load.producers).unwrap_or(usize::MAX));
-    let (course, shares) = crew::run(&load.placement, threads, watch, |slot| produce(load, &text, slot, threads))?;
+    let (course, shares) = workers::run(&load.placement, threads, watch, |slot| produce(load, &text, slot, threads))?;
     let (mut steady, mut traffic) = (Report::new(), Traffic::default());
     for (its_steady, its_traffic) in shares.iter().flatten() {
         steady.merge(its_steady);

@@ -26,7 +26,7 @@ impl PatternJobs {
     /// Runs a job once those before it have ended.
     pub(crate) async fn run<S: Sys, T: Send + 'static>(&self, sys: &S, job: impl FnOnce() -> T + Send + 'static) -> T {
         let _turn = self.thread.lock().await;
-        sys.work(job).await
+        sys.spawn_blocking(job).await
     }
 
     /// Repeats `step` until it says that it is done, in jobs that take turns with others. Quick steps share a job.
@@ -40,7 +40,7 @@ impl PatternJobs {
         loop {
             let _turn = self.thread.lock().await;
             let (begun, is_done) = (sys.now(), move |state: &mut T| (0..steps).any(|_| step(state)));
-            match sys.work(move || (is_done(&mut state), state)).await {
+            match sys.spawn_blocking(move || (is_done(&mut state), state)).await {
                 (true, done) => return done,
                 (false, next) => state = next,
             }

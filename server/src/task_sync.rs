@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use corelane_core::limits::ASKED_AT_ONCE_MAX;
+use corelane_core::limits::REQUESTED_AT_ONCE_MAX;
 
 /// A fair mutex: one task at a time holds it, in order of arrival. It guards work, not data.
 #[derive(Clone, Default)]
@@ -277,7 +277,7 @@ pub(crate) async fn each_of<F: Future>(futures: impl IntoIterator<Item = F>) -> 
     let mut futures = futures.into_iter();
     let mut results = Vec::new();
     loop {
-        let some: Vec<F> = futures.by_ref().take(ASKED_AT_ONCE_MAX).collect();
+        let some: Vec<F> = futures.by_ref().take(REQUESTED_AT_ONCE_MAX).collect();
         if some.is_empty() {
             return results;
         }

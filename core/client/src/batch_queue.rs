@@ -61,7 +61,7 @@ impl OutgoingBatch {
         }
     }
 
-    fn has_room(&self, batch_bytes_max: usize, record: &RecordToSend<'_>) -> bool {
+    fn has_capacity(&self, batch_bytes_max: usize, record: &RecordToSend<'_>) -> bool {
         matches!(self.content, Content::Open(_)) && self.size_bytes() + size_bytes_max(record) <= batch_bytes_max
     }
 
@@ -99,8 +99,8 @@ pub(crate) struct BatchQueue {
 
 impl BatchQueue {
     /// Whether a record can join others that wait, or begin the first batch; not if that means to close a batch.
-    pub(crate) fn has_room(&self, batch_bytes_max: usize, record: &RecordToSend<'_>) -> bool {
-        self.waiting.back().is_none_or(|batch| batch.has_room(batch_bytes_max, record))
+    pub(crate) fn has_capacity(&self, batch_bytes_max: usize, record: &RecordToSend<'_>) -> bool {
+        self.waiting.back().is_none_or(|batch| batch.has_capacity(batch_bytes_max, record))
     }
 
     /// Adds a record, to the last batch if it still fits.
@@ -112,7 +112,7 @@ impl BatchQueue {
         id: RecordId,
         record: &RecordToSend<'_>,
     ) {
-        if !self.waiting.back().is_some_and(|batch| batch.has_room(batch_bytes_max, record)) {
+        if !self.waiting.back().is_some_and(|batch| batch.has_capacity(batch_bytes_max, record)) {
             self.waiting.push_back(OutgoingBatch::new(compression, batch_bytes_max, now));
         }
         if let Some(batch) = self.waiting.back_mut() {

@@ -405,7 +405,7 @@ impl Client {
     }
 
     /// The connection was made, and ended before [`handle_open`](Self::handle_open).
-    pub fn handle_cut_off(&mut self, now: Monotonic, id: LinkId, reason: String) {
+    pub fn handle_disconnect(&mut self, now: Monotonic, id: LinkId, reason: String) {
         self.drop_link(now, id, &ConnectionError::Closed(reason));
     }
 

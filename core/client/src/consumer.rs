@@ -145,7 +145,7 @@ impl Consumer {
             session.set(key, None);
         }
         // If it comes back, a session that still has it would not say where it ends.
-        self.sessions.values_mut().for_each(|session| session.requester.begin_anew());
+        self.sessions.values_mut().for_each(|session| session.requester.truncate_fully_and_start_at());
         true
     }
 
@@ -445,7 +445,7 @@ impl Consumer {
         failure: Result<ErrorCode, RequestError>,
     ) {
         let session = self.sessions.entry(node).or_default();
-        session.requester.begin_anew();
+        session.requester.truncate_fully_and_start_at();
         // The broker may evict a session at any time.
         if !session.requester.is_opening() && failure.as_ref().is_ok_and(|code| SESSION_ERRORS.contains(code)) {
             return;

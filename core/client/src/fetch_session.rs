@@ -71,7 +71,7 @@ impl FetchSession {
         let place = |wanted: &Wanted| (wanted.topic_id, wanted.offset);
         let takes = self.asked.get(key).is_some_and(|asked| self.wanted.get(key).map(place) == Some(place(asked)));
         if !takes {
-            self.requester.begin_anew();
+            self.requester.truncate_fully_and_start_at();
         }
         takes
     }
@@ -91,7 +91,7 @@ impl FetchSession {
             })
         };
         if self.requester.is_next_full() || self.changed.iter().any(needs_another) {
-            self.requester.begin_anew();
+            self.requester.truncate_fully_and_start_at();
             self.changed = self.wanted.keys().cloned().collect();
             self.asked.clear();
             self.names.clear();

@@ -203,7 +203,7 @@ impl Producer {
             (None, Some(key)) => partition_of_key(key, count),
             (None, None) => sticky.choose(count, random),
         };
-        let is_full = |queue: &BatchQueue| !queue.has_room(self.options.batch_bytes_max, record);
+        let is_full = |queue: &BatchQueue| !queue.has_capacity(self.options.batch_bytes_max, record);
         if partition.is_none() && record.key.is_none() && self.queues.get(latest).is_some_and(is_full) {
             sticky.batch_is_full();
             latest.1 = sticky.choose(count, random);

@@ -9,19 +9,19 @@
 #[cfg(feature = "samples")]
 extern crate self as corelane_protocol;
 
+mod api_error;
 mod api_key;
 pub mod base;
 mod error_code;
 mod message;
 pub mod messages;
 pub mod records;
-mod refusal;
 #[cfg(feature = "samples")]
 pub mod samples;
 pub mod wire;
 
+pub use crate::api_error::ApiError;
 pub use api_key::ApiKey;
 pub use error_code::ErrorCode;
 pub use message::{Message, Record, Request};
-pub use refusal::Refusal;
 pub use wire::KafkaString;

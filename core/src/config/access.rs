@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::broker::{ConfigError, Reader};
 use super::definition::elements;
 use super::listener::Listener;
-use super::properties::{Place, Setting};
+use super::properties::{Setting, SettingSource};
 use super::security::{ListenerSecurity, SecurityProtocol};
 use crate::security::client::Credentials;
 
@@ -34,7 +34,7 @@ impl Access {
         let find = |name: &str| settings.iter().rfind(|setting| setting.name == name);
         let value = |name: &str| find(name).map(|setting| setting.value.trim());
         let wrong = |name: &str, message: String| {
-            let place = find(name).or(find(PROTOCOL)).map_or(Place::BuiltIn, |setting| setting.place.clone());
+            let place = find(name).or(find(PROTOCOL)).map_or(SettingSource::BuiltIn, |setting| setting.place.clone());
             ConfigError::new(place, format!("{name}: {message}"))
         };
         let protocol = SecurityProtocol::parse(value(PROTOCOL).unwrap_or("PLAINTEXT"))

@@ -9,7 +9,7 @@ use super::describe::{ConfigSource, SET_BY};
 use super::dynamic;
 use super::foreign;
 use super::listener::{Listener, parse_address};
-use super::properties::{Place, Setting};
+use super::properties::{Setting, SettingSource};
 use super::sasl::SaslConfig;
 use super::security::{self, LISTENER_PREFIX, ListenerSecurity};
 use super::throttled::ReplicationRates;
@@ -32,13 +32,13 @@ const TIERED_REMEDY: &str = "partitions of topics with remote.storage.enable=tru
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigError {
     /// Where it was given.
-    pub place: Place,
+    pub place: SettingSource,
     /// What is wrong, and how to mend it.
     pub message: String,
 }
 
 impl ConfigError {
-    pub(super) fn new(place: Place, message: String) -> Self {
+    pub(super) fn new(place: SettingSource, message: String) -> Self {
         Self { place, message }
     }
 }
@@ -55,7 +55,7 @@ impl std::error::Error for ConfigError {}
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// Where it was given.
-    pub place: Place,
+    pub place: SettingSource,
     /// Which setting has no effect, and why.
     pub message: String,
 }
@@ -69,7 +69,7 @@ impl fmt::Display for Notice {
 /// The settings of one broker. The default is that of an empty file.
 #[derive(Clone)]
 pub struct BrokerConfig {
-    set: BTreeMap<String, (String, Place)>,
+    set: BTreeMap<String, (String, SettingSource)>,
     /// Set at run time for this broker.
     dynamic: BTreeMap<String, String>,
     /// Set at run time for every broker.
@@ -245,7 +245,7 @@ impl BrokerConfig {
 
     /// For how long a partition may wait to take part in a transaction, while the one before is being ended.
     #[must_use]
-    pub fn claim_patience_ms(&self) -> u64 {
+    pub fn add_partition_timeout_ms(&self) -> u64 {
         let value = self.value("add.partitions.to.txn.retry.backoff.max.ms");
         value.and_then(|text| text.parse().ok()).unwrap_or_default()
     }
@@ -330,7 +330,7 @@ impl BrokerConfig {
 pub(super) struct Reader {
     /// This is a broker of a cluster, not a single node.
     pub(super) in_cluster: bool,
-    pub(super) set: BTreeMap<String, (String, Place)>,
+    pub(super) set: BTreeMap<String, (String, SettingSource)>,
     notices: Vec<Notice>,
     pub(super) errors: Vec<ConfigError>,
 }
@@ -377,7 +377,7 @@ impl Reader {
             self.notices.push(Notice { place: place.clone(), message: format!("{name} has no effect: {reason}") });
         }
         if let Some((_, earlier)) = self.set.insert(name.clone(), (value, place.clone()))
-            && matches!((&earlier, place), (Place::File { .. }, Place::File { .. }))
+            && matches!((&earlier, place), (SettingSource::File { .. }, SettingSource::File { .. }))
         {
             let message = format!("{name} is set again; the value given at {earlier} is dropped");
             self.notices.push(Notice { place: place.clone(), message });
@@ -404,12 +404,12 @@ impl Reader {
     }
 
     pub(super) fn fail(&mut self, name: &str, message: String) {
-        let place = self.set.get(name).map_or(Place::BuiltIn, |(_, place)| place.clone());
+        let place = self.set.get(name).map_or(SettingSource::BuiltIn, |(_, place)| place.clone());
         self.errors.push(ConfigError::new(place, format!("{name}: {message}")));
     }
 
     pub(super) fn notice(&mut self, name: &str, message: String) {
-        let place = self.set.get(name).map_or(Place::BuiltIn, |(_, place)| place.clone());
+        let place = self.set.get(name).map_or(SettingSource::BuiltIn, |(_, place)| place.clone());
         self.notices.push(Notice { place, message });
     }
 
@@ -514,14 +514,14 @@ impl Reader {
     }
 
     /// What is set, with what goes without saying here and must be written in Kafka's file, where tools look for it.
-    fn shown(&self, node_id: NodeId) -> BTreeMap<String, (String, Place)> {
+    fn shown(&self, node_id: NodeId) -> BTreeMap<String, (String, SettingSource)> {
         let mut set = self.set.clone();
         for (name, value) in [
             ("node.id", node_id.to_string()),
             ("broker.id", node_id.to_string()),
             ("process.roles", "broker,controller".to_owned()),
         ] {
-            set.entry(name.to_owned()).or_insert((value, Place::BuiltIn));
+            set.entry(name.to_owned()).or_insert((value, SettingSource::BuiltIn));
         }
         set
     }

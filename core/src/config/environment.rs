@@ -6,7 +6,7 @@
 use super::broker::{ConfigError, Notice};
 use super::definition::elements;
 use super::listener::Listener;
-use super::properties::{Place, Setting, parse_properties};
+use super::properties::{Setting, SettingSource, parse_properties};
 use super::security::{LISTENER_PREFIX, SecurityProtocol};
 use std::collections::BTreeMap;
 
@@ -295,8 +295,8 @@ fn parse(variable: &str, name: &str, value: &str) -> Result<Setting, ConfigError
     }
 }
 
-fn place(variable: &str) -> Place {
-    Place::Environment(variable.into())
+fn place(variable: &str) -> SettingSource {
+    SettingSource::Environment(variable.into())
 }
 
 #[cfg(test)]

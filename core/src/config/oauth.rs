@@ -70,7 +70,7 @@ pub struct OauthConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySource {
     /// The file, or the URL.
-    pub place: KeyPlace,
+    pub place: KeyLocation,
     /// Milliseconds after which they are fetched anew.
     pub refresh_ms: u64,
     /// Milliseconds between the first two attempts, if one fails.
@@ -83,14 +83,14 @@ pub struct KeySource {
 
 /// Where to look for keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum KeyPlace {
+pub enum KeyLocation {
     /// A file, by its path.
     File(String),
     /// A document by HTTP or HTTPS.
     Url(String),
 }
 
-impl fmt::Display for KeyPlace {
+impl fmt::Display for KeyLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(place) | Self::Url(place) => f.write_str(place),
@@ -173,11 +173,11 @@ impl Reader {
             }
         }
         let place = match url.split_once(':') {
-            Some(("file", path)) => KeyPlace::File(path.strip_prefix("//").unwrap_or(path).to_owned()),
-            Some(("http" | "https", _)) => KeyPlace::Url(url.to_owned()),
+            Some(("file", path)) => KeyLocation::File(path.strip_prefix("//").unwrap_or(path).to_owned()),
+            Some(("http" | "https", _)) => KeyLocation::Url(url.to_owned()),
             _ => {
                 refuse(URL, "it must begin with file:, http: or https:");
-                KeyPlace::File(String::new())
+                KeyLocation::File(String::new())
             }
         };
         let trust_store = options

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// Where a setting was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum SettingSource {
     /// A line of a file, counted from 1.
     File {
         /// The file as the user named it.
@@ -24,7 +24,7 @@ pub enum Place {
     BuiltIn,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for SettingSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { path, line } => write!(f, "{path}:{line}"),
@@ -44,7 +44,7 @@ pub struct Setting {
     /// Value, not yet checked.
     pub value: String,
     /// Where it was given.
-    pub place: Place,
+    pub place: SettingSource,
 }
 
 /// The value may be a password.
@@ -58,7 +58,7 @@ impl Setting {
     /// A setting that the program makes where the user said nothing.
     #[must_use]
     pub fn built_in(name: &str, value: &str) -> Self {
-        Self { name: name.to_owned(), value: value.to_owned(), place: Place::BuiltIn }
+        Self { name: name.to_owned(), value: value.to_owned(), place: SettingSource::BuiltIn }
     }
 }
 
@@ -69,9 +69,9 @@ impl Setting {
 pub fn parse_override(text: &str) -> Result<Setting, ConfigError> {
     match text.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => {
-            Ok(Setting { name: name.trim().to_owned(), value: value.trim().to_owned(), place: Place::Override })
+            Ok(Setting { name: name.trim().to_owned(), value: value.trim().to_owned(), place: SettingSource::Override })
         }
-        _ => Err(ConfigError::new(Place::Override, format!("`{text}` is not of the form name=value"))),
+        _ => Err(ConfigError::new(SettingSource::Override, format!("`{text}` is not of the form name=value"))),
     }
 }
 
@@ -115,7 +115,7 @@ pub fn parse_properties(path: &str, text: &str) -> Result<Vec<Setting>, Vec<Conf
     let mut settings = Vec::new();
     let mut errors = Vec::new();
     for (line, logical) in logical_lines(text) {
-        let place = Place::File { path: path.clone(), line };
+        let place = SettingSource::File { path: path.clone(), line };
         match split_setting(&logical) {
             Ok((name, value)) => settings.push(Setting { name, value: value.trim_end().to_owned(), place }),
             Err(message) => errors.push(ConfigError::new(place, message)),

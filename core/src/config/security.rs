@@ -9,7 +9,7 @@ use super::broker_table::BROKER;
 use super::definition::{Definition, Effect, elements, find};
 use super::foreign;
 use super::listener::Listener;
-use super::properties::{Place, Setting};
+use super::properties::{Setting, SettingSource};
 use super::sasl::{OF_SASL, SaslConfig};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -92,7 +92,7 @@ pub(super) struct Given {
     /// Its name with the listener's prefix, if it has one.
     pub(super) key: String,
     pub(super) value: String,
-    pub(super) place: Place,
+    pub(super) place: SettingSource,
 }
 
 /// The security of one listener.
@@ -152,7 +152,8 @@ impl ListenerSecurity {
     #[must_use]
     pub fn error(&self, name: &str, message: &str) -> ConfigError {
         let given = self.settings.get(name);
-        let (key, place) = given.map_or((name, Place::BuiltIn), |given| (given.key.as_str(), given.place.clone()));
+        let (key, place) =
+            given.map_or((name, SettingSource::BuiltIn), |given| (given.key.as_str(), given.place.clone()));
         ConfigError::new(place, format!("{key}: {message}"))
     }
 }
@@ -248,7 +249,7 @@ impl Reader {
 
     /// What is set for one listener, with its prefix or for all.
     fn settings_of(&self, listener: &Listener) -> BTreeMap<String, Given> {
-        let given = |key: &String, value: &(String, Place)| Given {
+        let given = |key: &String, value: &(String, SettingSource)| Given {
             key: key.clone(),
             value: value.0.clone(),
             place: value.1.clone(),

@@ -5,7 +5,7 @@ use super::broker_table::BROKER;
 use super::definition::{Effect, find};
 use super::describe::ConfigSource;
 use super::listener::Listener;
-use super::properties::Place;
+use super::properties::SettingSource;
 use super::security::{Given, LISTENER_PREFIX, ListenerSecurity};
 
 /// The key store and the trust store. Kafka changes them for a listener with TLS, named in front of them, and never for the
@@ -61,7 +61,7 @@ impl BrokerConfig {
             let key = format!("{prefix}{name}");
             if let Some(value) = self.set_by(ConfigSource::DynamicBroker, &key) {
                 let value = value.to_owned();
-                security.settings.insert((*name).to_owned(), Given { key, value, place: Place::BuiltIn });
+                security.settings.insert((*name).to_owned(), Given { key, value, place: SettingSource::BuiltIn });
             }
         }
         security

@@ -2,7 +2,7 @@
 
 use super::broker::Reader;
 use super::listener::Listener;
-use super::properties::{Place, Setting};
+use super::properties::{Setting, SettingSource};
 use super::security::{ListenerSecurity, SecurityProtocol};
 use crate::metadata::check_topic_name;
 use crate::security::client::Credentials;
@@ -118,7 +118,7 @@ impl Reader {
     }
 
     fn https(&self) -> Option<ListenerSecurity> {
-        let setting = |(name, (value, place)): (&String, &(String, Place))| {
+        let setting = |(name, (value, place)): (&String, &(String, SettingSource))| {
             let name = name.strip_prefix("corelane.web.").filter(|name| name.starts_with("ssl.key"))?;
             Some(Setting { name: name.to_owned(), value: value.clone(), place: place.clone() })
         };

@@ -64,7 +64,7 @@ impl LogRecord {
 /// That a batch, or a commit of offsets, takes part in a transaction. Before one begins a transaction in its partition, the
 /// coordinator of the transactional id is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
+pub struct TransactionVerification {
     /// The transactional id; it keeps no request alive.
     pub transactional_id: KafkaString,
     /// Whose transaction.

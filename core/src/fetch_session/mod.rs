@@ -47,16 +47,16 @@ pub struct Wanted {
 
 /// What an incremental answer is compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Told {
+struct CachedPartition {
     high_watermark: Offset,
     log_start: Offset,
 }
 
-impl Told {
+impl CachedPartition {
     /// After an error or a diverging epoch the next answer must mention the partition whatever it says.
     fn by(outcome: &Outcome) -> Option<Self> {
         let Outcome { high_watermark, log_start, .. } = *outcome;
-        (!outcome.must_tell).then_some(Self { high_watermark, log_start })
+        (!outcome.must_report).then_some(Self { high_watermark, log_start })
     }
 }
 
@@ -65,7 +65,7 @@ struct Entry {
     /// Its place in the serving order. One that was just served goes to the end, so that all partitions get their turn.
     turn: u64,
     wanted: Wanted,
-    told: Option<Told>,
+    told: Option<CachedPartition>,
 }
 
 #[derive(Debug)]
@@ -165,7 +165,7 @@ pub struct Outcome {
     /// Records are in the answer.
     pub has_records: bool,
     /// An error or a diverging epoch is in the answer.
-    pub must_tell: bool,
+    pub must_report: bool,
 }
 
 /// The sessions of one shard.
@@ -294,7 +294,7 @@ impl<K: Ord + Clone> SessionCache<K> {
         K: 'a,
     {
         let has_many_errors =
-            || told.clone().filter(|(_, outcome)| outcome.must_tell).count() > FETCH_SESSION_ERRORS_MAX;
+            || told.clone().filter(|(_, outcome)| outcome.must_report).count() > FETCH_SESSION_ERRORS_MAX;
         let without_session = |id| Finished { id, mentioned: vec![true; told.len()], version: None };
         let version = self.next_version();
         match fetch.kind {
@@ -314,7 +314,7 @@ impl<K: Ord + Clone> SessionCache<K> {
                     Session { next_epoch, by_id, created, used, is_of_follower, entries, turns: 0, version, usage };
                 session.put(&fetch.wanted);
                 for (key, outcome) in told.clone() {
-                    session.entries.entry(key.clone()).and_modify(|entry| entry.told = Told::by(&outcome));
+                    session.entries.entry(key.clone()).and_modify(|entry| entry.told = CachedPartition::by(&outcome));
                 }
                 self.sessions.insert(id, session);
                 Finished { version: Some(version), ..without_session(id) }
@@ -405,7 +405,7 @@ impl<K: Ord + Clone> Session<K> {
             self.turns += 1;
             entry.turn = self.turns;
         }
-        let before = std::mem::replace(&mut entry.told, Told::by(outcome));
-        outcome.has_records || outcome.must_tell || before != entry.told
+        let before = std::mem::replace(&mut entry.told, CachedPartition::by(outcome));
+        outcome.has_records || outcome.must_report || before != entry.told
     }
 }

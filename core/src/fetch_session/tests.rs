@@ -25,7 +25,7 @@ fn request(id: i32, epoch: i32, keys: &[u8], forgotten: &[u8]) -> SessionRequest
 
 fn told(key: u8, high_watermark: i64, has_records: bool) -> (u8, Outcome) {
     let high_watermark = Offset(high_watermark);
-    (key, Outcome { high_watermark, log_start: Offset(0), has_records, must_tell: false })
+    (key, Outcome { high_watermark, log_start: Offset(0), has_records, must_report: false })
 }
 
 fn open(cache: &mut SessionCache<u8>, keys: &[u8], now: Monotonic) -> i32 {
@@ -129,7 +129,7 @@ fn steps_of_a_rebalance(partitions: u32) -> u64 {
         forgotten: forgotten.map(Counted).collect(),
     };
     let told = |fetch: &SessionFetch<Counted>| {
-        let news = Outcome { high_watermark: Offset(1), log_start: Offset(0), has_records: true, must_tell: false };
+        let news = Outcome { high_watermark: Offset(1), log_start: Offset(0), has_records: true, must_report: false };
         fetch.wanted.iter().map(|(key, _)| (key.clone(), news)).collect::<Vec<_>>()
     };
     let fetch = cache.begin(request(0, 0, 0..partitions, 0..0), Monotonic(0)).unwrap();
@@ -172,7 +172,7 @@ fn what_was_told_beside_a_diverging_epoch_is_told_again() {
     let mut cache = SessionCache::new(1);
     let fetch = cache.begin(request(0, 0, &[1], &[]), Monotonic(0)).unwrap();
     let (key, outcome) = told(1, 5, false);
-    let (id, _) = finish(&mut cache, &fetch, &[(key, Outcome { must_tell: true, ..outcome })], Monotonic(0), 7);
+    let (id, _) = finish(&mut cache, &fetch, &[(key, Outcome { must_report: true, ..outcome })], Monotonic(0), 7);
     let fetch = cache.begin(request(id, 1, &[], &[]), Monotonic(1)).unwrap();
     assert_eq!(finish(&mut cache, &fetch, &[(key, outcome)], Monotonic(1), 9).1, [true]);
 }
@@ -231,12 +231,12 @@ fn of_range(id: i32, epoch: i32, keys: std::ops::Range<usize>) -> SessionRequest
 fn serve(
     cache: &mut SessionCache<usize>,
     request: SessionRequest<usize>,
-    must_tell: bool,
+    must_report: bool,
     ms: u64,
 ) -> Result<i32, ErrorCode> {
     let now = Monotonic(0).plus_ms(ms);
     let fetch = cache.begin(request, now)?;
-    let outcome = Outcome { high_watermark: Offset(0), log_start: Offset(0), has_records: false, must_tell };
+    let outcome = Outcome { high_watermark: Offset(0), log_start: Offset(0), has_records: false, must_report };
     let all = if fetch.is_full() { fetch.wanted.clone() } else { cache.partitions(&fetch) };
     let told: Vec<_> = all.iter().map(|(key, _)| (*key, outcome)).collect();
     Ok(finish(cache, &fetch, &told, now, 1).0)

@@ -6,7 +6,7 @@ use super::coordinator::{GroupCoordinator, Kind};
 use super::log_record::{CommittedOffset, OffsetKey, offset_record};
 use super::message::{Answer, Request, RequestContext, detached_text};
 use super::offsets::is_of_another_topic;
-use super::turn::{Draft, OffsetChange, Then};
+use super::turn::{Draft, OffsetChange, OnAppend};
 use super::versions::no_offset;
 use crate::base::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, Uuid};
 use crate::coordinator::{LogRecord, Now, RequestId, is_too_long};
@@ -274,7 +274,8 @@ impl GroupCoordinator {
             self.answer(id, answer);
             return self.forget_if_nothing(group_id);
         }
-        let then = Then::Answer { id, answer: Box::new(answer), request: Box::new(request), version: context.version };
+        let then =
+            OnAppend::Answer { id, answer: Box::new(answer), request: Box::new(request), version: context.version };
         self.begin_append(now, group_id, Draft { records, producer, changes, then });
     }
 

@@ -58,7 +58,7 @@ pub enum Request {
     /// Key 8. Each topic has both name and id.
     OffsetCommit(OffsetCommitRequest),
     /// Key 28. The caller has made sure that the partition takes part in the transaction
-    /// ([`Claim`](crate::coordinator::Claim)): the coordinator does not wait, and others need not wait for it.
+    /// ([`TransactionVerification`](crate::coordinator::TransactionVerification)): the coordinator does not wait, and others need not wait for it.
     TxnOffsetCommit(TxnOffsetCommitRequest),
     /// Key 9, one group of it; see [`offset_fetch_groups`](super::offset_fetch_groups). In version 10 each topic has
     /// both name and id.
@@ -149,7 +149,7 @@ pub struct ListGroups {
     pub types: Vec<KafkaString>,
 }
 
-crate::questions! { Request => Answer;
+crate::typed_requests! { Request => Answer;
     ListGroups, |ListGroups { states, types }| Request::ListGroups { states, types } => ListGroups(ListGroupsResponse);
     JoinGroupRequest, Request::JoinGroup => JoinGroup(JoinGroupResponse);
     SyncGroupRequest, Request::SyncGroup => SyncGroup(SyncGroupResponse);

@@ -8,7 +8,7 @@ use super::classic::{ClassicGroup, State};
 use super::coordinator::{GroupCoordinator, Kind};
 use super::log_record::{CommittedOffset, OffsetKey, OtherKind, group_tombstone, offset_tombstone};
 use super::message::{Answer, Effect, Request, RequestContext};
-use super::turn::{Draft, OffsetChange, Then};
+use super::turn::{Draft, OffsetChange, OnAppend};
 use crate::base::{PartitionIndex, Timestamp, TopicId, Uuid};
 use crate::coordinator::{Now, RequestId};
 use crate::limits::{EXPIRY_LOOK_MAX, GROUP_APPENDS_MAX};
@@ -71,7 +71,7 @@ impl GroupCoordinator {
         if gone.is_empty() {
             return self.answer(id, answer);
         }
-        let then = Then::Answer {
+        let then = OnAppend::Answer {
             id,
             answer: Box::new(answer),
             request: Box::new(Request::OffsetDelete(asked)),
@@ -142,12 +142,19 @@ impl GroupCoordinator {
             Kind::Consumer(group) => group.begin_deletion(),
             Kind::Other { .. } => {}
         });
-        self.append_tombstones(now, group_id, all, Then::Deleted { request }, true);
+        self.append_tombstones(now, group_id, all, OnAppend::Deleted { request }, true);
     }
 
     /// Appends the tombstones of these offsets, and of the group if it goes with them, in as many batches as it takes.
     /// `then` comes after the last.
-    fn append_tombstones(&mut self, now: Now, group_id: &KafkaString, gone: Vec<Place>, then: Then, and_group: bool) {
+    fn append_tombstones(
+        &mut self,
+        now: Now,
+        group_id: &KafkaString,
+        gone: Vec<Place>,
+        then: OnAppend,
+        and_group: bool,
+    ) {
         let mut drafts = vec![(Ok(Vec::new()), Vec::new())];
         let mut bytes = HEADER_BYTES;
         let offsets = gone.into_iter().map(|(topic, partition)| {
@@ -177,7 +184,7 @@ impl GroupCoordinator {
         }
         let last = drafts.pop();
         for (records, changes) in drafts {
-            self.begin_append(now, group_id, Draft { records, producer: None, changes, then: Then::Removed });
+            self.begin_append(now, group_id, Draft { records, producer: None, changes, then: OnAppend::Removed });
         }
         if let Some((records, changes)) = last {
             self.begin_append(now, group_id, Draft { records, producer: None, changes, then });
@@ -294,7 +301,7 @@ impl GroupCoordinator {
         if is_all && is_empty {
             self.begin_deletion(now, id, None);
         } else if !gone.is_empty() {
-            self.append_tombstones(now, id, gone, Then::Removed, false);
+            self.append_tombstones(now, id, gone, OnAppend::Removed, false);
         }
     }
 
@@ -317,7 +324,7 @@ impl GroupCoordinator {
                 gone.extend(its.map(|partition| (topic.clone(), partition)));
             }
             if !gone.is_empty() {
-                self.append_tombstones(now, &id, gone, Then::Removed, false);
+                self.append_tombstones(now, &id, gone, OnAppend::Removed, false);
             }
         }
         self.take_effects()

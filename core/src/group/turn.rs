@@ -18,7 +18,7 @@ use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::header::HEADER_BYTES;
 
 /// One fact being handled, and what came of it so far.
-pub(super) struct Turn<'a> {
+pub(super) struct GroupContext<'a> {
     pub(super) now: Now,
     pub(super) settings: &'a GroupSettings,
     pub(super) metadata: &'a MetadataImage,
@@ -58,7 +58,7 @@ pub(super) struct Draft {
     pub(super) producer: Option<(ProducerId, ProducerEpoch)>,
     /// What the records do to the group's offsets, in the order of the records.
     pub(super) changes: Vec<OffsetChange>,
-    pub(super) then: Then,
+    pub(super) then: OnAppend,
 }
 
 /// What becomes of an offset when its record counts.
@@ -72,7 +72,7 @@ pub(super) struct OffsetChange {
 
 /// What happens when the fate of an append is known.
 #[derive(Debug)]
-pub(super) enum Then {
+pub(super) enum OnAppend {
     /// Nothing more: the record of a group that became empty, whose loss is made good later.
     Emptied,
     /// Nothing more: offsets are gone.
@@ -100,18 +100,18 @@ pub(super) struct Replacement {
     pub(super) old_id: KafkaString,
     pub(super) new_id: KafkaString,
     pub(super) old_leader: Option<KafkaString>,
-    pub(super) old: Wishes,
+    pub(super) old: JoinParameters,
 }
 
 /// What a member asks for when it joins.
 #[derive(Clone, Debug)]
-pub(super) struct Wishes {
+pub(super) struct JoinParameters {
     pub(super) protocols: Vec<Protocol>,
     pub(super) session_timeout_ms: i32,
     pub(super) rebalance_timeout_ms: i32,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> GroupContext<'a> {
     pub(super) fn new(
         now: Now,
         settings: &'a GroupSettings,
@@ -125,7 +125,7 @@ impl<'a> Turn<'a> {
         self.steps.push(Step::Answer(request, answer));
     }
 
-    pub(super) fn append(&mut self, record: Result<LogRecord, EncodeError>, then: Then) {
+    pub(super) fn append(&mut self, record: Result<LogRecord, EncodeError>, then: OnAppend) {
         let records = record.map(|record| vec![record]);
         self.steps.push(Step::Append(Draft { records, producer: None, changes: Vec::new(), then }));
     }
@@ -155,7 +155,7 @@ impl<'a> Turn<'a> {
                     (Err(_), _) => {}
                 }
             }
-            let then = Then::Written(keys);
+            let then = OnAppend::Written(keys);
             self.steps.push(Step::Append(Draft { records, producer: None, changes: Vec::new(), then }));
         }
     }

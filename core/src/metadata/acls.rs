@@ -8,7 +8,7 @@ use super::topics::Decision;
 use crate::base::Uuid;
 use crate::limits::METADATA_CHANGE_RECORDS_MAX;
 use crate::protocol::records::RemoveAccessControlEntryRecord;
-use crate::protocol::{ErrorCode, Refusal};
+use crate::protocol::{ApiError, ErrorCode};
 use crate::security::acl::{Acl, AclFilter};
 
 /// Adds ACLs. One that is there already is a success without a record.
@@ -16,7 +16,7 @@ pub fn create_acls(
     image: &MetadataImage,
     wanted: &[Acl],
     random: &mut dyn FnMut() -> u128,
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ApiError>> {
     let mut acls = (*image.acls).clone();
     let mut records = Vec::new();
     let answers = wanted.iter().map(|acl| {
@@ -44,7 +44,7 @@ pub fn create_acls(
 
 /// Removes what filters select. Gives the ACLs of each filter; one that several select is among those of each.
 #[must_use]
-pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Result<Vec<Acl>, Refusal>> {
+pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Result<Vec<Acl>, ApiError>> {
     let mut removed = BTreeSet::new();
     let answers = filters.iter().map(|filter| {
         filter.check()?;
@@ -61,9 +61,9 @@ pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Res
     Decision { records, answers }
 }
 
-fn too_many(what: &str) -> Refusal {
+fn too_many(what: &str) -> ApiError {
     let message = format!("Cannot {what} more than {METADATA_CHANGE_RECORDS_MAX} acls in a single operation.");
-    Refusal::new(ErrorCode::INVALID_REQUEST, message)
+    ApiError::new(ErrorCode::INVALID_REQUEST, message)
 }
 
 #[cfg(test)]

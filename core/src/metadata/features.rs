@@ -8,7 +8,7 @@ use super::broker::{
 use super::image::{MetadataImage, SupportedFeature};
 use super::records::MetadataRecord;
 use super::topics::Decision;
-use crate::protocol::{ErrorCode, Refusal};
+use crate::protocol::{ApiError, ErrorCode};
 
 /// Name of the feature that says how transactions are done.
 pub const TRANSACTION_VERSION: &str = "transaction.version";
@@ -90,10 +90,10 @@ pub struct FeatureUpdate {
 
 /// Decides on levels; all of them change, or none: then each answer has the first refusal.
 #[must_use]
-pub fn update_features(image: &MetadataImage, updates: &[FeatureUpdate]) -> Decision<Result<(), Refusal>> {
+pub fn update_features(image: &MetadataImage, updates: &[FeatureUpdate]) -> Decision<Result<(), ApiError>> {
     if let Some(why) = updates.iter().find_map(|update| refusal(image, update)) {
         let message = format!("The update failed for all features since the following feature had an error: {why}");
-        let refused = Err(Refusal::new(ErrorCode::INVALID_UPDATE_VERSION, message));
+        let refused = Err(ApiError::new(ErrorCode::INVALID_UPDATE_VERSION, message));
         return Decision { records: Vec::new(), answers: vec![refused; updates.len()] };
     }
     let changed = updates.iter().filter(|update| image.feature_level(&update.name) != update.level);

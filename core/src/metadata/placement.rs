@@ -2,7 +2,7 @@
 
 use super::image::{BrokerRegistration, MetadataImage, Partition, PartitionEpoch, directory};
 use crate::base::{LeaderEpoch, NodeId, Uuid};
-use crate::protocol::{ErrorCode, Refusal};
+use crate::protocol::{ApiError, ErrorCode};
 
 /// The brokers of an image as places for replicas.
 pub(super) struct Placement<'a> {
@@ -16,8 +16,8 @@ impl<'a> Placement<'a> {
 
     /// `partitions` new partitions with `replicas` each, striped over the brokers from a random one on; brokers that
     /// may lead come before those that may not.
-    pub(super) fn choose(&self, partitions: usize, replicas: usize, random: u128) -> Result<Vec<Partition>, Refusal> {
-        let refuse = |message: String| Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message);
+    pub(super) fn choose(&self, partitions: usize, replicas: usize, random: u128) -> Result<Vec<Partition>, ApiError> {
+        let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message);
         let (able, unable): (Vec<_>, Vec<_>) = self.image.brokers.values().partition(|broker| can_lead(broker));
         if able.is_empty() {
             return Err(refuse("no broker can take a new partition at the moment".to_owned()));
@@ -40,8 +40,8 @@ impl<'a> Placement<'a> {
     }
 
     /// One new partition on the brokers that somebody named; `replicas` is how many its siblings have.
-    pub(super) fn by_hand(&self, nodes: &[i32], replicas: Option<usize>) -> Result<Partition, Refusal> {
-        let refuse = |message: String| Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
+    pub(super) fn by_hand(&self, nodes: &[i32], replicas: Option<usize>) -> Result<Partition, ApiError> {
+        let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
         if nodes.is_empty() {
             return Err(refuse("The manual partition assignment includes an empty replica list.".to_owned()));
         }
@@ -62,13 +62,13 @@ impl<'a> Placement<'a> {
         self.new_partition(nodes).map_err(|refusal| refuse(refusal.message))
     }
 
-    fn new_partition(&self, replicas: Vec<NodeId>) -> Result<Partition, Refusal> {
+    fn new_partition(&self, replicas: Vec<NodeId>) -> Result<Partition, ApiError> {
         let broker = |id: &NodeId| self.image.broker(*id);
         let isr: Vec<NodeId> =
             replicas.iter().copied().filter(|id| broker(id).is_some_and(|broker| can_lead(broker))).collect();
         let Some(leader) = isr.first().copied() else {
             let message = "none of the brokers of a partition can lead it at the moment";
-            return Err(Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
+            return Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
         };
         let directories =
             replicas.iter().map(|id| broker(id).map_or(directory::UNASSIGNED, |broker| only_directory(broker)));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use corelane_protocol::records::{ClientQuotaRecord, client_quota_record};
-use corelane_protocol::{ErrorCode, KafkaString, Refusal};
+use corelane_protocol::{ApiError, ErrorCode, KafkaString};
 
 use super::image::MetadataImage;
 use super::records::MetadataRecord;
@@ -39,7 +39,7 @@ fn record(entity: &QuotaEntity, key: &KafkaString, value: Option<f64>) -> Metada
 }
 
 /// An entity as the request names it, and what became of its quotas.
-pub type AlteredQuotas = (Vec<EntityData>, Result<(), Refusal>);
+pub type AlteredQuotas = (Vec<EntityData>, Result<(), ApiError>);
 
 /// Sets and removes quotas. Each entity gets one answer; the good changes are made though others are refused.
 #[must_use]
@@ -69,7 +69,7 @@ pub fn alter_client_quotas(image: &MetadataImage, entries: &[EntryData]) -> Deci
             decision.records.append(&mut records);
             Ok(())
         });
-        let answer = changed.map_err(|message| Refusal::new(ErrorCode::INVALID_REQUEST, message));
+        let answer = changed.map_err(|message| ApiError::new(ErrorCode::INVALID_REQUEST, message));
         decision.answers.push((entry.entity.clone(), answer));
     }
     decision

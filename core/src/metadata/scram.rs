@@ -8,7 +8,7 @@ use corelane_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use corelane_protocol::records::{RemoveUserScramCredentialRecord, UserScramCredentialRecord};
-use corelane_protocol::{ErrorCode, KafkaString, Refusal};
+use corelane_protocol::{ApiError, ErrorCode, KafkaString};
 
 use super::image::MetadataImage;
 use super::records::MetadataRecord;
@@ -61,7 +61,7 @@ pub fn scram_record(name: &str, mechanism: i8, credential: &ScramCredential) -> 
 pub fn alter_scram_credentials(
     image: &MetadataImage,
     request: &AlterUserScramCredentialsRequest,
-) -> Decision<(KafkaString, Result<(), Refusal>)> {
+) -> Decision<(KafkaString, Result<(), ApiError>)> {
     let deleted = request.deletions.iter().map(|deletion| (&deletion.name, delete(image, deletion)));
     let set = request.upsertions.iter().map(|upsertion| (&upsertion.name, upsert(upsertion)));
     let mut changes = BTreeMap::new();
@@ -73,7 +73,7 @@ pub fn alter_scram_credentials(
     }
     let mut decision = Decision { records: Vec::new(), answers: Vec::new() };
     for (name, change) in changes {
-        let refusal = |(code, message): (ErrorCode, &str)| Refusal::new(code, message.to_owned());
+        let refusal = |(code, message): (ErrorCode, &str)| ApiError::new(code, message.to_owned());
         let change = if twice.contains(name) {
             let message = "A user credential cannot be altered twice in the same request";
             Err((ErrorCode::DUPLICATE_RESOURCE, message))
@@ -138,7 +138,7 @@ mod tests {
         let mut alter = |deletions, upsertions| {
             let decision = alter_scram_credentials(&image, &AlterUserScramCredentialsRequest { deletions, upsertions });
             decision.records.iter().for_each(|record| apply(&mut image, record).unwrap());
-            let code = |(name, answer): (KafkaString, Result<(), Refusal>)| (name, answer.map_err(|why| why.code));
+            let code = |(name, answer): (KafkaString, Result<(), ApiError>)| (name, answer.map_err(|why| why.code));
             let answers: Vec<_> = decision.answers.into_iter().map(code).collect();
             let known: Vec<String> =
                 image.scram_credentials().map(|(name, number, _)| format!("{name}{number}")).collect();

@@ -40,7 +40,7 @@ use crate::log::producers::{EndedTransaction, ProducerStates, ProducerVerdict};
 use crate::log::read_plan::BatchAt;
 use crate::log::retention::{Expired, LogEnds, RetainedSegment, RetentionRules};
 use crate::log::roll::{ActiveSegment, IncomingBatch, RollRules};
-use crate::protocol::{ErrorCode, Refusal};
+use crate::protocol::{ApiError, ErrorCode};
 use crate::record::{EndMarker, ValidBatch};
 
 /// What of a topic's configuration the log follows.
@@ -116,7 +116,7 @@ pub enum Admission {
         end: Offset,
     },
     /// It is refused; the log is as before.
-    Refused(Refusal),
+    Refused(ApiError),
     /// The active segment must be rolled first; the log is as before.
     Roll,
     /// It has its offsets and must be written now.
@@ -418,7 +418,7 @@ impl Partition {
         wall: Timestamp,
     ) -> Admission {
         if let Err(rejection) = self.producers.check_marker(batch.header(), marker, raises_epoch) {
-            return Admission::Refused(Refusal::new(ErrorCode(rejection.code()), rejection.to_string()));
+            return Admission::Refused(ApiError::new(ErrorCode(rejection.code()), rejection.to_string()));
         }
         self.place(batch, Some(marker), wall)
     }
@@ -439,14 +439,14 @@ impl Partition {
                 return Admission::Duplicate { base_offset, log_append_time, end: last_offset.plus(1) };
             }
             ProducerVerdict::Reject(rejection) => {
-                let refusal = Refusal::new(ErrorCode(rejection.code()), rejection.to_string());
+                let refusal = ApiError::new(ErrorCode(rejection.code()), rejection.to_string());
                 return Admission::Refused(refusal);
             }
         }
         if self.must_verify(batch.header(), false) {
             // It was verified, and has ended since: what came too late must not begin another.
             let message = "the producer's transaction does not take part in this partition".to_owned();
-            return Admission::Refused(Refusal { code: ErrorCode::INVALID_TXN_STATE, message });
+            return Admission::Refused(ApiError { code: ErrorCode::INVALID_TXN_STATE, message });
         }
         self.place(batch, None, wall)
     }

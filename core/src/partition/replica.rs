@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Admission, Admitted, Extent, Partition};
 use crate::base::{LeaderEpoch, Offset, Timestamp};
 use crate::log::roll::IncomingBatch;
-use crate::protocol::{ErrorCode, Refusal};
+use crate::protocol::{ApiError, ErrorCode};
 use crate::record::{Batch, EndMarker};
 
 /// Who leads a partition, as a replica needs to know it.
@@ -98,7 +98,7 @@ impl Partition {
                 "the leader's batch at offset {base_offset} comes after {after}, and the log ends at {}",
                 self.log_end
             );
-            return Admission::Refused(Refusal::new(ErrorCode::CORRUPT_MESSAGE, message));
+            return Admission::Refused(ApiError::new(ErrorCode::CORRUPT_MESSAGE, message));
         }
         let incoming = IncomingBatch { bytes: batch.bytes().len() as u64, last_offset, max_timestamp };
         if self.must_roll(&incoming, wall) {

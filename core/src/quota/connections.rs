@@ -121,7 +121,7 @@ impl ConnectionCounts {
 
     /// Whether there may be one more connection on a listener.
     #[must_use]
-    pub fn have_room(&self, limits: &ConnectionLimits, listener: usize) -> bool {
+    pub fn have_capacity(&self, limits: &ConnectionLimits, listener: usize) -> bool {
         let on_listener = self.by_listener.get(&listener).copied().unwrap_or(0);
         on_listener < limits.of_listener(listener).count && (limits.spares(listener) || self.total < limits.node.count)
     }
@@ -202,10 +202,14 @@ mod tests {
                 }
                 let came = (random.below(2), address(random.below(4)));
                 let on_listener = open.iter().filter(|(listener, _)| *listener == came.0).count();
-                let has_room = on_listener < limits.listeners[came.0].count
+                let has_capacity = on_listener < limits.listeners[came.0].count
                     && (limits.spared == Some(came.0) || open.len() < limits.node.count);
-                assert_eq!(counts.have_room(&limits, came.0), has_room, "seed {seed}: {came:?} beside {open:?}");
-                if !has_room {
+                assert_eq!(
+                    counts.have_capacity(&limits, came.0),
+                    has_capacity,
+                    "seed {seed}: {came:?} beside {open:?}"
+                );
+                if !has_capacity {
                     continue;
                 }
                 let of_address = open.iter().filter(|(_, address)| *address == came.1).count();

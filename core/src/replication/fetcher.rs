@@ -75,7 +75,7 @@ pub struct FollowerTask {
 #[derive(Clone, Debug, PartialEq)]
 pub enum FollowerStep {
     /// Append the records, as [`split_records`](super::split_records) cuts them, then
-    /// [take over](LeaderOffsets::taken_over) the offsets.
+    /// [take over](LeaderOffsets::applied) the offsets.
     Append {
         /// The end of the log when they were asked for. They do not continue one that ends elsewhere now.
         from: Offset,
@@ -84,12 +84,12 @@ pub enum FollowerStep {
         /// The leader's offsets.
         offsets: LeaderOffsets,
     },
-    /// [Take over](LeaderOffsets::taken_over) the offsets; there are no new records.
-    TakeOver(LeaderOffsets),
+    /// [Take over](LeaderOffsets::applied) the offsets; there are no new records.
+    ApplyOffsets(LeaderOffsets),
     /// Cut the log back to its [truncation point](super::truncation_point). Its high watermark may be above that.
     Truncate(EpochEnd),
     /// Drop the whole log and begin it at this offset: the leader has nothing before it any more.
-    BeginAnew(Offset),
+    TruncateFullyAndStartAt(Offset),
     /// Nothing, but the leader has refused to answer. The fetcher asks again after a while, or under the next leader epoch;
     /// not to be reported.
     Refused(ErrorCode),
@@ -182,7 +182,7 @@ impl Fetcher {
         }
         // A session tells a high watermark once. The step that was to take it over may have come too late for the old epoch.
         if self.session.wanted(partition).is_some() {
-            self.session.requester.begin_anew();
+            self.session.requester.truncate_fully_and_start_at();
         }
         self.enter(partition, Phase::Fetching);
         self.partitions.insert(
@@ -354,7 +354,7 @@ impl Fetcher {
     /// The caller has given up the connection and any request on it. The next request may leave at once, on a new one.
     pub fn disconnected(&mut self) {
         self.in_flight = None;
-        self.session.requester.begin_anew();
+        self.session.requester.truncate_fully_and_start_at();
         self.retry_at = None;
     }
 
@@ -369,7 +369,7 @@ impl Fetcher {
         if !error.is_none() {
             match error {
                 ErrorCode::FETCH_SESSION_ID_NOT_FOUND => self.session.requester.evicted(),
-                _ => self.session.requester.begin_anew(),
+                _ => self.session.requester.truncate_fully_and_start_at(),
             }
             // Only a session that is gone is cured by asking at once.
             let is_evicted =
@@ -394,7 +394,7 @@ impl Fetcher {
             }
         }
         if was_full && answered != self.session.len() {
-            self.session.requester.begin_anew();
+            self.session.requester.truncate_fully_and_start_at();
         }
         tasks
     }
@@ -416,7 +416,7 @@ impl Fetcher {
                     return Some(self.refused(key, ErrorCode::UNKNOWN_SERVER_ERROR, now));
                 }
                 // The high watermark in this answer does not count, and Kafka's leaders do not tell it again in the session.
-                self.session.requester.begin_anew();
+                self.session.requester.truncate_fully_and_start_at();
                 self.enter(key, Phase::Performing);
                 Some(FollowerStep::Truncate(diverging))
             }
@@ -426,7 +426,7 @@ impl Fetcher {
                     followed.high_watermark = Some(offsets.high_watermark);
                 }
                 let Some(records) = data.records.filter(|records| !records.is_empty()) else {
-                    return Some(FollowerStep::TakeOver(offsets));
+                    return Some(FollowerStep::ApplyOffsets(offsets));
                 };
                 let followed = self.partitions.get_mut(&key)?;
                 followed.served = self.responses;
@@ -487,7 +487,7 @@ impl Fetcher {
                 self.enter(key, Phase::ListingStart);
                 return None;
             }
-            Phase::ListingStart if offset > log_end => FollowerStep::BeginAnew(offset),
+            Phase::ListingStart if offset > log_end => FollowerStep::TruncateFullyAndStartAt(offset),
             _ => {
                 // The leader's log has grown past our end since. If it refuses the offset again, it must not do so in a loop.
                 self.enter(key, Phase::Resting(now.plus_ms(self.settings.backoff_ms)));

@@ -37,7 +37,7 @@ impl LeaderOffsets {
     /// The high watermark and log start of a follower, once it has appended the records of the same answer. The high
     /// watermark may move back: a new leader may know less than the last.
     #[must_use]
-    pub fn taken_over(self, log: FollowerLog) -> Self {
+    pub fn applied(self, log: FollowerLog) -> Self {
         let high_watermark = self.high_watermark.min(log.end).max(log.start);
         let log_start = if self.log_start <= high_watermark { self.log_start.max(log.start) } else { log.start };
         Self { high_watermark, log_start }
@@ -48,7 +48,7 @@ impl LeaderOffsets {
 #[derive(Clone, Debug)]
 pub struct ReplicatedRecords {
     /// The log is dropped first, and begins at this offset.
-    pub begin_anew: Option<Offset>,
+    pub truncate_fully_and_start_at: Option<Offset>,
     /// The batches, to be stored as they are. Messages of formats 0 and 1 are among them.
     pub batches: Vec<Batch>,
 }
@@ -94,7 +94,7 @@ pub fn split_records(
     log: FollowerLog,
     leader_epoch: LeaderEpoch,
 ) -> Result<ReplicatedRecords, RecordsFault> {
-    let mut replicated = ReplicatedRecords { begin_anew: None, batches: Vec::new() };
+    let mut replicated = ReplicatedRecords { truncate_fully_and_start_at: None, batches: Vec::new() };
     let mut next = log.end;
     for batch in Batches::stored(records) {
         let batch = match batch {
@@ -112,7 +112,7 @@ pub fn split_records(
         // DeleteRecords may move a log's start into a batch, which is still sent whole. Nothing before that start is needed.
         let is_obsolete = log.start == log.end || offsets.log_start >= log.end;
         if replicated.batches.is_empty() && is_obsolete && (Offset(0)..log.end).contains(&base) {
-            replicated.begin_anew = Some(base);
+            replicated.truncate_fully_and_start_at = Some(base);
             next = base;
         }
         // Compaction leaves gaps, so a batch may begin further on.

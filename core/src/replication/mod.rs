@@ -8,7 +8,7 @@
 //! | [`Throttles`] | broker | keeps the copying of the replicas that are being moved to a rate |
 //!
 //! A follower performs the [steps](FollowerStep) of its fetcher on its log with [`split_records`],
-//! [`LeaderOffsets::taken_over`] and [`truncation_point`].
+//! [`LeaderOffsets::applied`] and [`truncation_point`].
 //!
 //! An acknowledged record survives an election because of two rules. Followers acknowledge by their next fetch offset, never
 //! by having been sent something. And the high watermark counts every replica that the controller may take for a member of

@@ -11,7 +11,7 @@ use crate::config::list_elements;
 use crate::limits::CLIENT_PATTERN_BYTES_MAX;
 use crate::metadata::{ConfigOverrides, MetadataImage};
 use crate::pattern::whole_match;
-use crate::protocol::{ErrorCode, KafkaString, Refusal};
+use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
 /// Without another one, clients send every five minutes.
 const INTERVAL_MS_DEFAULT: i32 = 5 * 60 * 1000;
@@ -98,7 +98,7 @@ impl Subscription {
     ///
     /// # Errors
     /// As in Kafka: INVALID_REQUEST for an unknown setting or a wrong interval, INVALID_CONFIG for a wrong pattern.
-    pub fn parse(settings: &ConfigOverrides) -> Result<Self, Refusal> {
+    pub fn parse(settings: &ConfigOverrides) -> Result<Self, ApiError> {
         let mut this = Self { metrics: BTreeSet::new(), interval_ms: INTERVAL_MS_DEFAULT, clients: Vec::new() };
         for (name, value) in settings {
             match name.as_str() {
@@ -116,11 +116,11 @@ impl Subscription {
     }
 }
 
-fn invalid_request(message: String) -> Refusal {
-    Refusal::new(ErrorCode::INVALID_REQUEST, message)
+fn invalid_request(message: String) -> ApiError {
+    ApiError::new(ErrorCode::INVALID_REQUEST, message)
 }
 
-fn interval_ms(text: &str) -> Result<i32, Refusal> {
+fn interval_ms(text: &str) -> Result<i32, ApiError> {
     let interval = text.trim().parse().ok().filter(|ms| (100..=3_600_000).contains(ms));
     interval.ok_or_else(|| {
         let bounds = "interval must be between 100 and 3600000 (1 hour)";
@@ -129,13 +129,13 @@ fn interval_ms(text: &str) -> Result<i32, Refusal> {
 }
 
 /// `label=pattern`, where the pattern has to match the whole text.
-fn pattern(text: &str) -> Result<(Label, RegexSet), Refusal> {
+fn pattern(text: &str) -> Result<(Label, RegexSet), ApiError> {
     let parse = || {
         let (label, pattern) = text.split_once('=')?;
         let pattern = Some(pattern.trim()).filter(|pattern| !pattern.is_empty() && !pattern.contains('='))?;
         Some((Label::from_name(label.trim())?, whole_match(pattern, CLIENT_PATTERN_BYTES_MAX).ok()?))
     };
-    parse().ok_or_else(|| Refusal::new(ErrorCode::INVALID_CONFIG, format!("Illegal client matching pattern: {text}")))
+    parse().ok_or_else(|| ApiError::new(ErrorCode::INVALID_CONFIG, format!("Illegal client matching pattern: {text}")))
 }
 
 /// What a client is asked for.
@@ -207,7 +207,7 @@ mod tests {
         }
     }
 
-    fn parse(settings: &[(&str, &str)]) -> Result<Subscription, Refusal> {
+    fn parse(settings: &[(&str, &str)]) -> Result<Subscription, ApiError> {
         Subscription::parse(&settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
     }
 

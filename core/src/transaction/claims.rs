@@ -2,17 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::coordinator::{Then, TransactionCoordinator};
+use super::coordinator::{OnAppend, TransactionCoordinator};
 use super::message::{Answer, ProducerIdAndEpoch, TopicPartition, TransactionVersion};
 use super::state::TransactionState;
 use crate::base::Monotonic;
 use crate::coordinator::{Now, RequestId};
-use crate::limits::TRANSACTION_CLAIMS_MAX;
+use crate::limits::TRANSACTION_VERIFICATIONS_MAX;
 use crate::protocol::{ErrorCode, KafkaString};
 
 /// A partition that somebody writes to, which waits until it can take part.
 #[derive(Debug)]
-pub(super) struct Claim {
+pub(super) struct PendingVerification {
     pub(super) request: RequestId,
     pub(super) producer: ProducerIdAndEpoch,
     pub(super) partition: TopicPartition,
@@ -20,10 +20,10 @@ pub(super) struct Claim {
 }
 
 impl TransactionCoordinator {
-    pub(super) fn claim(&mut self, now: Now, key: &KafkaString, claim: Claim) {
+    pub(super) fn claim(&mut self, now: Now, key: &KafkaString, claim: PendingVerification) {
         let refused = match self.entries.get_mut(key) {
             _ if key.is_empty() => ErrorCode::INVALID_REQUEST,
-            _ if self.claims.len() >= TRANSACTION_CLAIMS_MAX => ErrorCode::CONCURRENT_TRANSACTIONS,
+            _ if self.claims.len() >= TRANSACTION_VERIFICATIONS_MAX => ErrorCode::CONCURRENT_TRANSACTIONS,
             Some(entry) if entry.settled.is_some() => {
                 let key = KafkaString::copied(key);
                 self.claims.insert((claim.give_up, claim.request), key.clone());
@@ -32,7 +32,7 @@ impl TransactionCoordinator {
             }
             _ => ErrorCode::INVALID_PRODUCER_ID_MAPPING,
         };
-        self.answer(claim.request, Answer::ClaimPartition(Err(refused)));
+        self.answer(claim.request, Answer::AddPartitionImplicitly(Err(refused)));
     }
 
     /// Unless an id is changing or its transaction is being ended, the partitions that wait take part: all in one change.
@@ -40,7 +40,7 @@ impl TransactionCoordinator {
         let Some(entry) = self.entries.get_mut(key).filter(|entry| !entry.is_changing) else { return };
         let Some(current) = entry.settled.as_ref().filter(|settled| settled.state.decided().is_none()) else { return };
         let (mut added, mut requests, mut answers) = (BTreeSet::new(), Vec::new(), Vec::new());
-        for Claim { request, producer, partition, give_up } in std::mem::take(&mut entry.claims) {
+        for PendingVerification { request, producer, partition, give_up } in std::mem::take(&mut entry.claims) {
             self.claims.remove(&(give_up, request));
             match current.check(producer) {
                 Ok(()) if current.state == TransactionState::Ongoing && current.partitions.contains(&partition) => {
@@ -55,12 +55,12 @@ impl TransactionCoordinator {
         }
         let next = current.with_partitions(&added, TransactionVersion::V2, now.wall);
         if !requests.is_empty()
-            && let Err(code) = self.change(now, key, next, Then::Claimed(requests.clone()))
+            && let Err(code) = self.change(now, key, next, OnAppend::Claimed(requests.clone()))
         {
             answers.extend(requests.into_iter().map(|request| (request, Err(code))));
         }
         for (request, answer) in answers {
-            self.answer(request, Answer::ClaimPartition(answer));
+            self.answer(request, Answer::AddPartitionImplicitly(answer));
         }
     }
 }

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::claims::Claim;
+use super::claims::PendingVerification;
 use super::log_record;
 use super::message::{
     Answer, Effect, EndTxn, FreshIds, InitProducerId, ListFilter, Mark, Marked, ProducerIdAndEpoch, Request,
@@ -42,7 +42,7 @@ pub(super) struct Entry {
     /// Of those, the ones that could not take theirs and are to be tried again.
     put_off: BTreeSet<TopicPartition>,
     /// Partitions that wait to take part.
-    pub(super) claims: Vec<Claim>,
+    pub(super) claims: Vec<PendingVerification>,
 }
 
 impl Entry {
@@ -59,14 +59,14 @@ impl Entry {
 #[derive(Debug)]
 enum Change {
     /// An id stands so.
-    To(KafkaString, Box<Transaction>, Then),
+    To(KafkaString, Box<Transaction>, OnAppend),
     /// Ids are forgotten.
     Forget(Vec<KafkaString>),
 }
 
 /// What happens when a change counts.
 #[derive(Debug)]
-pub(super) enum Then {
+pub(super) enum OnAppend {
     /// Who asked for a producer is told who it is.
     Initialized(RequestId),
     /// Who asked is told that its partitions take part.
@@ -81,13 +81,13 @@ pub(super) enum Then {
     Completed,
 }
 
-impl Then {
+impl OnAppend {
     /// The answers that say that it has failed, to who waits.
     fn refusals(self, code: ErrorCode) -> Vec<(RequestId, Answer)> {
         match self {
             Self::Initialized(id) | Self::Fenced(Some(id)) => vec![(id, Answer::InitProducerId(Err(code)))],
             Self::Added(id) => vec![(id, Answer::AddPartitions(Err(code)))],
-            Self::Claimed(ids) => ids.into_iter().map(|id| (id, Answer::ClaimPartition(Err(code)))).collect(),
+            Self::Claimed(ids) => ids.into_iter().map(|id| (id, Answer::AddPartitionImplicitly(Err(code)))).collect(),
             Self::Ended(id) => vec![(id, Answer::EndTxn(Err(code)))],
             Self::Fenced(None) | Self::Completed => Vec::new(),
         }
@@ -178,10 +178,14 @@ impl TransactionCoordinator {
                 let asking = Asking { transactional_id, producer: *producer };
                 self.add_partitions(now, id, asking, partitions, *version);
             }
-            Request::ClaimPartition { transactional_id, producer, partition, patience_ms } => {
+            Request::AddPartitionImplicitly { transactional_id, producer, partition, patience_ms } => {
                 let partition = TopicPartition { topic: KafkaString::copied(&partition.topic), ..*partition };
                 let give_up = now.monotonic.plus_ms(*patience_ms);
-                self.claim(now, transactional_id, Claim { request: id, producer: *producer, partition, give_up });
+                self.claim(
+                    now,
+                    transactional_id,
+                    PendingVerification { request: id, producer: *producer, partition, give_up },
+                );
             }
             Request::VerifyPartition { transactional_id, producer, partition } => {
                 let verified = self.verify(transactional_id, *producer, partition);
@@ -253,7 +257,7 @@ impl TransactionCoordinator {
             if let Some(entry) = self.entries.get_mut(&id) {
                 entry.claims.retain(|claim| claim.request != request);
             }
-            self.answer(request, Answer::ClaimPartition(Err(ErrorCode::CONCURRENT_TRANSACTIONS)));
+            self.answer(request, Answer::AddPartitionImplicitly(Err(ErrorCode::CONCURRENT_TRANSACTIONS)));
         }
         if self.retry_at.is_some_and(|at| at <= now.monotonic) {
             self.retry_at = None;
@@ -278,7 +282,7 @@ impl TransactionCoordinator {
             Change::To(_, _, then) => then.refusals(code),
             Change::Forget(_) => Vec::new(),
         });
-        let claims = self.claims.into_keys().map(|(_, request)| (request, Answer::ClaimPartition(Err(code))));
+        let claims = self.claims.into_keys().map(|(_, request)| (request, Answer::AddPartitionImplicitly(Err(code))));
         let answers = refused.chain(claims).map(|(id, answer)| Effect::Answer(id, answer));
         self.effects.into_iter().chain(answers).collect()
     }
@@ -348,12 +352,12 @@ impl TransactionCoordinator {
             TransactionState::Ongoing => {
                 // It learns its epoch when it asks again: this one belongs to the transaction that is being aborted.
                 let fenced = with_fresh(ids, |fresh| current.fenced(self.settings.version, fresh, now.wall))?;
-                (fenced, Then::Fenced(Some(id)))
+                (fenced, OnAppend::Fenced(Some(id)))
             }
             state if state.is_idle() => {
                 let initialized =
                     with_fresh(ids, |fresh| current.initialized(timeout_ms, asked.expected, fresh, now.wall))?;
-                (initialized, Then::Initialized(id))
+                (initialized, OnAppend::Initialized(id))
             }
             _ => return Err(ErrorCode::CONCURRENT_TRANSACTIONS),
         };
@@ -380,7 +384,7 @@ impl TransactionCoordinator {
             }),
         };
         let begun = match next {
-            Ok(Some(next)) => self.change(now, key, next, Then::Added(id)),
+            Ok(Some(next)) => self.change(now, key, next, OnAppend::Added(id)),
             Ok(None) => return self.answer(id, Answer::AddPartitions(Ok(()))),
             Err(code) => Err(code),
         };
@@ -438,7 +442,7 @@ impl TransactionCoordinator {
         let current = current.clone();
         match with_fresh(ids, |fresh| current.ended(asked, fresh, now.wall))? {
             Ending::Known => Ok(Some(current.identity())),
-            Ending::Decided(next) => self.change(now, key, next, Then::Ended(id)).map(|()| None),
+            Ending::Decided(next) => self.change(now, key, next, OnAppend::Ended(id)).map(|()| None),
         }
     }
 
@@ -499,9 +503,9 @@ impl TransactionCoordinator {
         now: Now,
         id: &KafkaString,
         next: Transaction,
-        then: Then,
+        then: OnAppend,
     ) -> Result<(), ErrorCode> {
-        if self.appends.len() >= TRANSACTION_APPENDS_MAX && !matches!(then, Then::Completed) {
+        if self.appends.len() >= TRANSACTION_APPENDS_MAX && !matches!(then, OnAppend::Completed) {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         let id = KafkaString::copied(id);
@@ -550,14 +554,21 @@ impl TransactionCoordinator {
         }
     }
 
-    fn settle_one(&mut self, now: Now, id: &KafkaString, next: Transaction, then: Then, result: Result<(), ErrorCode>) {
+    fn settle_one(
+        &mut self,
+        now: Now,
+        id: &KafkaString,
+        next: Transaction,
+        then: OnAppend,
+        result: Result<(), ErrorCode>,
+    ) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         entry.is_changing = false;
         if let Err(code) = result {
             if entry.settled.is_none() {
                 self.forget(id);
             }
-            if matches!(then, Then::Completed) {
+            if matches!(then, OnAppend::Completed) {
                 self.retry_later(now);
             }
             for (request, answer) in then.refusals(code) {
@@ -573,22 +584,22 @@ impl TransactionCoordinator {
         entry.settled = Some(next);
         self.bytes = self.bytes - before + entry.bytes(id);
         match then {
-            Then::Initialized(request) => self.answer(request, Answer::InitProducerId(Ok(identity))),
-            Then::Added(request) => self.answer(request, Answer::AddPartitions(Ok(()))),
-            Then::Claimed(requests) => {
-                requests.into_iter().for_each(|request| self.answer(request, Answer::ClaimPartition(Ok(()))));
+            OnAppend::Initialized(request) => self.answer(request, Answer::InitProducerId(Ok(identity))),
+            OnAppend::Added(request) => self.answer(request, Answer::AddPartitions(Ok(()))),
+            OnAppend::Claimed(requests) => {
+                requests.into_iter().for_each(|request| self.answer(request, Answer::AddPartitionImplicitly(Ok(()))));
             }
-            Then::Ended(request) => {
+            OnAppend::Ended(request) => {
                 self.answer(request, Answer::EndTxn(Ok(identity_after)));
                 self.tell_partitions(now, id);
             }
-            Then::Fenced(request) => {
+            OnAppend::Fenced(request) => {
                 if let Some(request) = request {
                     self.answer(request, Answer::InitProducerId(Err(ErrorCode::CONCURRENT_TRANSACTIONS)));
                 }
                 self.tell_partitions(now, id);
             }
-            Then::Completed => {}
+            OnAppend::Completed => {}
         }
     }
 
@@ -626,7 +637,7 @@ impl TransactionCoordinator {
             return;
         }
         let next = settled.completed(now.wall);
-        if self.change(now, id, next, Then::Completed).is_err() {
+        if self.change(now, id, next, OnAppend::Completed).is_err() {
             self.retry_later(now);
         }
     }
@@ -673,7 +684,7 @@ impl TransactionCoordinator {
         for (id, settled) in overdue {
             let fenced = with_fresh(&mut *ids, |fresh| settled.fenced(settled.version, fresh, now.wall));
             // What cannot be begun now is at the next look.
-            let _ = fenced.and_then(|next| self.change(now, &id, next, Then::Fenced(None)));
+            let _ = fenced.and_then(|next| self.change(now, &id, next, OnAppend::Fenced(None)));
         }
     }
 
@@ -718,7 +729,7 @@ impl TransactionCoordinator {
         self.bytes -= entry.bytes(id);
         for claim in entry.claims {
             self.claims.remove(&(claim.give_up, claim.request));
-            self.answer(claim.request, Answer::ClaimPartition(Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)));
+            self.answer(claim.request, Answer::AddPartitionImplicitly(Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)));
         }
     }
 }

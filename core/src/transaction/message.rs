@@ -126,7 +126,7 @@ pub enum Request {
     },
     /// What a partition's leader asks for a producer of version 2: it takes part in the transaction from now on. Waits
     /// while the id is changing or the transaction before is being ended, as clients begin the next one at once.
-    ClaimPartition {
+    AddPartitionImplicitly {
         /// The transactional id.
         transactional_id: KafkaString,
         /// Who writes.
@@ -161,7 +161,7 @@ pub enum Answer {
     /// Whether they take part.
     AddPartitions(Result<(), ErrorCode>),
     /// Whether it takes part; CONCURRENT_TRANSACTIONS if its patience is over.
-    ClaimPartition(Result<(), ErrorCode>),
+    AddPartitionImplicitly(Result<(), ErrorCode>),
     /// Whether it does; TRANSACTION_ABORTABLE if not.
     VerifyPartition(Result<(), ErrorCode>),
     /// Who the producer is from now on.
@@ -189,7 +189,7 @@ pub struct AddPartitions {
 #[derive(Clone, Debug)]
 pub struct DescribeTransaction(pub KafkaString);
 
-crate::questions! { Request => Answer;
+crate::typed_requests! { Request => Answer;
     InitProducerId, Request::InitProducerId => InitProducerId(Result<ProducerIdAndEpoch, ErrorCode>);
     AddPartitions, |AddPartitions { transactional_id, producer, partitions, version }| {
         Request::AddPartitions { transactional_id, producer, partitions, version }
@@ -207,7 +207,7 @@ impl Request {
         match self {
             Self::InitProducerId(_) => Answer::InitProducerId(Err(code)),
             Self::AddPartitions { .. } => Answer::AddPartitions(Err(code)),
-            Self::ClaimPartition { .. } => Answer::ClaimPartition(Err(code)),
+            Self::AddPartitionImplicitly { .. } => Answer::AddPartitionImplicitly(Err(code)),
             Self::VerifyPartition { .. } => Answer::VerifyPartition(Err(code)),
             Self::EndTxn(_) => Answer::EndTxn(Err(code)),
             Self::Describe(id) => Answer::Describe(describe_transactions_response::TransactionState {

@@ -236,7 +236,12 @@ fn add(id: &'static str, producer: ProducerIdAndEpoch, indexes: &[i32], version:
 }
 
 fn claim(id: &'static str, producer: ProducerIdAndEpoch, index: i32) -> Request {
-    Request::ClaimPartition { transactional_id: id.into(), producer, partition: partition(index), patience_ms: 100 }
+    Request::AddPartitionImplicitly {
+        transactional_id: id.into(),
+        producer,
+        partition: partition(index),
+        patience_ms: 100,
+    }
 }
 
 fn end(id: &'static str, producer: ProducerIdAndEpoch, commit: bool, version: TransactionVersion) -> Request {
@@ -366,7 +371,7 @@ fn one_change_at_a_time() {
 /// The answers to claims, which there must be.
 fn claimed(world: &mut World, claims: &[RequestId]) -> Vec<Result<(), ErrorCode>> {
     let answers = claims.iter().map(|id| match world.answers.remove(id) {
-        Some(Answer::ClaimPartition(result)) => result,
+        Some(Answer::AddPartitionImplicitly(result)) => result,
         other => panic!("{other:?}"),
     });
     answers.collect()
@@ -430,7 +435,7 @@ fn claims_of_what_cannot_be_recorded_or_is_forgotten_are_refused() {
     world.acknowledge(Ok(()));
     assert_eq!(claimed(&mut world, &[late]), [Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)]);
     for nobody in ["", "b"] {
-        assert!(matches!(world.answer(&claim(nobody, producer, 0)), Answer::ClaimPartition(Err(_))));
+        assert!(matches!(world.answer(&claim(nobody, producer, 0)), Answer::AddPartitionImplicitly(Err(_))));
     }
 }
 
@@ -550,7 +555,7 @@ fn hear(client: &mut Client, answer: Answer, promises: &mut Promises) {
         (Answer::EndTxn(Err(ErrorCode::CONCURRENT_TRANSACTIONS | ErrorCode::NOT_COORDINATOR)), _)
         | (
             Answer::AddPartitions(Ok(()) | Err(ErrorCode::CONCURRENT_TRANSACTIONS))
-            | Answer::ClaimPartition(Ok(()) | Err(ErrorCode::CONCURRENT_TRANSACTIONS)),
+            | Answer::AddPartitionImplicitly(Ok(()) | Err(ErrorCode::CONCURRENT_TRANSACTIONS)),
             _,
         ) => {}
         // Fenced, or it does not know how it stands: it begins anew.

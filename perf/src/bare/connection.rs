@@ -119,8 +119,8 @@ impl Connection {
 
     /// What the kernel should tell: that there is something to read, that there is room for writing.
     pub(super) fn wanted_interest(&self) -> (bool, bool) {
-        let has_room = self.needed().is_ok_and(|needed| self.filled < needed);
-        (has_room && self.outbox.bytes() <= OUTBOX_BYTES_MAX, !self.outbox.is_empty())
+        let has_capacity = self.needed().is_ok_and(|needed| self.filled < needed);
+        (has_capacity && self.outbox.bytes() <= OUTBOX_BYTES_MAX, !self.outbox.is_empty())
     }
 
     /// Puts an answer behind those that wait to be sent.

@@ -13,7 +13,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use corelane_core::limits::{HEALTH_INTERVAL_MS, SHARD_ANSWER_MS_MAX};
-use corelane_server::metrics::questions::{Asker, Health, Phase, Question};
+use corelane_server::metrics::queries::{Health, MetricsClient, MetricsQuery, Phase};
 
 /// What a shard said last.
 #[derive(Clone, Copy)]
@@ -30,7 +30,7 @@ pub(crate) struct Watch(Arc<Mutex<Vec<LastAnswer>>>);
 
 impl Watch {
     /// Asks the shards from now on, again and again.
-    pub(crate) fn begin(asker: Asker) -> Self {
+    pub(crate) fn begin(asker: MetricsClient) -> Self {
         let unknown = LastAnswer { at: Instant::now(), health: Health::default(), is_asked: false };
         let watch = Self(Arc::new(Mutex::new(vec![unknown; asker.shards()])));
         let this = watch.clone();
@@ -47,13 +47,13 @@ impl Watch {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn ask(&self, asker: &Asker, shard: usize) {
+    fn ask(&self, asker: &MetricsClient, shard: usize) {
         if std::mem::replace(&mut self.answers()[shard].is_asked, true) {
             return;
         }
         let this = self.clone();
         let reply = move |health| this.answers()[shard] = LastAnswer { at: Instant::now(), health, is_asked: false };
-        if !asker.ask(shard, Question::Health(Box::new(reply))) {
+        if !asker.send(shard, MetricsQuery::Health(Box::new(reply))) {
             self.answers()[shard].is_asked = false;
         }
     }
@@ -153,7 +153,7 @@ fn json(code: StatusCode, text: String) -> Response {
 
 #[cfg(test)]
 mod tests {
-    use corelane_server::metrics::questions::questions;
+    use corelane_server::metrics::queries::queries;
 
     use super::*;
 
@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn a_shard_that_does_not_answer_is_asked_once() {
-        let (asker, _pushes, _questions) = questions(1);
+        let (asker, _pushes, _questions) = queries(1);
         let watch = watch(&[(0, Health::default())]);
         (0..100).for_each(|_| watch.ask(&asker, 0));
         assert!(watch.answers()[0].is_asked, "the first question is still on its way");

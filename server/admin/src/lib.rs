@@ -22,7 +22,7 @@ use std::sync::mpsc::Receiver;
 
 use axum::Router;
 use corelane_core::limits::ADMIN_CONNECTIONS_MAX;
-use corelane_server::metrics::questions::{Asker, ClientPush};
+use corelane_server::metrics::queries::{ClientPush, MetricsClient};
 
 use self::connections::Endpoint;
 use self::health::Watch;
@@ -33,7 +33,7 @@ pub use self::web::{Web, WebOptions};
 ///
 /// # Errors
 /// The address cannot be listened on.
-pub fn start(address: &(String, u16), asker: Asker, pushes: Receiver<ClientPush>) -> io::Result<()> {
+pub fn start(address: &(String, u16), asker: MetricsClient, pushes: Receiver<ClientPush>) -> io::Result<()> {
     let endpoint = Endpoint::bind("corelane.admin.address=", address, ADMIN_CONNECTIONS_MAX)?;
     let (runtime, telemetry) = (panics::runtime("admin")?, telemetry::routes(pushes)?);
     panics::spawn("corelane-admin", move || {

@@ -11,7 +11,7 @@ use std::{fs, io};
 use axum::Router;
 use corelane_console::{Login, Registry, Shards, random_password};
 use corelane_core::config::{ConfigError, ListenerSecurity};
-use corelane_server::metrics::questions::Asker;
+use corelane_server::metrics::queries::MetricsClient;
 use corelane_tls::Parts;
 use corelane_tokio_client::{Attempts, Cluster};
 use hyper::service::Service;
@@ -52,7 +52,7 @@ pub struct WebOptions {
     /// The key store for HTTPS.
     pub https: Option<ListenerSecurity>,
     /// The shards of the broker in this process.
-    pub shards: Option<Asker>,
+    pub shards: Option<MetricsClient>,
 }
 
 /// A console and a registry that listen. Their clients wait until [`serve`](Self::serve) is called.

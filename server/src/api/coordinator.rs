@@ -8,8 +8,8 @@ use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::group::{Answer, OFFSETS_TOPIC_NAME, PatternMatches, Request as GroupRequest, RequestContext};
 use corelane_core::metadata::{GROUP_VERSION, GROUP_VERSION_LEVEL};
 use corelane_core::protocol::ErrorCode;
-use corelane_core::question::Question;
 use corelane_core::security::acl::Operation;
+use corelane_core::typed_request::TypedRequest;
 
 use super::Request;
 use crate::metadata::catalog::Catalog;
@@ -60,7 +60,7 @@ pub(super) async fn find<S: ShardSys>(
     id: &str,
 ) -> Result<(PartitionIndex, ShardId), String> {
     if shard.coordinator_of(topic, id).is_none()
-        && let Err(why) = shard.ask(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
+        && let Err(why) = shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
     {
         return Err(why);
     }
@@ -68,7 +68,7 @@ pub(super) async fn find<S: ShardSys>(
 }
 
 /// Asks the coordinator of a group, if the client may do something with the group.
-pub(super) async fn ask_as_allowed<S: ShardSys, Q: Question<GroupRequest, Answer>>(
+pub(super) async fn ask_as_allowed<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
     shard: &Rc<Shard<S>>,
     request: &Request,
     operation: Operation,
@@ -82,26 +82,30 @@ pub(super) async fn ask_as_allowed<S: ShardSys, Q: Question<GroupRequest, Answer
 }
 
 /// The answer to a question that no coordinator is asked.
-pub(super) fn refuse<Q: Question<GroupRequest, Answer>>(request: &Request, question: Q, code: ErrorCode) -> Q::Answer {
-    Q::answer_from(question.into_question().refuse(request.version, code))
+pub(super) fn refuse<Q: TypedRequest<GroupRequest, Answer>>(
+    request: &Request,
+    question: Q,
+    code: ErrorCode,
+) -> Q::Answer {
+    Q::response_from(question.into_request().refuse(request.version, code))
 }
 
 /// Asks the coordinator of a group.
-pub(super) async fn ask<S: ShardSys, Q: Question<GroupRequest, Answer>>(
+pub(super) async fn ask<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
     shard: &Rc<Shard<S>>,
     request: &Request,
     group_id: &str,
     question: Q,
 ) -> Q::Answer {
-    let asked = question.into_question();
+    let asked = question.into_request();
     let Some((partition, owner)) = coordinator_of(shard, group_id) else {
-        return Q::answer_from(asked.refuse(request.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
+        return Q::response_from(asked.refuse(request.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
     };
     if !shard.view(request.origin).reaches(owner) {
-        return Q::answer_from(asked.refuse(request.version, ErrorCode::NOT_COORDINATOR));
+        return Q::response_from(asked.refuse(request.version, ErrorCode::NOT_COORDINATOR));
     }
     let call = GroupCall { partition, context: context(shard, request), request: asked };
-    Q::answer_from(*shard.ask(owner, Group(Box::new(call))).await)
+    Q::response_from(*shard.call(owner, Group(Box::new(call))).await)
 }
 
 /// Adds the topics that a handler has refused to the coordinator's answer. `join` moves the partitions of a topic that is there

@@ -38,7 +38,7 @@ pub(super) async fn change<S: ShardSys>(
     if shard.settings.config.token_rules().is_none() {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED);
     }
-    shard.ask(CONTROLLER_SHARD, ChangeToken(change)).await.unwrap_or(Err(ErrorCode::KAFKA_STORAGE_ERROR))
+    shard.call(CONTROLLER_SHARD, ChangeToken(change)).await.unwrap_or(Err(ErrorCode::KAFKA_STORAGE_ERROR))
 }
 
 /// A principal in two parts, as responses have it.

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{Reader, Writer};
-use corelane_core::protocol::{ApiKey, ErrorCode, Message, Refusal, Request as RequestMessage};
+use corelane_core::protocol::{ApiError, ApiKey, ErrorCode, Message, Request as RequestMessage};
 
 use super::{HandlerResult, Request};
 use crate::connection::responses::{Piece, Response};
@@ -48,7 +48,7 @@ pub(super) fn is_checked_here(key: ApiKey) -> bool {
 
 pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
     let frame = request.body.whole().clone();
-    match shard.ask(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await {
+    match shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await {
         Ok(response) => {
             let size = i32::try_from(response.len()).unwrap_or(i32::MAX).to_be_bytes();
             let pieces = [bytes::Bytes::copy_from_slice(&size), response];
@@ -73,8 +73,8 @@ pub(super) async fn ask<S: ShardSys, R: RequestMessage>(
     shard: &Rc<Shard<S>>,
     request: &Request,
     body: &R,
-) -> Result<R::Response, Refusal> {
-    let failed = |why: String| Refusal::new(ErrorCode::UNKNOWN_SERVER_ERROR, why);
+) -> Result<R::Response, ApiError> {
+    let failed = |why: String| ApiError::new(ErrorCode::UNKNOWN_SERVER_ERROR, why);
     let version = request.version;
     let header = RequestHeader {
         request_api_key: R::API as i16,
@@ -88,9 +88,9 @@ pub(super) async fn ask<S: ShardSys, R: RequestMessage>(
     let frame = encoded.map_err(|error| failed(format!("the request could not be encoded: {error}")))?;
     // An Envelope holds the request without its size.
     let frame = bytes::Bytes::from(frame.concat()).slice(size_of::<i32>()..);
-    let answered = shard.ask(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await;
+    let answered = shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await;
     let mut reader = Reader::new(answered.map_err(|error| match error {
-        ErrorCode::REQUEST_TIMED_OUT => Refusal::new(error, "no controller has answered in time"),
+        ErrorCode::REQUEST_TIMED_OUT => ApiError::new(error, "no controller has answered in time"),
         error => failed(format!("the controllers refuse the request from this broker: {}", error.name())),
     })?);
     let decoded = ResponseHeader::decode(&mut reader, R::API.response_header_version(version));

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::{Offset, PartitionIndex, Timestamp};
-use corelane_core::coordinator::Claim;
+use corelane_core::coordinator::TransactionVerification;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use corelane_core::protocol::messages::produce_response::{
@@ -57,7 +57,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     request.peer.affinity.note(appends.owners());
     // The first poll of each call puts the batches into the queues of their partitions, or into the rings to their
     // owners. This keeps the order of requests.
-    let results = appends.ask(|owner, items| shard.ask(owner, Append(items, deadline))).await;
+    let results = appends.ask(|owner, items| shard.call(owner, Append(items, deadline))).await;
     for (place, result) in results {
         if let Err(error) = &result {
             place.count_refused(error.code);
@@ -216,9 +216,9 @@ impl<S: ShardSys> Produce<'_, S> {
         let partition = PartitionKey { topic: topic.image.id, index: PartitionIndex(index) };
         self.check_topic(topic, partition)?;
         let Some(batch) = self.check_records(&topic.settings.append, records)? else { return Ok(None) };
-        let claim = self.claim(&batch);
+        let verification = self.verification(&batch);
         let acks = if self.acks == -1 { Acks::All } else { Acks::Leader };
-        Ok(Some(AppendItem { partition, batch, claim, acks }))
+        Ok(Some(AppendItem { partition, batch, verification, acks }))
     }
 
     fn has_valid_acks(&self) -> bool {
@@ -287,10 +287,10 @@ impl<S: ShardSys> Produce<'_, S> {
     }
 
     /// The transaction that a batch belongs to, if it is transactional.
-    fn claim(&self, batch: &Incoming) -> Option<Claim> {
+    fn verification(&self, batch: &Incoming) -> Option<TransactionVerification> {
         let transactional_id = self.transactional_id.as_deref()?;
         let header = batch.header().filter(|header| header.attributes().is_transactional())?;
-        Some(Claim {
+        Some(TransactionVerification {
             transactional_id: KafkaString::copied(transactional_id),
             producer: header.producer_id(),
             epoch: header.producer_epoch(),

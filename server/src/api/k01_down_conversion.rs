@@ -22,7 +22,7 @@ pub(super) async fn convert<S: ShardSys>(
     if down::is_quick(&run) {
         return down::down_convert(&run, format, first_offset, bytes_max);
     }
-    sys.work(move || down::down_convert(&run, format, first_offset, bytes_max)).await
+    sys.spawn_blocking(move || down::down_convert(&run, format, first_offset, bytes_max)).await
 }
 
 /// The error code of the partition.

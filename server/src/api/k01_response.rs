@@ -30,7 +30,7 @@ pub(super) fn outcome<File>(partition: &ReadPartition<File>) -> Outcome {
         high_watermark: result.high_watermark,
         log_start: result.log_start,
         has_records: !partition.records.is_empty(),
-        must_tell: result.error != ErrorCode::NONE || result.diverging.is_some() || result.preferred.is_some(),
+        must_report: result.error != ErrorCode::NONE || result.diverging.is_some() || result.preferred.is_some(),
     }
 }
 

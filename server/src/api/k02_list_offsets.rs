@@ -55,7 +55,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let partitions = partitions.into_iter();
         (name, partitions.map(|(partition, is_repeated)| (partition.partition_index, (partition, is_repeated))))
     });
-    let ask = |owner, items| shard.ask(owner, List(items));
+    let ask = |owner, items| shard.call(owner, List(items));
     let access = Access::of(shard, request);
     let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
     let found = for_each_partition(shard, request, may_see, named, question, ask).await;
@@ -124,7 +124,7 @@ async fn serve_by_segments<S: ShardSys>(
         .topics
         .iter()
         .map(|topic| (&topic.name, topic.partitions.iter().map(|partition| (partition.partition_index, partition))));
-    let ask = |owner, items| shard.ask(owner, Segments(items));
+    let ask = |owner, items| shard.call(owner, Segments(items));
     let access = Access::of(shard, request);
     let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
     let found = for_each_partition(shard, request, may_see, named, question, ask).await;

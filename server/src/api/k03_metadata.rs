@@ -151,7 +151,7 @@ async fn create_missing<S: ShardSys>(
     let may_create = |name: &String| may_create_all || access.topic(Operation::CREATE, name).is_ok();
     let (missing, uncreatable): (BTreeSet<String>, _) = missing.into_iter().partition(may_create);
     if !missing.is_empty() {
-        match shard.ask(CONTROLLER_SHARD, AutoCreateTopics(missing.into_iter().collect())).await {
+        match shard.call(CONTROLLER_SHARD, AutoCreateTopics(missing.into_iter().collect())).await {
             Ok(answers) => {
                 let created = answers.iter().filter_map(|(_, outcome)| outcome.as_ref().ok());
                 let partitions = created.map(|topic| usize::try_from(topic.partition_count).unwrap_or(0)).sum();

@@ -19,7 +19,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     }
     let view = shard.view(request.origin);
     let context = || Box::new(coordinator::context(shard, request));
-    let lists = view.shards().map(|to| shard.ask(to, ListGroups(context(), asked.clone())));
+    let lists = view.shards().map(|to| shard.call(to, ListGroups(context(), asked.clone())));
     let mut response = ListGroupsResponse::default();
     for list in all_of(lists.collect()).await.into_iter().flatten() {
         if response.error_code.is_none() {

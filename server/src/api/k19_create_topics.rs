@@ -12,7 +12,7 @@ use corelane_core::config::{TopicOverrides, describe_topic};
 use corelane_core::metadata::{CreatedTopic, METADATA_TOPIC_NAME};
 use corelane_core::protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use corelane_core::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use corelane_core::protocol::{ErrorCode, Refusal};
+use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
 use super::{HandlerResult, Request};
@@ -37,7 +37,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let access = Access::of(shard, request);
     let mut refusals = take_denied(&access, &mut asked);
     refusals.extend(take_over_quota(shard, request, &mut asked).await);
-    let mut topics = match shard.ask(CONTROLLER_SHARD, CreateTopics(asked.clone())).await {
+    let mut topics = match shard.call(CONTROLLER_SHARD, CreateTopics(asked.clone())).await {
         Ok(answers) => {
             let by_name: BTreeMap<&str, _> = asked.topics.iter().map(|topic| (&*topic.name, topic)).collect();
             let mut topics = Vec::with_capacity(answers.len());
@@ -122,7 +122,7 @@ fn take_denied(access: &Access<'_>, asked: &mut CreateTopicsRequest) -> Vec<Crea
         let is_odd = *topic.name == *METADATA_TOPIC_NAME || repeated.contains(&topic.name);
         !is_odd && access.topic(Operation::CREATE, &topic.name).is_err()
     });
-    let refusal = Refusal::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, "Authorization failed.");
+    let refusal = ApiError::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, "Authorization failed.");
     denied.map(|topic| refused(topic.name.to_string(), &refusal)).collect()
 }
 
@@ -137,7 +137,7 @@ async fn take_over_quota<S: ShardSys>(
         return Vec::new();
     }
     let tried = CreateTopicsRequest { validate_only: true, ..asked.clone() };
-    let Ok(answers) = shard.ask(CONTROLLER_SHARD, CreateTopics(tried)).await else { return Vec::new() };
+    let Ok(answers) = shard.call(CONTROLLER_SHARD, CreateTopics(tried)).await else { return Vec::new() };
     let partitions = |created: CreatedTopic| usize::try_from(created.partition_count).unwrap_or(0);
     let possible = answers.into_iter().filter_map(|(name, outcome)| Some((name, partitions(outcome.ok()?)))).collect();
     let too_much = changes::refused(shard, request, VERSION_WITH_QUOTA, possible).await;
@@ -156,13 +156,13 @@ async fn unopened_logs<S: ShardSys>(shard: &Rc<Shard<S>>, topic: TopicId) -> usi
     }
     let mut unopened = 0;
     for (owner, keys) in by_owner {
-        let logs = shard.ask(owner, Producers(keys)).await;
+        let logs = shard.call(owner, Producers(keys)).await;
         unopened += logs.iter().filter(|log| log.is_none()).count();
     }
     unopened
 }
 
-fn refused(name: String, refusal: &Refusal) -> CreatableTopicResult {
+fn refused(name: String, refusal: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.into(),
         error_code: refusal.code,

@@ -48,7 +48,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let code = if disabled { ErrorCode::TOPIC_DELETION_DISABLED } else { ErrorCode::INVALID_REQUEST };
         failed(code, "delete.topic.enable is false on this broker")
     } else {
-        match shard.ask(CONTROLLER_SHARD, DeleteTopics(unwanted.clone())).await {
+        match shard.call(CONTROLLER_SHARD, DeleteTopics(unwanted.clone())).await {
             Ok(deletions) => deletions
                 .into_iter()
                 .map(|deletion| DeletableTopicResult {

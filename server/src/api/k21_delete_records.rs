@@ -41,7 +41,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let before = (offset != HIGH_WATERMARK).then_some(Offset(offset));
         Ok(DeleteRecordsItem { partition: key?, before, deadline })
     };
-    let ask = |owner, items| shard.ask(owner, DeleteRecords(items));
+    let ask = |owner, items| shard.call(owner, DeleteRecords(items));
     let access = Access::of(shard, request);
     let is_allowed = |topic: &str| access.topic(Operation::DELETE, topic);
     let found = for_each_partition(shard, request, is_allowed, named, question, ask).await;
@@ -81,7 +81,7 @@ fn may_delete(catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
 async fn write_checkpoints<S: ShardSys>(shard: &Rc<Shard<S>>) -> Result<(), ErrorCode> {
     let mut tries = 0;
     loop {
-        let Err(error) = shard.ask(CONTROLLER_SHARD, WriteCheckpoints).await else { return Ok(()) };
+        let Err(error) = shard.call(CONTROLLER_SHARD, WriteCheckpoints).await else { return Ok(()) };
         tries += 1;
         if tries == DELETE_RECORDS_TRIES_MAX || shard.stopping.get() {
             tracing::error!(%error, "where the logs begin could not be written down");

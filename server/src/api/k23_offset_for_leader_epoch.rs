@@ -30,7 +30,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         .topics
         .iter()
         .map(|topic| (&topic.topic, topic.partitions.iter().map(|partition| (partition.partition, partition))));
-    let ask = |owner, items| shard.ask(owner, EpochEnds(items));
+    let ask = |owner, items| shard.call(owner, EpochEnds(items));
     let access = Access::of(shard, request);
     let is_broker = access.has_cluster(Operation::CLUSTER_ACTION);
     let may_see = |topic: &str| if is_broker { Ok(()) } else { access.topic(Operation::DESCRIBE, topic) };

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{ProducerEpoch, ProducerId};
-use corelane_core::coordinator::Claim;
+use corelane_core::coordinator::TransactionVerification;
 use corelane_core::metadata::is_internal_topic;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::add_partitions_to_txn_request::{
@@ -86,13 +86,13 @@ async fn answer_leader<S: ShardSys>(
     let is_complete = has_all(&catalog, &asked.topics);
     let claimed: BTreeSet<(&str, i32)> = named(&asked.topics).filter(|_| is_complete).collect();
     let claims = claimed.into_iter().map(|(topic, index)| {
-        let claim = Claim {
+        let verification = TransactionVerification {
             transactional_id: asked.transactional_id.clone(),
             producer: ProducerId(asked.producer_id),
             epoch: ProducerEpoch(asked.producer_epoch),
             adds: !asked.verify_only,
         };
-        async move { ((topic, index), shard.claim_here(claim, transactions::partition(topic, index)).await) }
+        async move { ((topic, index), shard.verify_here(verification, transactions::partition(topic, index)).await) }
     });
     let answers: BTreeMap<_, _> = each_of(claims).await.into_iter().collect();
     let codes = named(&asked.topics).map(|(topic, index)| match answers.get(&(topic, index)) {

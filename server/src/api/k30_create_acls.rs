@@ -30,7 +30,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
                 operation: Operation(creation.operation),
                 permission: Permission(creation.permission_type),
             });
-            match shard.ask(CONTROLLER_SHARD, CreateAcls(wanted.collect())).await {
+            match shard.call(CONTROLLER_SHARD, CreateAcls(wanted.collect())).await {
                 Ok(answers) => answers
                     .into_iter()
                     .map(|answer| match answer {

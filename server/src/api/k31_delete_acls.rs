@@ -29,7 +29,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
                 operation: Operation(filter.operation),
                 permission: Permission(filter.permission_type),
             });
-            match shard.ask(CONTROLLER_SHARD, DeleteAcls(filters.collect())).await {
+            match shard.call(CONTROLLER_SHARD, DeleteAcls(filters.collect())).await {
                 Ok(answers) => answers
                     .into_iter()
                     .map(|answer| match answer {

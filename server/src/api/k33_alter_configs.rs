@@ -8,7 +8,7 @@ use corelane_core::metadata::{ConfigOperation, ConfigResourceKind};
 use corelane_core::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use corelane_core::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use corelane_core::protocol::wire::KafkaString;
-use corelane_core::protocol::{ErrorCode, Refusal};
+use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
 use super::{HandlerResult, Request, forwarded, renewal};
@@ -42,7 +42,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(shard.ask(CONTROLLER_SHARD, AlterConfigs(command)).await, others),
+        _ => outcomes(shard.call(CONTROLLER_SHARD, AlterConfigs(command)).await, others),
     }
     .into_iter();
     let answers = asked.resources.iter().zip(denied);
@@ -105,7 +105,7 @@ type Outcome = (ErrorCode, Option<KafkaString>);
 
 /// The outcome for each resource. The controllers answer in an order of their own, and only once about a repeated resource.
 pub(super) fn in_order(
-    answered: &Result<BTreeMap<Resource, Outcome>, Refusal>,
+    answered: &Result<BTreeMap<Resource, Outcome>, ApiError>,
     resources: impl Iterator<Item = Resource>,
 ) -> Vec<Outcome> {
     let missing = || (ErrorCode::UNKNOWN_SERVER_ERROR, Some("the controllers have left this resource out".into()));
@@ -118,7 +118,7 @@ pub(super) fn in_order(
 
 /// The error code and message for each resource of the request.
 pub(super) fn outcomes(
-    outcome: Changed<Vec<Result<(), Refusal>>>,
+    outcome: Changed<Vec<Result<(), ApiError>>>,
     asked: usize,
 ) -> Vec<(ErrorCode, Option<KafkaString>)> {
     match outcome {

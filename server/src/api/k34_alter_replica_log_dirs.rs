@@ -24,9 +24,13 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let directories = &catalog.start.directories;
     // With one directory every replica is in it.
     let has_choice = allowed.is_ok() && directories.0.len() > 1;
-    let marks = if has_choice { shard.marks(shard.everybody()).await } else { Vec::new() };
-    let places: BTreeMap<_, _> =
-        marks.iter().map(|marks| ((marks.topic.as_str(), marks.index.0), marks.directory)).collect();
+    let checkpoint_offsets = if has_choice { shard.checkpoint_offsets(shard.everybody()).await } else { Vec::new() };
+    let places: BTreeMap<_, _> = checkpoint_offsets
+        .iter()
+        .map(|checkpoint_offsets| {
+            ((checkpoint_offsets.topic.as_str(), checkpoint_offsets.index.0), checkpoint_offsets.directory)
+        })
+        .collect();
     let is_elsewhere =
         |topic: &str, index: i32, place: usize| places.get(&(topic, index)).is_some_and(|it| *it != place);
     let mut results = Vec::new();

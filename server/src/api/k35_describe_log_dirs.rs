@@ -31,13 +31,15 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let start = Arc::clone(&shard.catalog().start);
     let mut topics: Vec<BTreeMap<String, Vec<DescribeLogDirsPartition>>> =
         vec![BTreeMap::new(); start.directories.0.len()];
-    for marks in shard.marks(shard.view(request.origin).shards()).await {
-        if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(marks.topic.as_str(), marks.index.0)))
-            && let Some(topics) = topics.get_mut(marks.directory)
+    for checkpoint_offsets in shard.checkpoint_offsets(shard.view(request.origin).shards()).await {
+        if wanted
+            .as_ref()
+            .is_none_or(|wanted| wanted.contains(&(checkpoint_offsets.topic.as_str(), checkpoint_offsets.index.0)))
+            && let Some(topics) = topics.get_mut(checkpoint_offsets.directory)
         {
-            topics.entry(marks.topic).or_default().push(DescribeLogDirsPartition {
-                partition_index: marks.index,
-                partition_size: i64::try_from(marks.bytes).unwrap_or(i64::MAX),
+            topics.entry(checkpoint_offsets.topic).or_default().push(DescribeLogDirsPartition {
+                partition_index: checkpoint_offsets.index,
+                partition_size: i64::try_from(checkpoint_offsets.bytes).unwrap_or(i64::MAX),
                 // A leader does not lag behind itself.
                 offset_lag: 0,
                 is_future_key: false,

@@ -28,7 +28,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let denied = take_denied(&Access::of(shard, request), &mut asked);
     let too_much = take_over_quota(shard, request, &mut asked).await;
     let mut results: Vec<CreatePartitionsTopicResult> =
-        match shard.ask(CONTROLLER_SHARD, CreatePartitions(asked.clone())).await {
+        match shard.call(CONTROLLER_SHARD, CreatePartitions(asked.clone())).await {
             Ok(answers) => answers
                 .into_iter()
                 .map(|(name, outcome)| CreatePartitionsTopicResult {
@@ -84,7 +84,7 @@ async fn take_over_quota<S: ShardSys>(
         return Vec::new();
     }
     let tried = CreatePartitionsRequest { validate_only: true, ..asked.clone() };
-    let Ok(answers) = shard.ask(CONTROLLER_SHARD, CreatePartitions(tried)).await else { return Vec::new() };
+    let Ok(answers) = shard.call(CONTROLLER_SHARD, CreatePartitions(tried)).await else { return Vec::new() };
     let catalog = shard.catalog();
     let counts: BTreeMap<&str, i32> = asked.topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
     let possible = answers.into_iter().filter(|(_, outcome)| outcome.is_ok()).filter_map(|(name, _)| {

@@ -47,7 +47,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(shard.ask(CONTROLLER_SHARD, IncrementalAlterConfigs(command)).await, others),
+        _ => outcomes(shard.call(CONTROLLER_SHARD, IncrementalAlterConfigs(command)).await, others),
     }
     .into_iter();
     // This node's name is the only one that is right.

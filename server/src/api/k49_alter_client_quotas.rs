@@ -6,7 +6,7 @@ use std::rc::Rc;
 use corelane_core::metadata::{AlteredQuotas, named_address};
 use corelane_core::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use corelane_core::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
-use corelane_core::protocol::{ErrorCode, Refusal};
+use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
 use super::{HandlerResult, Request};
@@ -18,13 +18,13 @@ use crate::shard::{Shard, ShardSys};
 pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: AlterClientQuotasRequest = request.decode()?;
     let refuse_all = |asked: &AlterClientQuotasRequest, code, why: &str| -> Vec<AlteredQuotas> {
-        asked.entries.iter().map(|entry| (entry.entity.clone(), Err(Refusal::new(code, why.to_owned())))).collect()
+        asked.entries.iter().map(|entry| (entry.entity.clone(), Err(ApiError::new(code, why.to_owned())))).collect()
     };
     let answers = match Access::of(shard, request).cluster(Operation::ALTER_CONFIGS) {
         Err(code) => refuse_all(&asked, code, words(code)),
         Ok(()) => {
             let mut answers = take_unresolvable(shard, &mut asked).await;
-            let altered = shard.ask(CONTROLLER_SHARD, AlterClientQuotas(asked.clone())).await;
+            let altered = shard.call(CONTROLLER_SHARD, AlterClientQuotas(asked.clone())).await;
             answers
                 .extend(altered.unwrap_or_else(|why| refuse_all(&asked, ErrorCode::KAFKA_STORAGE_ERROR, why.as_str())));
             answers
@@ -49,7 +49,7 @@ async fn take_unresolvable<S: ShardSys>(shard: &Shard<S>, asked: &mut AlterClien
         match named_address(&entry) {
             Some(host) if shard.sys.resolve(host.to_string(), 0).await.is_err() => {
                 let message = format!("{host} is not a valid IP or resolvable host.");
-                answers.push((entry.entity, Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))));
+                answers.push((entry.entity, Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))));
             }
             _ => asked.entries.push(entry),
         }

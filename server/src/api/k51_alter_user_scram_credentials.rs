@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use corelane_core::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use corelane_core::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
-use corelane_core::protocol::{ErrorCode, KafkaString, Refusal};
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
 use super::{HandlerResult, Request};
@@ -25,8 +25,8 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let results = users.into_iter().map(refused).collect();
         return request.respond(&AlterUserScramCredentialsResponse { results, ..Default::default() });
     }
-    let answers = shard.ask(CONTROLLER_SHARD, AlterScramCredentials(asked)).await.unwrap_or_else(|why| {
-        let failed = |user| (user, Err(Refusal::new(ErrorCode::KAFKA_STORAGE_ERROR, why.as_str())));
+    let answers = shard.call(CONTROLLER_SHARD, AlterScramCredentials(asked)).await.unwrap_or_else(|why| {
+        let failed = |user| (user, Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, why.as_str())));
         users.into_iter().map(failed).collect()
     });
     let results = answers.into_iter().map(|(user, answer)| {

@@ -40,7 +40,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let Decision { answers, .. } = update_features(&shard.catalog().image, &updates);
         answers
     } else {
-        match shard.ask(CONTROLLER_SHARD, UpdateFeatures(updates)).await {
+        match shard.call(CONTROLLER_SHARD, UpdateFeatures(updates)).await {
             Ok(answers) => answers,
             Err(why) => {
                 return request.respond(&UpdateFeaturesResponse {

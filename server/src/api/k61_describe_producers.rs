@@ -31,7 +31,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let catalog = shard.catalog();
     let named =
         asked.topics.iter().map(|topic| (&topic.name, topic.partition_indexes.iter().map(|index| (*index, ()))));
-    let ask = |owner, keys| shard.ask(owner, Producers(keys));
+    let ask = |owner, keys| shard.call(owner, Producers(keys));
     let access = Access::of(shard, request);
     let may_see = |topic: &str| match check_topic_name(topic) {
         Ok(()) => access.topic(Operation::READ, topic),

@@ -46,7 +46,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         return request.respond(&response);
     }
     let view = shard.view(request.origin);
-    let lists = view.shards().map(|to| shard.ask(to, ListTransactions(filter.clone())));
+    let lists = view.shards().map(|to| shard.call(to, ListTransactions(filter.clone())));
     for list in all_of(lists.collect()).await {
         match list {
             Ok(list) => response.transaction_states.extend(list),

@@ -7,7 +7,7 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
 use super::{HandlerResult, Request, telemetry};
-use crate::metrics::questions::ClientPush;
+use crate::metrics::queries::ClientPush;
 use crate::shard::{Shard, ShardSys};
 
 pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
@@ -17,7 +17,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 }
 
 fn take<S: ShardSys>(shard: &Shard<S>, request: &Request, push: PushTelemetryRequest) -> Result<(), ErrorCode> {
-    let questions = shard.settings.telemetry().ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
+    let queries = shard.settings.telemetry().ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
     if push.client_instance_id == Uuid::ZERO {
         return Err(ErrorCode::INVALID_REQUEST);
     }
@@ -33,5 +33,5 @@ fn take<S: ShardSys>(shard: &Shard<S>, request: &Request, push: PushTelemetryReq
     let metrics = bytes::Bytes::copy_from_slice(&push.metrics);
     let push = ClientPush { client, interval_ms: wanted.interval_ms, codec, metrics, bytes_max };
     // The client sends its metrics again after its interval.
-    if questions.push(push) { Ok(()) } else { Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED) }
+    if queries.push(push) { Ok(()) } else { Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED) }
 }

@@ -5,30 +5,30 @@ use std::rc::Rc;
 
 use corelane_core::base::{PartitionIndex, ProducerEpoch, ProducerId};
 use corelane_core::protocol::{ErrorCode, KafkaString};
-use corelane_core::question::Question;
 use corelane_core::transaction::{
     AddPartitions, Answer, ProducerIdAndEpoch, Request as TransactionRequest, TopicPartition, TransactionVersion,
 };
+use corelane_core::typed_request::TypedRequest;
 
 use super::Request;
 use crate::shard::{Shard, ShardSys};
 
 /// Asks the coordinator of a transactional id.
-pub(super) async fn ask<S: ShardSys, Q: Question<TransactionRequest, Answer>>(
+pub(super) async fn ask<S: ShardSys, Q: TypedRequest<TransactionRequest, Answer>>(
     shard: &Rc<Shard<S>>,
     request: &Request,
     transactional_id: &str,
     question: Q,
 ) -> Q::Answer {
-    let asked = question.into_question();
+    let asked = question.into_request();
     let Some((_, owner)) = shard.transaction_coordinator(transactional_id) else {
         // `__transaction_state` does not exist, so no client has looked for a coordinator yet.
-        return Q::answer_from(asked.refuse(ErrorCode::NOT_COORDINATOR));
+        return Q::response_from(asked.refuse(ErrorCode::NOT_COORDINATOR));
     };
     if !shard.view(request.origin).reaches(owner) {
-        return Q::answer_from(asked.refuse(ErrorCode::NOT_COORDINATOR));
+        return Q::response_from(asked.refuse(ErrorCode::NOT_COORDINATOR));
     }
-    Q::answer_from(shard.ask_transaction(transactional_id, asked).await)
+    Q::response_from(shard.ask_transaction(transactional_id, asked).await)
 }
 
 /// Adds partitions to a transaction, for a client that does so itself.

@@ -107,7 +107,7 @@ impl NodeAccess {
             session.has_received(incoming);
             // A signature takes longer than a shard may be held.
             let (continued, outcome) = sys
-                .work(move || {
+                .spawn_blocking(move || {
                     let outcome = session.decrypt(&mut BytesMut::new(), 0);
                     (session, outcome)
                 })

@@ -62,21 +62,27 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
 }
 
 async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
-    let marks = shard.marks(shard.everybody()).await;
+    let checkpoint_offsets = shard.checkpoint_offsets(shard.everybody()).await;
     let catalog = shard.catalog();
     let node = shard.settings.config.node_id;
     let mut misplaced = Misplaced::new();
-    let found = marks.iter().filter_map(|marks| {
-        let topic = &catalog.topic_by_name(&marks.topic)?.image;
-        let partition = topic.partition(marks.index)?;
+    let found = checkpoint_offsets.iter().filter_map(|checkpoint_offsets| {
+        let topic = &catalog.topic_by_name(&checkpoint_offsets.topic)?.image;
+        let partition = topic.partition(checkpoint_offsets.index)?;
         let replica = partition.replicas.iter().position(|replica| *replica == node)?;
-        let directory = match marks.availability {
+        let directory = match checkpoint_offsets.availability {
             Availability::Refused if partition.isr.contains(&node) && has_successor(partition, node) => directory::LOST,
             // The last replica that may lead must stay electable: its repaired log is the only one that has all records.
             Availability::Refused => return None,
-            Availability::Open | Availability::Failed => catalog.start.directories.0.get(marks.directory)?.id,
+            Availability::Open | Availability::Failed => {
+                catalog.start.directories.0.get(checkpoint_offsets.directory)?.id
+            }
         };
-        (partition.directories.get(replica) != Some(&directory)).then_some((directory, topic.id, marks.index))
+        (partition.directories.get(replica) != Some(&directory)).then_some((
+            directory,
+            topic.id,
+            checkpoint_offsets.index,
+        ))
     });
     for (directory, topic, index) in found.take(ASSIGNMENTS_AT_ONCE_MAX) {
         misplaced.entry(directory).or_default().entry(topic).or_default().push(index);

@@ -130,7 +130,7 @@ impl<S: Sys> Channel<S> {
         loop {
             let answer = self.exchange(AUTHENTICATE_VERSION, &request).await?;
             // To hash a password takes longer than a shard may be held.
-            let stepped = self.sys.work(move || {
+            let stepped = self.sys.spawn_blocking(move || {
                 let step = login.step(answer);
                 (login, step)
             });

@@ -206,7 +206,7 @@ mod tests {
             channel.leader.set(Some(former.clone()));
             let elect = async {
                 channel.leader.set(None);
-                sys.breathe().await;
+                sys.yield_now().await;
                 channel.leader.set(Some(next));
                 std::future::pending::<()>().await;
             };

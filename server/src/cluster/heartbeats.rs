@@ -9,7 +9,7 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 
 use super::controllers::ControllerChannel;
-use super::membership::{Cluster, Wish};
+use super::membership::{Cluster, DesiredState};
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::first_of;
 
@@ -29,16 +29,16 @@ pub(super) async fn send<S: ShardSys>(
     // Data directories that the controllers take for offline.
     let mut known_offline = BTreeSet::new();
     while !shard.stopping.get() {
-        let changed = cluster.wishes.changed.next();
-        let wish = cluster.wishes.wish.get();
+        let changed = cluster.lifecycle.changed.next();
+        let desired = cluster.lifecycle.desired.get();
         let offline = cluster.offline.borrow().clone();
         let request = BrokerHeartbeatRequest {
             broker_id: shard.settings.config.node_id,
             broker_epoch: cluster.broker_epoch.get(),
             // The last offset that every shard has taken over: controllers unfence a broker by it, and let leaders go.
             current_metadata_offset: cluster.published_end.get().0 - 1,
-            want_fence: wish == Wish::Fenced,
-            want_shut_down: wish == Wish::ShutDown,
+            want_fence: desired == DesiredState::Fenced,
+            want_shut_down: desired == DesiredState::ShutDown,
             offline_log_dirs: offline.iter().copied().collect(),
             // Controllers that know the field want to hear that there are none.
             cordoned_log_dirs: (shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS)
@@ -47,7 +47,7 @@ pub(super) async fn send<S: ShardSys>(
         match channel.ask(&request, interval_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
                 ErrorCode::NONE => {
-                    cluster.wishes.heard(wish, &response);
+                    cluster.lifecycle.heard(desired, &response);
                     known_offline.extend(&offline);
                 }
                 ErrorCode::STALE_BROKER_EPOCH if !std::mem::replace(&mut is_unregistered, true) => tracing::error!(
@@ -72,7 +72,7 @@ pub(super) async fn send<S: ShardSys>(
             }
         }
         // Until a wish is granted, everybody waits for the next answer.
-        let is_urgent = wish != Wish::Fenced && !cluster.wishes.is_granted.get();
+        let is_urgent = desired != DesiredState::Fenced && !cluster.lifecycle.is_granted.get();
         let pause_ms = if is_urgent { HEARTBEAT_URGENT_MS } else { interval_ms };
         first_of(changed, shard.sys.sleep_until(shard.sys.now().plus_ms(pause_ms))).await;
     }

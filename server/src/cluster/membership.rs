@@ -30,7 +30,7 @@ pub(crate) struct Cluster<S: Sys> {
     pub(super) published_end: Cell<Offset>,
     /// Raised when `published_end` moves.
     pub(super) published: Signal,
-    pub(super) wishes: Wishes,
+    pub(super) lifecycle: Lifecycle,
     /// Data directories that take no records: the controllers let nobody lead there.
     pub(super) offline: RefCell<BTreeSet<Uuid>>,
     /// For what clients and this broker ask the controllers.
@@ -55,7 +55,7 @@ impl<S: Sys> Cluster<S> {
             broker_epoch: Cell::new(BrokerEpoch(-1)),
             published_end: Cell::new(Offset(0)),
             published: Signal::default(),
-            wishes: Wishes::default(),
+            lifecycle: Lifecycle::default(),
             offline: RefCell::default(),
             requests: ControllerChannel::new(sys, node, &leader, &access),
             alter_partition: ControllerChannel::new(sys, node, &leader, &access),
@@ -93,7 +93,7 @@ impl<S: Sys> Cluster<S> {
             tracing::error!(%path, "this data directory takes no records; other brokers lead its partitions until it does");
         }
         *self.offline.borrow_mut() = failing;
-        self.wishes.changed.raise();
+        self.lifecycle.changed.raise();
     }
 
     /// Epoch of this broker's registration.
@@ -161,7 +161,7 @@ impl<S: Sys> Cluster<S> {
 
 /// What a broker asks of the controllers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum DesiredState {
     /// To be left alone while it starts.
     #[default]
     Fenced,
@@ -173,17 +173,17 @@ pub(super) enum Wish {
 
 /// The wish of this broker, and whether it was granted.
 #[derive(Default)]
-pub(super) struct Wishes {
-    pub(super) wish: Cell<Wish>,
+pub(super) struct Lifecycle {
+    pub(super) desired: Cell<DesiredState>,
     pub(super) is_granted: Cell<bool>,
     /// Raised when the wish has changed, or was granted.
     pub(super) changed: Signal,
 }
 
-impl Wishes {
+impl Lifecycle {
     /// Wishes something else from the next heartbeat on, which is sent at once.
-    pub(super) fn ask_for(&self, wish: Wish) {
-        self.wish.set(wish);
+    pub(super) fn ask_for(&self, desired: DesiredState) {
+        self.desired.set(desired);
         self.is_granted.set(false);
         self.changed.raise();
     }
@@ -199,13 +199,13 @@ impl Wishes {
         }
     }
 
-    pub(super) fn heard(&self, asked: Wish, response: &BrokerHeartbeatResponse) {
+    pub(super) fn heard(&self, asked: DesiredState, response: &BrokerHeartbeatResponse) {
         let is_granted = match asked {
-            Wish::Fenced => true,
-            Wish::Unfenced => !response.is_fenced,
-            Wish::ShutDown => response.should_shut_down,
+            DesiredState::Fenced => true,
+            DesiredState::Unfenced => !response.is_fenced,
+            DesiredState::ShutDown => response.should_shut_down,
         };
-        if asked == self.wish.get() && is_granted && !self.is_granted.replace(true) {
+        if asked == self.desired.get() && is_granted && !self.is_granted.replace(true) {
             self.changed.raise();
         }
     }

@@ -61,9 +61,9 @@ pub(super) async fn follow<S: ShardSys>(
         let pauses = !matches!(followed, Ok(Followed::Next));
         match followed {
             Ok(Followed::Next) => {}
-            Ok(Followed::AskLeader(Some(why))) => warn(NOT_FOLLOWED, &why),
+            Ok(Followed::FindLeader(Some(why))) => warn(NOT_FOLLOWED, &why),
             // That is normal at the start and during an election.
-            Ok(Followed::AskLeader(None)) => {
+            Ok(Followed::FindLeader(None)) => {
                 let now = shard.sys.now();
                 if leaderless_since.get_or_insert(now).plus_ms(LEADERLESS_WARNING_MS) <= now {
                     warn(NOT_FOLLOWED, "this controller does not lead; a majority of the controllers must run");

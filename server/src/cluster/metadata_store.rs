@@ -17,7 +17,7 @@ use crate::metadata::log_options::metadata_log;
 use crate::metadata::snapshots::{Contents, Snapshots, read_into};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
-use crate::storage::files::checkpoints::PartitionMarks;
+use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::recovery::open;
 
 /// The log and its snapshots on disk.
@@ -40,7 +40,7 @@ impl<S: ShardSys> MetadataStore<S> {
         let found = read_into(&shard.sys, &directory, follower).await?;
         if partition.machine.borrow().log_end() != follower.log_end() {
             // A crash came between a snapshot and the log that begins behind it.
-            partition.begin_anew(follower.log_end()).await?;
+            partition.truncate_fully_and_start_at(follower.log_end()).await?;
         }
         let snapshots = Snapshots::new(&shard.sys, directory, settings.config.metadata_snapshots, found);
         Ok(Self { partition, snapshots: Rc::new(snapshots), takes_more: Cell::new(true) })
@@ -80,16 +80,16 @@ impl<S: ShardSys> MetadataStore<S> {
             LogChange::Snapshot { end_offset, epoch, bytes } => {
                 let position = MetadataPosition { end_offset, epoch, ..MetadataPosition::default() };
                 self.snapshots.store(&self.partition.sys, position, vec![bytes]).await?;
-                self.partition.begin_anew(end_offset).await
+                self.partition.truncate_fully_and_start_at(end_offset).await
             }
         }
     }
 
     /// Ends what is in progress, and gives where the log stands.
-    pub(crate) async fn close(&self) -> io::Result<PartitionMarks> {
+    pub(crate) async fn close(&self) -> io::Result<CheckpointOffsets> {
         self.takes_more.set(false);
         self.snapshots.close().await;
         self.partition.close().await?;
-        Ok(self.partition.marks())
+        Ok(self.partition.checkpoint_offsets())
     }
 }

@@ -40,7 +40,7 @@ use corelane_core::protocol::messages::broker_registration_request::{Feature, Li
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
 use self::access::{RIGHTS, lacks_right};
-use self::membership::{Cluster, Wish};
+use self::membership::{Cluster, DesiredState};
 use self::metadata_store::MetadataStore;
 use crate::error_hints::{StartError, WithRemedy};
 use crate::shard::{Shard, ShardSys};
@@ -86,8 +86,8 @@ pub(crate) async fn join<S: ShardSys>(
         shard.sys.spawn("heartbeats", heartbeats::send(Rc::clone(shard), Rc::clone(&cluster), registration));
         // The registration is a record of the metadata log, at the offset that is its epoch.
         cluster.published_beyond(Offset(epoch.0)).await;
-        cluster.wishes.ask_for(Wish::Unfenced);
-        cluster.wishes.granted().await;
+        cluster.lifecycle.ask_for(DesiredState::Unfenced);
+        cluster.lifecycle.granted().await;
         Ok(())
     };
     match first_of(begun, cluster.failure()).await {
@@ -102,9 +102,9 @@ pub(crate) async fn join<S: ShardSys>(
 
 /// Has the controllers move this broker's leaderships to others, before it stops.
 pub(crate) async fn leave<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
-    cluster.wishes.ask_for(Wish::ShutDown);
+    cluster.lifecycle.ask_for(DesiredState::ShutDown);
     let deadline = shard.sys.now().plus_ms(CONTROLLED_SHUTDOWN_MS_MAX);
-    if let Either::Second(()) = first_of(cluster.wishes.granted(), shard.sys.sleep_until(deadline)).await {
+    if let Either::Second(()) = first_of(cluster.lifecycle.granted(), shard.sys.sleep_until(deadline)).await {
         tracing::warn!("the controllers did not let this broker go in time; it stops all the same");
     }
 }

@@ -130,7 +130,7 @@ impl<S: Sys, R: Merge> Peer<S, R> {
         }
         let this = Rc::clone(self);
         self.sys.spawn("requests to a broker", async move {
-            this.sys.breathe().await;
+            this.sys.yield_now().await;
             this.is_dispatch_due.set(false);
             this.dispatch();
         });

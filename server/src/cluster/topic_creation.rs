@@ -13,7 +13,7 @@ use corelane_core::limits::{CONTROLLER_WAIT_MS_MAX, FORWARDED_MS_MAX, TOPIC_CREA
 use corelane_core::metadata::{CreatedTopic, TopicAnswer, check_topic_name};
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use corelane_core::protocol::{ErrorCode, KafkaString, Refusal};
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 
 use super::membership::Cluster;
 use crate::metadata::controller::internal_topics;
@@ -116,7 +116,7 @@ fn answers(response: CreateTopicsResponse) -> Vec<TopicAnswer<CreatedTopic>> {
                 partition_count: topic.num_partitions,
                 replication_factor: topic.replication_factor,
             }),
-            code => Err(Refusal::new(code, topic.error_message.as_deref().unwrap_or_default())),
+            code => Err(ApiError::new(code, topic.error_message.as_deref().unwrap_or_default())),
         };
         (topic.name.to_string(), outcome)
     });

@@ -201,7 +201,7 @@ impl<S: ShardSys> Login<'_, S> {
             let mut outcome = exchange.step(&token, &users);
             if users.lacks_key.get() {
                 // The provider may have begun to sign by a new one.
-                self.shard.ask(CONTROLLER_SHARD, RenewTokenKeys(self.peer.origin.listener)).await;
+                self.shard.call(CONTROLLER_SHARD, RenewTokenKeys(self.peer.origin.listener)).await;
                 exchange = Exchange::new(mechanism, self.shard.random_bits());
                 outcome = exchange.step(&token, &self.users());
             }
@@ -262,7 +262,7 @@ impl<S: ShardSys> Login<'_, S> {
             return None;
         }
         let salt = hidden_salt(hash, &id, catalog.start.cluster_id.as_bytes());
-        let credential = self.shard.sys.work(move || rules.credential(&id, hash, salt)).await;
+        let credential = self.shard.sys.spawn_blocking(move || rules.credential(&id, hash, salt)).await;
         Some(TokenLogin { credential, owner, expires_at })
     }
 

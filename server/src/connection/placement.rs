@@ -20,7 +20,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::fetch_session::ReleasedSession;
-use corelane_core::limits::{BUSY_PERMILLE, LOAD_WINDOW_MS, MOVE_AFTER_QUESTIONS, OVERLOADED_PERMILLE};
+use corelane_core::limits::{BUSY_PERMILLE, LOAD_WINDOW_MS, MOVE_AFTER_REQUESTS, OVERLOADED_PERMILLE};
 use corelane_core::security::Principal;
 use corelane_core::telemetry::ClientSoftware;
 
@@ -78,7 +78,7 @@ impl ShardAffinity {
 
     /// The shard that the connection should move to.
     fn destination(&self) -> Option<ShardId> {
-        self.only.get().filter(|(_, times)| *times >= MOVE_AFTER_QUESTIONS).map(|(only, _)| only)
+        self.only.get().filter(|(_, times)| *times >= MOVE_AFTER_REQUESTS).map(|(only, _)| only)
     }
 }
 
@@ -187,18 +187,18 @@ mod tests {
     #[test]
     fn a_connection_that_asks_one_other_shard_alone_moves_there() {
         let placement = placement();
-        assert_eq!(placement.destination(&asking(OTHER, MOVE_AFTER_QUESTIONS)), Some(OTHER));
-        assert_eq!(placement.destination(&asking(OTHER, MOVE_AFTER_QUESTIONS - 1)), None);
-        assert_eq!(placement.destination(&asking(OWN, MOVE_AFTER_QUESTIONS)), None, "it is there");
+        assert_eq!(placement.destination(&asking(OTHER, MOVE_AFTER_REQUESTS)), Some(OTHER));
+        assert_eq!(placement.destination(&asking(OTHER, MOVE_AFTER_REQUESTS - 1)), None);
+        assert_eq!(placement.destination(&asking(OWN, MOVE_AFTER_REQUESTS)), None, "it is there");
     }
 
     #[test]
     fn a_question_for_others_begins_the_count_anew_and_one_for_nobody_does_not() {
         let placement = placement();
         for between in [&[OTHER, THIRD][..], &[THIRD]] {
-            let affinity = asking(OTHER, MOVE_AFTER_QUESTIONS);
+            let affinity = asking(OTHER, MOVE_AFTER_REQUESTS);
             affinity.note(between.iter().copied());
-            (1..MOVE_AFTER_QUESTIONS).for_each(|_| affinity.note([OTHER]));
+            (1..MOVE_AFTER_REQUESTS).for_each(|_| affinity.note([OTHER]));
             assert_eq!(placement.destination(&affinity), None, "{between:?}");
             affinity.note([]);
             affinity.note([OTHER]);
@@ -208,7 +208,7 @@ mod tests {
 
     #[test]
     fn nobody_moves_where_it_is_switched_off_or_there_is_one_shard_or_the_other_is_busy() {
-        let affinity = asking(OTHER, MOVE_AFTER_QUESTIONS);
+        let affinity = asking(OTHER, MOVE_AFTER_REQUESTS);
         assert_eq!(Placement::new(OWN, 3, false, Monotonic(0)).destination(&affinity), None);
         assert_eq!(Placement::new(OWN, 1, true, Monotonic(0)).destination(&affinity), None);
         let placement = placement();

@@ -113,7 +113,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 // A client that sends without a pause must not keep the shard from its other tasks.
                 self.write_deferred();
                 self.responses.flush().await;
-                self.shard.sys.breathe().await;
+                self.shard.sys.yield_now().await;
                 self.now = self.shard.sys.now();
                 yielded_at = self.now;
             }
@@ -152,7 +152,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         if shard.feeds.has_woken_readers.take() && responses.has_ready() {
             // Consumers get new records before their producer gets its response. Otherwise they would wait for this
             // send, and for the next request of the producer.
-            shard.sys.breathe().await;
+            shard.sys.yield_now().await;
         }
         responses.flush().await;
         let receivable_bytes = match step {
@@ -234,7 +234,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
         // Of a client with a limit nothing more is read until it is known whether it has to wait.
         let overlaps = matches!(request.key, ApiKey::Produce | ApiKey::Fetch) && !quota::is_limited(shard, &request);
-        if !overlaps || !responses.has_room() || !shard.outbox.has_room() {
+        if !overlaps || !responses.has_capacity() || !shard.outbox.has_capacity() {
             self.wait_for_turn(overlaps).await;
         }
         if responses.is_closed() {

@@ -137,7 +137,7 @@ impl<S: ShardSys> ResponseQueue<S> {
     }
 
     /// Whether another request may be read now.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.is_closed.get() || self.requests.borrow().len() < PIPELINE_REQUESTS_MAX
     }
 
@@ -148,7 +148,7 @@ impl<S: ShardSys> ResponseQueue<S> {
 
     /// Waits until another request may be read.
     pub(crate) async fn room(&self) {
-        while !self.has_room() {
+        while !self.has_capacity() {
             self.progress.next().await;
         }
     }
@@ -229,7 +229,7 @@ impl<S: ShardSys> ResponseQueue<S> {
         }
         if self.requests.borrow().len() > 1 {
             self.will_send.set(true);
-            self.sys.breathe().await;
+            self.sys.yield_now().await;
             self.will_send.set(false);
         }
         self.flush().await;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, ProducerEpoch, ProducerId, TopicId};
-use corelane_core::coordinator::{AppendId, Claim, Now, RequestId};
+use corelane_core::coordinator::{AppendId, Now, RequestId, TransactionVerification};
 use corelane_core::group::{
     Answer, Effect, GroupCoordinator, GroupLoader, GroupProgress, GroupSettings, LoadReport, PatternMatches,
     PatternSearch, Request, RequestContext,
@@ -116,13 +116,13 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         if let Request::TxnOffsetCommit(asked) = &request
             && !asked.group_id.is_empty()
         {
-            let claim = Claim {
+            let verification = TransactionVerification {
                 transactional_id: KafkaString::copied(&asked.transactional_id),
                 producer: ProducerId(asked.producer_id),
                 epoch: ProducerEpoch(asked.producer_epoch),
                 adds: context.version >= VERSION_WITH_ADDING,
             };
-            if let Err(code) = self.log().verify_transaction(claim).await {
+            if let Err(code) = self.log().verify_transaction(verification).await {
                 let code = match code {
                     ErrorCode::TRANSACTION_ABORTABLE if context.version < VERSION_WITH_ABORTABLE => {
                         ErrorCode::INVALID_TXN_STATE

@@ -35,8 +35,8 @@ use corelane_core::limits::{
 };
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::question::Question;
 use corelane_core::record::{Batch, ValidBatch};
+use corelane_core::typed_request::TypedRequest;
 
 use crate::metadata::catalog::Topic;
 use crate::shard::Shard;
@@ -222,7 +222,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             (machine.log_start(), machine.leader_epoch())
         };
         let mut loader = M::loader(settings, epoch);
-        let mut breathed = self.sys.now();
+        let mut yielded_at = self.sys.now();
         while offset < self.log.machine.borrow().high_watermark() {
             let wanted = Wanted {
                 offset,
@@ -254,9 +254,9 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
                     M::load(&mut loader, &batch)?;
                     offset = batch.header().last_offset().plus(1);
                 }
-                if self.sys.now().since_ns(breathed) > TASK_BUDGET_US * 1_000 {
-                    self.sys.breathe().await;
-                    breathed = self.sys.now();
+                if self.sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
+                    self.sys.yield_now().await;
+                    yielded_at = self.sys.now();
                 }
             }
             assert!(offset > before, "what was found holds the wanted offset");
@@ -311,12 +311,12 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     }
 
     /// As [`ask`](Self::ask), with an answer of the question's own type.
-    pub(crate) async fn ask_typed<Q: Question<M::Request, M::Answer>>(
+    pub(crate) async fn ask_typed<Q: TypedRequest<M::Request, M::Answer>>(
         self: &Rc<Self>,
         context: &M::Context,
         question: Q,
     ) -> Q::Answer {
-        Q::answer_from(self.ask(context, question.into_question()).await)
+        Q::response_from(self.ask(context, question.into_request()).await)
     }
 
     /// Its partition's log.
@@ -411,7 +411,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         while let Some(deadline) = self.deadline() {
             if deadline <= self.sys.now() {
                 self.advance(|machine, now| machine.on_time(now, &mut || self.fresh_id()));
-                self.sys.breathe().await;
+                self.sys.yield_now().await;
                 continue;
             }
             self.armed.set(Some(deadline));

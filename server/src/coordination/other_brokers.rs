@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, NodeId, ProducerId};
-use corelane_core::coordinator::Claim;
-use corelane_core::limits::CLAIM_RETRY_MS;
+use corelane_core::coordinator::TransactionVerification;
+use corelane_core::limits::VERIFICATION_RETRY_MS;
 use corelane_core::protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
@@ -135,28 +135,33 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Asks another broker whether a partition takes part in a transaction, or has it take part.
-    pub(super) async fn claim_elsewhere(
+    pub(super) async fn verify_elsewhere(
         &self,
         (coordinator, replicas): (NodeId, Replicas),
-        claim: &Claim,
+        verification: &TransactionVerification,
         partition: &TopicPartition,
     ) -> Result<(), ErrorCode> {
         // A verification is answered from memory. An addition is written to the coordinator's log first.
-        let replicas = if claim.adds { replicas } else { Replicas::new() };
-        let patience_ms = if claim.adds { self.catalog().broker.claim_patience_ms() } else { 0 };
+        let replicas = if verification.adds { replicas } else { Replicas::new() };
+        let patience_ms = if verification.adds { self.catalog().broker.add_partition_timeout_ms() } else { 0 };
         let give_up = self.sys.now().plus_ms(patience_ms);
         loop {
-            let answered =
-                ask_broker(self, &self.claim_peers, coordinator, replicas.clone(), claim_request(claim, partition))
-                    .await;
+            let answered = ask_broker(
+                self,
+                &self.verification_peers,
+                coordinator,
+                replicas.clone(),
+                verification_request(verification, partition),
+            )
+            .await;
             let code = answered.as_ref().map_or_else(
                 |error| {
                     tracing::debug!(%coordinator, %error, "the coordinator of a transaction does not answer");
                     ErrorCode::COORDINATOR_NOT_AVAILABLE
                 },
-                |response| claim_result(response, claim, partition),
+                |response| verification_result(response, verification, partition),
             );
-            let retry_at = self.sys.now().plus_ms(CLAIM_RETRY_MS);
+            let retry_at = self.sys.now().plus_ms(VERIFICATION_RETRY_MS);
             match code {
                 ErrorCode::NONE => return Ok(()),
                 // The transaction before is being ended. Clients begin the next one at once.
@@ -167,14 +172,17 @@ impl<S: ShardSys> Shard<S> {
     }
 }
 
-fn claim_request(claim: &Claim, partition: &TopicPartition) -> AddPartitionsToTxnRequest {
+fn verification_request(
+    verification: &TransactionVerification,
+    partition: &TopicPartition,
+) -> AddPartitionsToTxnRequest {
     let topic = AddPartitionsToTxnTopic { name: partition.topic.clone(), partitions: vec![partition.index.0] };
     AddPartitionsToTxnRequest {
         transactions: vec![AddPartitionsToTxnTransaction {
-            transactional_id: claim.transactional_id.clone(),
-            producer_id: claim.producer.0,
-            producer_epoch: claim.epoch.0,
-            verify_only: !claim.adds,
+            transactional_id: verification.transactional_id.clone(),
+            producer_id: verification.producer.0,
+            producer_epoch: verification.epoch.0,
+            verify_only: !verification.adds,
             topics: vec![topic],
         }],
         ..Default::default()
@@ -208,12 +216,16 @@ impl Merge for AddPartitionsToTxnRequest {
 }
 
 /// The part of a response that answers one claim.
-fn claim_result(response: &AddPartitionsToTxnResponse, claim: &Claim, partition: &TopicPartition) -> ErrorCode {
+fn verification_result(
+    response: &AddPartitionsToTxnResponse,
+    verification: &TransactionVerification,
+    partition: &TopicPartition,
+) -> ErrorCode {
     if !response.error_code.is_none() {
         return response.error_code;
     }
     let transactions =
-        response.results_by_transaction.iter().filter(|it| it.transactional_id == claim.transactional_id);
+        response.results_by_transaction.iter().filter(|it| it.transactional_id == verification.transactional_id);
     let topics = transactions.flat_map(|it| &it.topic_results).filter(|topic| topic.name == partition.topic);
     let mut partitions = topics.flat_map(|topic| &topic.results_by_partition);
     match partitions.find(|it| it.partition_index == partition.index.0).map(|it| it.partition_error_code) {

@@ -66,7 +66,7 @@ pub(crate) async fn begin<S: ShardSys>(shard: &Rc<Shard<S>>, run: RunFile) {
 async fn mend<S: ShardSys>(shard: &Rc<Shard<S>>, run: &RunFile) -> io::Result<()> {
     for topic in [OFFSETS_TOPIC_NAME, TRANSACTION_TOPIC_NAME] {
         if shard.catalog().topic_by_name(topic).is_some()
-            && let Err(error) = shard.ask(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
+            && let Err(error) = shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
         {
             return Err(io::Error::other(error));
         }
@@ -141,8 +141,9 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
     async fn find(shard: &'a Rc<Shard<S>>, kind: Coordinated, name: &'static str) -> Option<Self> {
         let catalog = shard.catalog();
         let topic = catalog.topic_by_name(name)?;
-        let marks = shard.marks(shard.everybody()).await;
-        let log_starts = marks.into_iter().filter(|mark| mark.topic == name).map(|mark| (mark.index, mark.log_start));
+        let checkpoint_offsets = shard.checkpoint_offsets(shard.everybody()).await;
+        let log_starts =
+            checkpoint_offsets.into_iter().filter(|mark| mark.topic == name).map(|mark| (mark.index, mark.log_start));
         let partitions = i32::try_from(topic.image.partition_count()).ok()?;
         Some(Self { shard, kind, name, id: topic.image.id, partitions, log_starts: log_starts.collect() })
     }
@@ -201,7 +202,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
                 raises_epoch: false,
             };
             let owner = self.shard.owner_of(item.partition);
-            let written = self.shard.ask(owner, WriteMarkers(vec![item], None)).await;
+            let written = self.shard.call(owner, WriteMarkers(vec![item], None)).await;
             if let Some(Err(code)) = written.into_iter().next() {
                 return Err(self.failed(*index, &format!("an offset that was moved cannot be aborted: {code}")));
             }
@@ -231,7 +232,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
                 follower: None,
                 is_held_back: false,
             };
-            let found = self.shard.ask(self.shard.owner_of(partition), Read(Box::new(item))).await;
+            let found = self.shard.call(self.shard.owner_of(partition), Read(Box::new(item))).await;
             if found.error != ErrorCode::NONE {
                 return Err(self.failed(index, &found.error));
             }
@@ -247,7 +248,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
                 }
             }
             assert!(offset > before, "what was found holds the wanted offset");
-            sys.breathe().await;
+            sys.yield_now().await;
         }
     }
 
@@ -256,8 +257,8 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
         let partition = self.key(index);
         for batch in batches(moved).map_err(io::Error::other)? {
             let batch = Incoming::Valid(ValidBatch::internal(batch));
-            let append = Append(vec![AppendItem { partition, batch, claim: None, acks: Acks::All }], None);
-            let results = self.shard.ask(self.shard.owner_of(partition), append).await;
+            let append = Append(vec![AppendItem { partition, batch, verification: None, acks: Acks::All }], None);
+            let results = self.shard.call(self.shard.owner_of(partition), append).await;
             if let Some(Err(error)) = results.into_iter().next() {
                 return Err(self.failed(index, &error.message));
             }

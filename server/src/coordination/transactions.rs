@@ -5,7 +5,7 @@ use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionIndex, ProducerId, ShardId};
-use corelane_core::coordinator::{AppendId, Claim, Now, RequestId};
+use corelane_core::coordinator::{AppendId, Now, RequestId, TransactionVerification};
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::limits::LATE_MARKER_KEPT_MS;
 use corelane_core::metadata::TRANSACTION_VERSION;
@@ -148,7 +148,7 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
             let shard = Rc::clone(&shard);
             async move {
                 // Boxed: a shard that asks itself does so from within a call.
-                let results = Box::pin(shard.ask(owner, WriteMarkers(items, None))).await;
+                let results = Box::pin(shard.call(owner, WriteMarkers(items, None))).await;
                 names.into_iter().zip(results).collect::<Vec<_>>()
             }
         });
@@ -242,7 +242,7 @@ impl<S: ShardSys> Shard<S> {
             return request.refuse(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         };
         let call = Transaction(Box::new(TransactionCall { partition, request }));
-        *Box::pin(self.ask(owner, call)).await
+        *Box::pin(self.call(owner, call)).await
     }
 
     /// The partition that a transactional id maps to, and the shard that coordinates it; none before somebody has asked for
@@ -252,29 +252,37 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Whether a partition takes part in a transaction, or, if the client leaves that to us, has it take part.
-    pub(crate) async fn check_claim(self: Rc<Self>, claim: Claim, partition: PartitionKey) -> Result<(), ErrorCode> {
+    pub(crate) async fn verify_partition(
+        self: Rc<Self>,
+        verification: TransactionVerification,
+        partition: PartitionKey,
+    ) -> Result<(), ErrorCode> {
         let catalog = self.catalog();
         let topic = catalog.topic_by_id(partition.topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         let partition = TopicPartition { topic: topic.image.name.to_string().into(), index: partition.index };
-        match self.other_transaction_coordinator(&claim.transactional_id) {
-            Some(coordinator) => self.claim_elsewhere(coordinator, &claim, &partition).await,
-            None => self.claim_here(claim, partition).await,
+        match self.other_transaction_coordinator(&verification.transactional_id) {
+            Some(coordinator) => self.verify_elsewhere(coordinator, &verification, &partition).await,
+            None => self.verify_here(verification, partition).await,
         }
     }
 
     /// The same, if the transactional id is coordinated by this broker.
-    pub(crate) async fn claim_here(self: &Rc<Self>, claim: Claim, partition: TopicPartition) -> Result<(), ErrorCode> {
-        let Claim { transactional_id, producer, epoch, adds } = claim;
+    pub(crate) async fn verify_here(
+        self: &Rc<Self>,
+        verification: TransactionVerification,
+        partition: TopicPartition,
+    ) -> Result<(), ErrorCode> {
+        let TransactionVerification { transactional_id, producer, epoch, adds } = verification;
         let producer = ProducerIdAndEpoch { id: producer, epoch };
         let id = transactional_id.clone();
         let request = if adds {
-            let patience_ms = self.catalog().broker.claim_patience_ms();
-            Request::ClaimPartition { transactional_id, producer, partition, patience_ms }
+            let patience_ms = self.catalog().broker.add_partition_timeout_ms();
+            Request::AddPartitionImplicitly { transactional_id, producer, partition, patience_ms }
         } else {
             Request::VerifyPartition { transactional_id, producer, partition }
         };
         match self.ask_transaction(&id, request).await {
-            Answer::ClaimPartition(answer) | Answer::VerifyPartition(answer) => answer,
+            Answer::AddPartitionImplicitly(answer) | Answer::VerifyPartition(answer) => answer,
             _ => unreachable!("an answer has the name of its request"),
         }
     }

@@ -14,7 +14,7 @@ pub use self::printable::Printable;
 /// broker-loggers, so a name stays when its module moves.
 pub(crate) mod loggers {
     /// The retention and compaction of logs.
-    pub(crate) const LOG_CARE: &str = "corelane_server::care";
+    pub(crate) const LOG_CLEANUP: &str = "corelane_server::care";
     /// Decisions on the metadata.
     pub(crate) const CONTROLLER: &str = "corelane_server::controller";
     /// The start of the process.

@@ -24,7 +24,7 @@ use crate::cluster::access::ClusterAccess;
 use crate::node::settings::Settings;
 use crate::shared_set::SharedSet;
 use crate::storage::PartitionKey;
-use crate::storage::cleanup::permits::CleaningTurns;
+use crate::storage::cleanup::permits::CleaningPermits;
 use crate::storage::files::log_directories::LogDirectories;
 use crate::tls::TlsListeners;
 
@@ -83,7 +83,7 @@ pub(crate) struct StartFacts {
     pub(crate) names_in_deletion: Arc<SharedSet<String>>,
     /// What all shards together have copied of throttled replicas.
     pub(crate) throttles: Arc<Throttles>,
-    pub(crate) cleaning_turns: Arc<CleaningTurns>,
+    pub(crate) cleaning_permits: Arc<CleaningPermits>,
 }
 
 impl StartFacts {

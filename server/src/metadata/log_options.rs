@@ -44,7 +44,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         open_files: Rc::clone(&shard.open_files),
         notify: Rc::new(|_| {}),
         // Nobody has transactions there.
-        ask_coordinator: Rc::new(|_, _| Box::pin(std::future::ready(Err(ErrorCode::NOT_COORDINATOR)))),
+        verify_with_coordinator: Rc::new(|_, _| Box::pin(std::future::ready(Err(ErrorCode::NOT_COORDINATOR)))),
         on_progress: None,
     }
 }

@@ -156,7 +156,8 @@ impl Snapshots {
         }
         let wall = sys.wall();
         let Contents { image, voters } = contents;
-        let batches = sys.work(move || encode_snapshot(&image, &voters, wall)).await.map_err(io::Error::other)?;
+        let batches =
+            sys.spawn_blocking(move || encode_snapshot(&image, &voters, wall)).await.map_err(io::Error::other)?;
         self.store(sys, position, batches).await
     }
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
 use corelane_core::fetch_session::Wanted;
-use corelane_core::limits::{QUESTION_LOOK_MS, TASK_BUDGET_US};
+use corelane_core::limits::{METRICS_POLL_MS, TASK_BUDGET_US};
 use corelane_core::record::header::{HEADER_BYTES, MAGIC};
 use corelane_core::record::{BatchHeader, TimestampType};
 
-use super::questions::{Health, Question};
+use super::queries::{Health, MetricsQuery};
 use super::report::{DirectoryReport, ShardReport};
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
@@ -17,17 +17,17 @@ use crate::storage::PartitionKey;
 use crate::storage::read::{self, ReadItem};
 
 /// Answers questions until the node has stopped.
-pub(crate) async fn answer_questions<S: ShardSys>(shard: Rc<Shard<S>>) {
-    let questions = shard.settings.questions.as_ref().and_then(|questions| questions.take(shard.sys.shard()));
-    let Some(questions) = questions else { return };
+pub(crate) async fn answer_queries<S: ShardSys>(shard: Rc<Shard<S>>) {
+    let queries = shard.settings.queries.as_ref().and_then(|queries| queries.take(shard.sys.shard()));
+    let Some(queries) = queries else { return };
     loop {
-        while let Ok(question) = questions.try_recv() {
+        while let Ok(query) = queries.try_recv() {
             let this = Rc::clone(&shard);
-            match question {
-                Question::Health(reply) => reply(shard.health()),
+            match query {
+                MetricsQuery::Health(reply) => reply(shard.health()),
                 // In tasks of their own, as these may wait for a disk, and health must not.
-                Question::Report(reply) => shard.sys.spawn("report", async move { reply(this.report().await) }),
-                Question::RecordTimes(records, reply) => shard.sys.spawn("record times", async move {
+                MetricsQuery::Report(reply) => shard.sys.spawn("report", async move { reply(this.report().await) }),
+                MetricsQuery::RecordTimes(records, reply) => shard.sys.spawn("record times", async move {
                     let mut times = Vec::with_capacity(records.len());
                     for (partition, offset) in records {
                         times.push(this.record_time(partition, offset).await);
@@ -36,7 +36,7 @@ pub(crate) async fn answer_questions<S: ShardSys>(shard: Rc<Shard<S>>) {
                 }),
             }
         }
-        shard.sys.sleep_until(shard.sys.now().plus_ms(QUESTION_LOOK_MS)).await;
+        shard.sys.sleep_until(shard.sys.now().plus_ms(METRICS_POLL_MS)).await;
     }
 }
 
@@ -49,7 +49,7 @@ struct Pauses<'a, S> {
 impl<S: ShardSys> Pauses<'_, S> {
     async fn pause_if_due(&mut self) {
         if self.sys.now().since_ns(self.since) > TASK_BUDGET_US * 1_000 {
-            self.sys.breathe().await;
+            self.sys.yield_now().await;
             self.since = self.sys.now();
         }
     }
@@ -66,7 +66,7 @@ impl<S: ShardSys> Shard<S> {
         let (catalog, mut pauses) = (self.catalog(), Pauses { sys: &self.sys, since: self.sys.now() });
         let mut partitions = Vec::new();
         for log in self.partitions.all() {
-            partitions.push(log.report(catalog.start.directories.place_of(&log)));
+            partitions.push(log.report(catalog.start.directories.index_of(&log)));
             pauses.pause_if_due().await;
         }
         let mut groups = Vec::new();

@@ -1,12 +1,12 @@
 //! What the broker counts about itself, and how others learn of it.
 //!
-//! Each shard counts in plain cells. The admin plane, a thread outside of the node, asks each shard by [`questions`] and
+//! Each shard counts in plain cells. The admin plane, a thread outside of the node, asks each shard by [`queries`] and
 //! gets a copy.
 
 pub(crate) mod answers;
 pub(crate) mod latency;
 pub(crate) mod log_stats;
-pub mod questions;
+pub mod queries;
 pub mod report;
 pub mod requests;
 pub mod traffic;

@@ -167,8 +167,11 @@ pub(super) async fn note_recovered<S: ShardSys>(
     root: &Path,
     run: &mut RunFile,
 ) -> io::Result<()> {
-    let marks = shard.marks(shard.everybody()).await;
-    let recovered = marks.iter().filter(|marks| marks.availability == Availability::Open).count();
+    let checkpoint_offsets = shard.checkpoint_offsets(shard.everybody()).await;
+    let recovered = checkpoint_offsets
+        .iter()
+        .filter(|checkpoint_offsets| checkpoint_offsets.availability == Availability::Open)
+        .count();
     if recovered < shard.catalog().held_partitions() {
         tracing::warn!("not every log could be recovered; the next start will check all of them again");
         return Ok(());

@@ -127,7 +127,7 @@ pub(super) async fn accept<S: ShardSys>(shard: Rc<Shard<S>>, listener: S::Listen
             Ok(accepted) => accepted,
             Err(error) => {
                 // Mostly the limit on open files. Logs close what they can, and connections that end make room too.
-                shard.open_files.make_room_after(&error);
+                shard.open_files.close_files_after(&error);
                 tracing::warn!(%error, "connection could not be accepted");
                 shard.sys.sleep_until(shard.sys.now().plus_ms(100)).await;
                 continue;

@@ -44,8 +44,8 @@ use crate::coordination::relocation;
 pub use crate::error_hints::StartError;
 use crate::metadata::catalog::StartFacts;
 use crate::metadata::controller::Controller;
-use crate::metrics::answers::answer_questions;
-use crate::metrics::questions::Phase;
+use crate::metrics::answers::answer_queries;
+use crate::metrics::queries::Phase;
 use crate::node::data_directory::{
     CLEAN_SHUTDOWN, claim, claim_further, failed, forget_clean_stop, note_recovered, remove_deleted,
 };
@@ -60,7 +60,7 @@ use crate::shard::housekeeping;
 use crate::shard::mail;
 use crate::shard::partitions::OpenFailure;
 use crate::storage::PartitionLog;
-use crate::storage::files::checkpoints::PartitionMarks;
+use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::files::log_directories::LogDirectories;
 use crate::task_sync::{Either, all_of, first_of};
 
@@ -106,8 +106,8 @@ pub async fn run<S: ShardSys>(
     sys.spawn("mail", mail::deliver(Rc::clone(&shard)));
     sys.spawn("feeds", Rc::clone(&shard).keep_feeding());
     sys.spawn("housekeeping", run_housekeeping(Rc::clone(&shard)));
-    if shard.settings.questions.is_some() {
-        sys.spawn("questions", answer_questions(Rc::clone(&shard)));
+    if shard.settings.queries.is_some() {
+        sys.spawn("questions", answer_queries(Rc::clone(&shard)));
     }
     sys.spawn("unopened logs", open_unopened(Rc::clone(&shard)));
     sys.spawn("retention", housekeeping::retain(Rc::clone(&shard)));
@@ -147,7 +147,7 @@ async fn lead<S: ShardSys>(
         incarnation_id: shard.is_in_cluster().then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.ports(shard)).collect(),
         throttles: Arc::default(),
-        cleaning_turns: Arc::default(),
+        cleaning_permits: Arc::default(),
         refused_logs: Arc::default(),
         names_in_deletion: Arc::default(),
         // A directory of a cluster has never been in another form.
@@ -245,12 +245,12 @@ enum Membership<S: ShardSys> {
 /// Has every shard say in the log what it does, whenever somebody asks.
 async fn tell<S: ShardSys>(shard: Rc<Shard<S>>) {
     loop {
-        if let Err(error) = shard.sys.asked().await {
+        if let Err(error) = shard.sys.stats_signal().await {
             tracing::warn!(%error, "SIGUSR1 cannot be received");
             return;
         }
         for to in shard.everybody() {
-            shard.ask(to, LogStats).await;
+            shard.call(to, LogStats).await;
         }
     }
 }
@@ -271,7 +271,7 @@ async fn write_checkpoints<S: ShardSys>(shard: Rc<Shard<S>>) {
 async fn remove_expired_tokens<S: ShardSys>(shard: Rc<Shard<S>>) {
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(shard.settings.config.token_check_ms())).await;
-        if let Err(why) = shard.ask(ShardId(0), ChangeToken(TokenChange::RemoveExpired)).await {
+        if let Err(why) = shard.call(ShardId(0), ChangeToken(TokenChange::RemoveExpired)).await {
             tracing::warn!(%why, "delegation tokens that have ended could not be removed");
         }
     }
@@ -294,7 +294,7 @@ fn look_at_directories<S: ShardSys>(shard: &Shard<S>, logs: &[Rc<PartitionLog<S>
     // A log that is refused for its content says nothing about the device. Only its own partition is handed over.
     for log in logs.iter().filter(|log| !log.is_refused()) {
         if log.is_failing() || shard.leading.delayed.borrow().contains(&log.key) {
-            failing[directories.place_of(log)] += 1;
+            failing[directories.index_of(log)] += 1;
         }
     }
     for log in shard.partitions.open_failures().iter().filter(|log| log.cause == OpenFailure::Device) {
@@ -333,18 +333,18 @@ async fn run_housekeeping<S: ShardSys>(shard: Rc<Shard<S>>) {
 async fn close<S: ShardSys>(shard: &Rc<Shard<S>>, membership: &Membership<S>) -> io::Result<()> {
     let everybody: Vec<ShardId> = shard.everybody().collect();
     let deadline = shard.sys.now().plus_ms(STOP_WAIT_MS_MAX);
-    let stopped = all_of(everybody.iter().map(|to| shard.ask(*to, StopServing)).collect());
+    let stopped = all_of(everybody.iter().map(|to| shard.call(*to, StopServing)).collect());
     if let Either::Second(()) = first_of(stopped, shard.sys.sleep_until(deadline)).await {
         tracing::warn!("requests were still in progress after {STOP_WAIT_MS_MAX} ms; they go unanswered");
     }
-    let closed = all_of(everybody.iter().map(|to| shard.ask(*to, CloseLogs)).collect()).await;
+    let closed = all_of(everybody.iter().map(|to| shard.call(*to, CloseLogs)).collect()).await;
     // Order: a shard first finishes the logs that it is opening, and those need this mutex.
     let _guard = shard.checkpoint_writer.mutex.lock().await;
-    let mut marks: Vec<PartitionMarks> = Vec::new();
+    let mut checkpoint_offsets: Vec<CheckpointOffsets> = Vec::new();
     for reply in closed {
-        marks.extend(reply.map_err(io::Error::other)?);
+        checkpoint_offsets.extend(reply.map_err(io::Error::other)?);
     }
-    let missing = shard.catalog().held_partitions().saturating_sub(marks.len());
+    let missing = shard.catalog().held_partitions().saturating_sub(checkpoint_offsets.len());
     if missing > 0 {
         // Nobody has recovered them since the crash before, and a clean stop would say that there is no need to.
         let message = format!("logs that could not be opened: {missing}; the next start checks all logs again");
@@ -352,16 +352,16 @@ async fn close<S: ShardSys>(shard: &Rc<Shard<S>>, membership: &Membership<S>) ->
     }
     let broker_epoch = match membership {
         Membership::Alone(controller) => {
-            marks.push(controller.close().await?);
+            checkpoint_offsets.push(controller.close().await?);
             controller.broker_epoch(shard.settings.config.node_id)
         }
         Membership::Broker(cluster, log) => {
-            marks.push(log.close().await?);
+            checkpoint_offsets.push(log.close().await?);
             cluster.broker_epoch()
         }
     };
     let start = Arc::clone(&shard.catalog().start);
-    start.directories.write_checkpoints(&shard.sys, &shard.open_files, marks).await?;
+    start.directories.write_checkpoints(&shard.sys, &shard.open_files, checkpoint_offsets).await?;
     let clean = CleanShutdown { broker_epoch: broker_epoch.0 };
     for directory in shard.settings.directories() {
         let path = directory.join(CLEAN_SHUTDOWN);

@@ -13,7 +13,7 @@ use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX, S
 use crate::cluster::access::ClusterAccess;
 use crate::logging::Logging;
 use crate::logging::loggers;
-use crate::metrics::questions::Questions;
+use crate::metrics::queries::MetricsInbox;
 use crate::node::settings::Settings;
 use crate::node::{self, Ready, StartError};
 use crate::security::token_keys::TokenKeys;
@@ -26,7 +26,7 @@ use crate::tls::TlsListeners;
 /// Called once the node serves. As a generic parameter, it would have the caller's crate compile the whole broker.
 pub type OnReady = Box<dyn FnOnce(Ready) + Send>;
 
-/// Runs a node with one shard on each of `cores` until SIGTERM or SIGINT. The shards answer `questions` from the
+/// Runs a node with one shard on each of `cores` until SIGTERM or SIGINT. The shards answer `queries` from the
 /// beginning. A second signal ends the process at once, as `kill -9` does.
 ///
 /// # Errors
@@ -35,7 +35,7 @@ pub fn run(
     config: BrokerConfig,
     cores: &[usize],
     log: Logging,
-    questions: Option<Arc<Questions>>,
+    queries: Option<Arc<MetricsInbox>>,
     ready: OnReady,
 ) -> Result<(), StartError> {
     raise_open_files().map_err(|problem| StartError(problem.to_string()))?;
@@ -53,7 +53,7 @@ pub fn run(
         answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX.max(cores.len() * SHARD_ANSWER_MEMORY_BYTES_MIN),
         log: Arc::new(log),
         boot_id: boot_id(),
-        questions,
+        queries,
         config,
     });
     let node = Arc::new(Node { settings, ready: Mutex::new(Some(ready)), outcome: Mutex::new(Ok(())) });

@@ -8,7 +8,7 @@ use corelane_core::config::BrokerConfig;
 
 pub use crate::cluster::access::ClusterAccess;
 use crate::logging::Logging;
-use crate::metrics::questions::Questions;
+use crate::metrics::queries::MetricsInbox;
 use crate::security::token_keys::TokenKeys;
 use crate::tls::TlsListeners;
 
@@ -38,7 +38,7 @@ pub struct Settings {
     /// Names this boot of the machine: if it is the same at the next start, the page cache has survived.
     pub boot_id: String,
     /// What the admin plane asks, if there is one.
-    pub questions: Option<Arc<Questions>>,
+    pub queries: Option<Arc<MetricsInbox>>,
 }
 
 impl Settings {
@@ -49,8 +49,8 @@ impl Settings {
     }
 
     /// Where the metrics that clients push go, if they are served. The console alone asks questions but takes no metrics.
-    pub(crate) fn telemetry(&self) -> Option<&Arc<Questions>> {
-        self.questions.as_ref().filter(|_| self.config.admin_address.is_some())
+    pub(crate) fn telemetry(&self) -> Option<&Arc<MetricsInbox>> {
+        self.queries.as_ref().filter(|_| self.config.admin_address.is_some())
     }
 
     /// Largest request frame.

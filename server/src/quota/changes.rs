@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use corelane_core::protocol::{ErrorCode, Refusal};
+use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::quota::{ClientLimit, QuotaKind};
 
 use crate::api::Request;
@@ -34,7 +34,7 @@ pub(crate) async fn refused<S: ShardSys, T: Ord>(
     let (Some(limit), Some(meter)) = (limit(shard, request), &request.meter) else { return BTreeSet::new() };
     let counts = changes.iter().map(|(_, partitions)| u32::try_from(*partitions).unwrap_or(u32::MAX)).collect();
     let is_strict = request.version >= strict_since;
-    let permits = shard.ask(shard.keeper_of(&limit), Permit(limit, counts, is_strict)).await;
+    let permits = shard.call(shard.keeper_of(&limit), Permit(limit, counts, is_strict)).await;
     meter.owes(permits.wait_ms);
     let refused = changes.into_iter().zip(permits.is_permitted).filter(|(_, is_permitted)| !is_permitted);
     refused.map(|((topic, _), _)| topic).collect()
@@ -46,6 +46,6 @@ pub(crate) async fn count<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request, 
 }
 
 /// The answer to a change that is too much, in Kafka's words.
-pub(crate) fn refusal() -> Refusal {
-    Refusal::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, "The throttling quota has been exceeded.")
+pub(crate) fn refusal() -> ApiError {
+    ApiError::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, "The throttling quota has been exceeded.")
 }

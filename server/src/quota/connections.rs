@@ -56,7 +56,7 @@ impl<S: ShardSys> Shard<S> {
         while self.sys.now() < open_at {
             self.sys.sleep_until(open_at).await;
         }
-        while !connections.counts.borrow().have_room(&limits().connection_limits, listener) {
+        while !connections.counts.borrow().have_capacity(&limits().connection_limits, listener) {
             connections.changed.next().await;
         }
         let (catalog, now) = (self.catalog(), self.sys.now());

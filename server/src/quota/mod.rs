@@ -10,7 +10,7 @@ pub(crate) mod changes;
 mod connections;
 mod meter;
 pub(crate) mod state;
-mod told;
+mod throttle_time;
 
 use std::rc::Rc;
 
@@ -50,7 +50,7 @@ pub(crate) fn serve<S: ShardSys>(shard: Rc<Shard<S>>, mut request: Request) -> S
             charge(&shard, &meter, QuotaKind::RequestTime, meter.percent(shard.sys.now())).await;
         }
         // Controllers to whom the request went may have a quota for it.
-        meter.owes(told::wait_ms(key, version, &pieces));
+        meter.owes(throttle_time::wait_ms(key, version, &pieces));
         let wait_ms = meter.owed_ms();
         if wait_ms == 0 {
             return Response::Frame(pieces, memory);
@@ -58,7 +58,7 @@ pub(crate) fn serve<S: ShardSys>(shard: Rc<Shard<S>>, mut request: Request) -> S
         let (user, client) = (Printable::name(&meter.user), Printable::name(&meter.client_id));
         tracing::debug!(api = key.name(), %user, %client, wait_ms, "client is over its quota");
         peer.mute(shard.sys.now(), wait_ms);
-        Response::Frame(told::tell(key, version, pieces, wait_ms), memory)
+        Response::Frame(throttle_time::tell(key, version, pieces, wait_ms), memory)
     })
 }
 
@@ -94,7 +94,7 @@ pub(crate) async fn holds_back<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Requ
 async fn charge<S: ShardSys>(shard: &Rc<Shard<S>>, meter: &Meter, kind: QuotaKind, amount: f64) -> bool {
     let limit = shard.catalog().image.quotas.of_client(kind, &meter.user, &meter.client_id);
     let Some(limit) = limit else { return true };
-    let Granted { is_granted, wait_ms } = shard.ask(shard.keeper_of(&limit), Charge(limit, amount)).await;
+    let Granted { is_granted, wait_ms } = shard.call(shard.keeper_of(&limit), Charge(limit, amount)).await;
     meter.owes(wait_ms);
     is_granted
 }

@@ -186,8 +186,8 @@ async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<
     let response_bytes =
         usize::try_from(shard.fetcher_settings().bytes_max).unwrap_or(0).max(REPLICA_RESPONSE_BYTES_MIN);
     // One response may be larger than was asked for. One slow append must not stop the other partitions even then.
-    let has_room = |(responses, bytes)| responses <= 1 || bytes < REPLICA_UNSTORED_RESPONSES_MAX * response_bytes;
-    leader.until(|| has_room(leader.unstored.get())).await;
+    let has_capacity = |(responses, bytes)| responses <= 1 || bytes < REPLICA_UNSTORED_RESPONSES_MAX * response_bytes;
+    leader.until(|| has_capacity(leader.unstored.get())).await;
     while !shard.stopping.get() {
         let changed = leader.changed.next();
         leader.fetcher.borrow_mut().set_settings(shard.fetcher_settings());

@@ -185,7 +185,7 @@ pub(crate) async fn keep_isr<S: ShardSys>(shard: Rc<Shard<S>>) {
             first_of(changed, shard.sys.sleep_until(until)).await;
             continue;
         };
-        match shard.ask(CONTROLLER_SHARD, AlterPartition(request)).await {
+        match shard.call(CONTROLLER_SHARD, AlterPartition(request)).await {
             Ok(response) => take_answer(&shard, response),
             Err(_) if shard.stopping.get() => return,
             Err(error) => {

@@ -63,7 +63,7 @@ pub(super) async fn perform_all<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Rc<L
         let mut yielded_at = this.sys.now();
         for task in tasks {
             if this.sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
-                this.sys.breathe().await;
+                this.sys.yield_now().await;
                 yielded_at = this.sys.now();
             }
             let unstored = (record_bytes(&task) > 0).then(|| Rc::clone(&unstored));
@@ -110,14 +110,14 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
             };
             appended.map_err(|why| format!("fetched records could not be stored: {why}"))
         }
-        FollowerStep::TakeOver(offsets) => {
-            take_over(&log, offsets);
+        FollowerStep::ApplyOffsets(offsets) => {
+            apply(&log, offsets);
             Ok(())
         }
         FollowerStep::Truncate(leader_end) => truncate(&log, leader_end).await,
-        FollowerStep::BeginAnew(offset) => {
+        FollowerStep::TruncateFullyAndStartAt(offset) => {
             tracing::info!(partition = %log.name, %offset, "begun anew: the leader has nothing before that any more");
-            let begun = log.begin_anew(offset).await;
+            let begun = log.truncate_fully_and_start_at(offset).await;
             begun.map_err(|error| format!("the log could not begin anew at offset {offset}: {error}"))
         }
         FollowerStep::Refused(error) => return note_refusal(leader, &log, error),
@@ -153,22 +153,22 @@ async fn append<S: ShardSys>(
     offsets: LeaderOffsets,
 ) -> Result<(), String> {
     let records = split_records(records, offsets, state_of(log), leader_epoch).map_err(|fault| fault.to_string())?;
-    if let Some(offset) = records.begin_anew {
-        log.begin_anew(offset).await.map_err(|error| error.to_string())?;
+    if let Some(offset) = records.truncate_fully_and_start_at {
+        log.truncate_fully_and_start_at(offset).await.map_err(|error| error.to_string())?;
     }
     let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();
     log.append_replicated(records.batches).await.map_err(|error| error.message)?;
     shard.count_received(log.key, bytes);
     log.traffic.add(|it| &it.replication_bytes_in, bytes as u64);
     if is_followed(log, leader_epoch) {
-        take_over(log, offsets);
+        apply(log, offsets);
     }
     Ok(())
 }
 
 /// Takes over the leader's high watermark and log start.
-fn take_over<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
-    let offsets = offsets.taken_over(state_of(log));
+fn apply<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
+    let offsets = offsets.applied(state_of(log));
     log.set_replicated(offsets.high_watermark);
     if offsets.log_start > log.machine.borrow().log_start() {
         log.raise_log_start(offsets.log_start);
@@ -184,7 +184,7 @@ async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) 
         truncation_point(machine.epochs(), machine.log_end(), leader_end)
     };
     tracing::info!(partition = %log.name, offset = %to, end = %before.end, "cut back to where the leader's log agrees");
-    let cut = if to < before.start { log.begin_anew(to).await } else { log.truncate_to(to).await };
+    let cut = if to < before.start { log.truncate_fully_and_start_at(to).await } else { log.truncate_to(to).await };
     cut.map_err(|error| format!("the log could not be cut at offset {to}: {error}"))?;
     if state_of(log) == before {
         let EpochEnd { epoch, end_offset } = leader_end;

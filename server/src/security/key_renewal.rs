@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::ShardId;
-use corelane_core::config::KeyPlace;
+use corelane_core::config::KeyLocation;
 use corelane_core::limits::{KEY_FILE_LOOK_MS, KEY_RENEWAL_MS_MIN};
 use corelane_core::security::oauth::KeySet;
 
@@ -24,8 +24,8 @@ use crate::shard::{Shard, ShardSys};
 pub(crate) async fn keep<S: ShardSys>(shard: Rc<Shard<S>>, listener: usize) {
     let Some(source) = shard.settings.config.key_source(listener) else { return };
     let pause_ms = match source.place {
-        KeyPlace::File(_) => KEY_FILE_LOOK_MS,
-        KeyPlace::Url(_) => source.refresh_ms,
+        KeyLocation::File(_) => KEY_FILE_LOOK_MS,
+        KeyLocation::Url(_) => source.refresh_ms,
     };
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(pause_ms)).await;
@@ -36,11 +36,11 @@ pub(crate) async fn keep<S: ShardSys>(shard: Rc<Shard<S>>, listener: usize) {
 async fn renew<S: ShardSys>(shard: &Rc<Shard<S>>, listener: usize) {
     let Some(source) = shard.settings.config.key_source(listener) else { return };
     let document = match &source.place {
-        KeyPlace::File(path) => {
+        KeyLocation::File(path) => {
             let read = shard.sys.read_file(PathBuf::from(path)).await;
             read.and_then(|document| document.ok_or(io::ErrorKind::NotFound.into())).map(Vec::from)
         }
-        KeyPlace::Url(url) => shard.sys.download(asked(source, url)).await,
+        KeyLocation::Url(url) => shard.sys.download(asked(source, url)).await,
     };
     match document.map_err(|error| error.to_string()).and_then(|document| KeySet::parse(&document)) {
         Ok(keys) => {
@@ -50,7 +50,7 @@ async fn renew<S: ShardSys>(shard: &Rc<Shard<S>>, listener: usize) {
                 tracing::info!(place = %source.place, ?keys, "the keys for tokens have changed");
                 let keys = Arc::new(keys);
                 for to in shard.everybody() {
-                    Box::pin(shard.ask(to, TakeTokenKeys(listener, Arc::clone(&keys)))).await;
+                    Box::pin(shard.call(to, TakeTokenKeys(listener, Arc::clone(&keys)))).await;
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use corelane_core::base::Monotonic;
-use corelane_core::config::{BrokerConfig, ConfigError, KeyPlace, KeySource};
+use corelane_core::config::{BrokerConfig, ConfigError, KeyLocation, KeySource};
 use corelane_core::limits::{KEY_DOCUMENT_BYTES_MAX, KEY_DOWNLOAD_MS_MAX};
 use corelane_core::security::oauth::KeySet;
 
@@ -30,8 +30,8 @@ impl TokenKeys {
         let open = |listener: usize| {
             let Some(source) = config.key_source(listener) else { return Ok(None) };
             let document = match &source.place {
-                KeyPlace::File(path) => read_file(path),
-                KeyPlace::Url(url) => download(&asked(source, url)),
+                KeyLocation::File(path) => read_file(path),
+                KeyLocation::Url(url) => download(&asked(source, url)),
             };
             let keys = document.map_err(|error| error.to_string()).and_then(|document| KeySet::parse(&document));
             keys.map(|keys| Some(Arc::new(keys))).map_err(|why| {

@@ -29,13 +29,13 @@ use corelane_core::protocol::messages::{
     ListGroupsRequest, ListGroupsResponse,
 };
 use corelane_core::protocol::records::DelegationTokenRecord;
-use corelane_core::protocol::{ErrorCode, KafkaString, Refusal};
-use corelane_core::question::Question;
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::quota::{ClientLimit, Granted, Permits};
 use corelane_core::security::Principal;
 use corelane_core::security::acl::{Acl, AclFilter};
 use corelane_core::security::oauth::KeySet;
 use corelane_core::transaction::{self, ListFilter};
+use corelane_core::typed_request::TypedRequest;
 
 use super::outbox::Outbox;
 use super::{Shard, ShardSys};
@@ -45,7 +45,7 @@ use crate::metadata::catalog::Catalog;
 use crate::storage::PartitionKey;
 use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
 use crate::storage::cleanup::retention::DeleteRecordsItem;
-use crate::storage::files::checkpoints::{LogName, PartitionMarks};
+use crate::storage::files::checkpoints::{CheckpointOffsets, LogName};
 use crate::storage::read::segment_times::SegmentsItem;
 use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
 use crate::storage::transactions::producers::ActiveProducer;
@@ -129,14 +129,14 @@ macro_rules! calls {
             $(#[doc = concat!("To [`", stringify!($name), "`].")] $name($reply),)*
         }
 
-        $(impl<$file> Question<Call, Reply<$file>> for $name {
+        $(impl<$file> TypedRequest<Call, Reply<$file>> for $name {
             type Answer = $reply;
 
-            fn into_question(self) -> Call {
+            fn into_request(self) -> Call {
                 Call::$name(self)
             }
 
-            fn answer_from(reply: Reply<$file>) -> $reply {
+            fn response_from(reply: Reply<$file>) -> $reply {
                 match reply {
                     Reply::$name(reply) => reply,
                     _ => unreachable!("a reply has the name of its call"),
@@ -203,17 +203,17 @@ calls! { <File>
     /// Gives topics more partitions, as the request says.
     CreatePartitions(CreatePartitionsRequest) -> Changed<Vec<TopicAnswer<()>>>;
     /// Sets all settings of resources, as the request says.
-    AlterConfigs(AlterConfigsRequest) -> Changed<Vec<Result<(), Refusal>>>;
+    AlterConfigs(AlterConfigsRequest) -> Changed<Vec<Result<(), ApiError>>>;
     /// Changes settings of resources, as the request says.
-    IncrementalAlterConfigs(IncrementalAlterConfigsRequest) -> Changed<Vec<Result<(), Refusal>>>;
+    IncrementalAlterConfigs(IncrementalAlterConfigsRequest) -> Changed<Vec<Result<(), ApiError>>>;
     /// Adds access control lists.
-    CreateAcls(Vec<Acl>) -> Changed<Vec<Result<(), Refusal>>>;
+    CreateAcls(Vec<Acl>) -> Changed<Vec<Result<(), ApiError>>>;
     /// Removes the access control lists that filters select. Gives those of each filter.
-    DeleteAcls(Vec<AclFilter>) -> Changed<Vec<Result<Vec<Acl>, Refusal>>>;
+    DeleteAcls(Vec<AclFilter>) -> Changed<Vec<Result<Vec<Acl>, ApiError>>>;
     /// Finalizes levels of features; all of them or none.
-    UpdateFeatures(Vec<FeatureUpdate>) -> Changed<Vec<Result<(), Refusal>>>;
+    UpdateFeatures(Vec<FeatureUpdate>) -> Changed<Vec<Result<(), ApiError>>>;
     /// Sets and deletes credentials of users for SCRAM.
-    AlterScramCredentials(AlterUserScramCredentialsRequest) -> Changed<Vec<(KafkaString, Result<(), Refusal>)>>;
+    AlterScramCredentials(AlterUserScramCredentialsRequest) -> Changed<Vec<(KafkaString, Result<(), ApiError>)>>;
     /// Sets and removes quotas of clients.
     AlterClientQuotas(AlterClientQuotasRequest) -> Changed<Vec<AlteredQuotas>>;
     /// Counts what a client has used against its limit.
@@ -242,7 +242,7 @@ calls! { <File>
     TakeTokenKeys(usize, Arc<KeySet>) -> ();
 
     /// Asks where the logs stand.
-    Marks -> Vec<PartitionMarks>;
+    GetCheckpointOffsets -> Vec<CheckpointOffsets>;
     /// Writes down where all logs stand; asked of shard 0. The error says why that failed.
     WriteCheckpoints -> Result<(), String>;
     /// Lowers the checkpoints that lie beyond the ends of these logs; asked of shard 0.
@@ -252,11 +252,11 @@ calls! { <File>
     /// Answers the requests in progress, then ends every connection.
     StopServing -> ();
     /// Finishes all appends, syncs everything and closes the logs. The error names what could not be synced.
-    CloseLogs -> Result<Vec<PartitionMarks>, String>;
+    CloseLogs -> Result<Vec<CheckpointOffsets>, String>;
 }
 
 /// How the shard that owns something answers a call.
-pub(crate) trait Serve<S: ShardSys>: Question<Call, Reply<S::File>> {
+pub(crate) trait Serve<S: ShardSys>: TypedRequest<Call, Reply<S::File>> {
     /// Answers it; `from` is the shard whose connection it serves.
     fn serve(self, shard: &Rc<Shard<S>>, from: ShardId) -> impl Future<Output = Self::Answer>;
 }
@@ -287,8 +287,8 @@ impl<S: ShardSys> PendingCalls<S> {
         let ticket = self.number();
         let slot = Rc::new(Slot::default());
         self.calls.borrow_mut().insert(ticket, Rc::clone(&slot));
-        self.outbox.post(to, Mail::Call(Ticket(ticket), question.into_question()));
-        Q::answer_from(slot.take().await)
+        self.outbox.post(to, Mail::Call(Ticket(ticket), question.into_request()));
+        Q::response_from(slot.take().await)
     }
 
     /// Takes a reply to the one who waits for it.

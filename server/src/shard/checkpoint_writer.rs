@@ -25,7 +25,7 @@ use corelane_core::base::Offset;
 use super::calls::LowerCheckpoints;
 use super::topology::CONTROLLER_SHARD;
 use super::{Shard, ShardSys};
-use crate::storage::files::checkpoints::{self, LogName, LowerEntries, PartitionMarks};
+use crate::storage::files::checkpoints::{self, CheckpointOffsets, LogName, LowerEntries};
 use crate::task_sync::{GroupCommit, Mutex};
 
 /// What shard 0 knows of the checkpoint files.
@@ -66,10 +66,10 @@ impl<S: ShardSys> Shard<S> {
         if self.stopping.get() {
             return Err("the broker is stopping".to_owned());
         }
-        let marks = self.marks(self.everybody()).await;
-        let highest: Vec<_> = marks.iter().map(PartitionMarks::highest).collect();
+        let checkpoint_offsets = self.checkpoint_offsets(self.everybody()).await;
+        let highest: Vec<_> = checkpoint_offsets.iter().map(CheckpointOffsets::highest).collect();
         let start = Arc::clone(&self.catalog().start);
-        let written = start.directories.write_checkpoints(&self.sys, &self.open_files, marks).await;
+        let written = start.directories.write_checkpoints(&self.sys, &self.open_files, checkpoint_offsets).await;
         // After a failure, some files may still have the old entries.
         if written.is_ok() {
             writer.highest.take();
@@ -85,7 +85,7 @@ impl<S: ShardSys> Shard<S> {
             let shard = weak.upgrade();
             Box::pin(async move {
                 let shard = shard.ok_or_else(|| io::Error::other("the broker has stopped"))?;
-                shard.ask(CONTROLLER_SHARD, LowerCheckpoints(vec![(name, end)])).await
+                shard.call(CONTROLLER_SHARD, LowerCheckpoints(vec![(name, end)])).await
             })
         })
     }

@@ -98,9 +98,9 @@ impl<S: ShardSys> Connections<S> {
     /// On shard 0: counts a new connection for a shard, unless that one has as many as it may.
     pub(crate) fn accepted_for(&self, shard: ShardId) -> bool {
         let count = &mut self.counts.borrow_mut()[usize::from(shard.0)];
-        let has_room = *count < CONNECTIONS_MAX;
-        *count += usize::from(has_room);
-        has_room
+        let has_capacity = *count < CONNECTIONS_MAX;
+        *count += usize::from(has_capacity);
+        has_capacity
     }
 
     /// On shard 0: notes that a connection of a shard has ended.

@@ -6,7 +6,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::config::LogCare;
+use corelane_core::config::LogCleanupConfig;
 use corelane_core::limits::CLEANINGS_AT_ONCE_MAX;
 
 use crate::logging::loggers;
@@ -19,7 +19,7 @@ use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog};
 
 /// Takes away, now and then, the segments that are too old, too many, or below their log's start.
 pub(crate) async fn retain<S: ShardSys>(shard: Rc<Shard<S>>) {
-    let LogCare { initial_delay_ms, retention_interval_ms, .. } = shard.settings.config.log_care();
+    let LogCleanupConfig { initial_delay_ms, retention_interval_ms, .. } = shard.settings.config.log_cleanup();
     shard.sys.sleep_until(shard.sys.now().plus_ms(initial_delay_ms)).await;
     while !shard.stopping.get() {
         for log in shard.partitions.all() {
@@ -31,7 +31,7 @@ pub(crate) async fn retain<S: ShardSys>(shard: Rc<Shard<S>>) {
 
 async fn retain_log<S: ShardSys>(shard: &Shard<S>, log: &Rc<PartitionLog<S>>) {
     if let Err(error) = log.apply_retention().await {
-        tracing::warn!(target: loggers::LOG_CARE, partition = %log.name, %error, "old segments could not be deleted");
+        tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "old segments could not be deleted");
     }
     shard.following.set_log_start(log.key, log.machine.borrow().log_start());
 }
@@ -39,7 +39,7 @@ async fn retain_log<S: ShardSys>(shard: &Shard<S>, log: &Rc<PartitionLog<S>>) {
 /// Compacts what is to be compacted, the dirtiest log first.
 pub(crate) async fn clean<S: ShardSys>(shard: Rc<Shard<S>>) {
     while !shard.stopping.get() {
-        let care = shard.catalog().broker.log_care();
+        let care = shard.catalog().broker.log_cleanup();
         if !(care.cleans && clean_dirtiest(&shard, &care).await) {
             shard.sys.sleep_until(shard.sys.now().plus_ms(care.cleaner_backoff_ms.max(1))).await;
         }
@@ -47,17 +47,17 @@ pub(crate) async fn clean<S: ShardSys>(shard: Rc<Shard<S>>) {
 }
 
 /// Whether a log was cleaned, so that another may be looked for at once.
-async fn clean_dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, care: &LogCare) -> bool {
+async fn clean_dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, care: &LogCleanupConfig) -> bool {
     if dirtiest(shard).await.is_none() {
         return false;
     }
-    let turns = Arc::clone(&shard.catalog().start.cleaning_turns);
+    let turns = Arc::clone(&shard.catalog().start.cleaning_permits);
     let _turn = turns.take(&shard.sys).await;
     // The logs may have changed during the wait.
     let Some((log, dirty)) = dirtiest(shard).await else { return false };
     // A start looks for gaps above the recovery point that it reads; below it they are no loss.
-    if let Err(error) = shard.ask(CONTROLLER_SHARD, WriteCheckpoints).await {
-        tracing::warn!(target: loggers::LOG_CARE, partition = %log.name, %error, "log is not cleaned: its recovery point could not be written down");
+    if let Err(error) = shard.call(CONTROLLER_SHARD, WriteCheckpoints).await {
+        tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log is not cleaned: its recovery point could not be written down");
         return false;
     }
     let limits = CleaningLimits {
@@ -71,7 +71,7 @@ async fn clean_dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, care: &LogCare) -> bo
     match cleaned {
         Ok(was_cleaned) => was_cleaned,
         Err(error) => {
-            tracing::warn!(target: loggers::LOG_CARE, partition = %log.name, %error, "log could not be cleaned");
+            tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log could not be cleaned");
             false
         }
     }
@@ -87,7 +87,7 @@ async fn dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>) -> Option<(Rc<PartitionLog<
             }
             Ok(_) => {}
             Err(error) => {
-                tracing::warn!(target: loggers::LOG_CARE, partition = %log.name, %error, "log could not be looked at")
+                tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log could not be looked at")
             }
         }
     }

@@ -41,7 +41,7 @@ impl<S: ShardSys> Shard<S> {
         let (name, files) = match log {
             Ok(log) => {
                 self.give_up_roles(&log);
-                self.directories[start.directories.place_of(&log)].remove_log();
+                self.directories[start.directories.index_of(&log)].remove_log();
                 log.close_as_deleted();
                 (log.name.clone(), Files::Open(log))
             }

@@ -19,10 +19,10 @@ use crate::node::first_publication;
 use crate::shard::ShardSys;
 use crate::shard::calls::{DeleteLogs, LowerCheckpoints, Publish};
 use crate::shard::topology::{CONTROLLER_SHARD, owner_of};
-use crate::storage::files::checkpoints::{Availability, PartitionMarks};
+use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::recovery::open::{self, OpenOptions};
 use crate::storage::recovery::refusal::{self, is_refusal, log_refusal};
-use crate::storage::transactions::verification::AskCoordinator;
+use crate::storage::transactions::verification::VerifyWithCoordinator;
 use crate::storage::{OnProgress, PartitionKey, PartitionLog};
 use crate::task_sync::all_of;
 
@@ -52,16 +52,16 @@ impl<S: ShardSys> Shard<S> {
         let mut deleted = delta.topics.iter().filter(|change| change.after.is_none());
         if deleted.any(|gone| catalog.topic_by_name(&gone.name).is_some()) {
             // Order: a partition of the new topic may lie on another shard than the old one whose directory it gets.
-            let delete = |to| Box::pin(self.ask(to, DeleteLogs(Arc::clone(&catalog), Arc::clone(&delta))));
+            let delete = |to| Box::pin(self.call(to, DeleteLogs(Arc::clone(&catalog), Arc::clone(&delta))));
             all_of(self.everybody().map(delete).collect()).await;
         }
         // Boxed: this shard takes the image over too, within the call that changes it.
-        let taken_over =
-            self.everybody().map(|to| Box::pin(self.ask(to, Publish(Arc::clone(&catalog), Arc::clone(&delta)))));
-        all_of(taken_over.collect()).await;
+        let applied =
+            self.everybody().map(|to| Box::pin(self.call(to, Publish(Arc::clone(&catalog), Arc::clone(&delta)))));
+        all_of(applied.collect()).await;
     }
 
-    /// Deletes the logs that are gone in a new state of the metadata, ahead of [`take_over`](Self::take_over).
+    /// Deletes the logs that are gone in a new state of the metadata, ahead of [`apply`](Self::apply).
     pub(super) async fn delete_ahead(self: &Rc<Self>, catalog: &Catalog, delta: &MetadataDelta) {
         let _guard = self.publishing.lock().await;
         self.delete_logs(&self.catalog(), self.gone_and_new(catalog, delta).0).await;
@@ -69,13 +69,13 @@ impl<S: ShardSys> Shard<S> {
 
     /// Takes over a new state of the metadata: opens or makes the partitions that are now here, drops those that are
     /// gone, and only then shows it to requests. Looks at nothing but what `delta` says is different.
-    pub(super) async fn take_over(self: &Rc<Self>, catalog: Arc<Catalog>, delta: &Arc<MetadataDelta>) {
+    pub(super) async fn apply(self: &Rc<Self>, catalog: Arc<Catalog>, delta: &Arc<MetadataDelta>) {
         let _guard = self.publishing.lock().await;
         let before = self.catalog();
         // First what goes, so that a topic made anew under an old name finds the name free.
         let (gone, new) = self.gone_and_new(&catalog, delta);
         self.delete_logs(&before, gone).await;
-        self.take_over_settings(&before, &catalog, delta);
+        self.apply_settings(&before, &catalog, delta);
         let unopened = &self.partitions.unopened_logs;
         unopened.set(new.len());
         for part in new.chunks(LOGS_AT_ONCE_MAX) {
@@ -94,7 +94,7 @@ impl<S: ShardSys> Shard<S> {
         self.connection_limits_changed(&catalog);
         if self.is_in_cluster() {
             self.marker_peers.metadata_changed(&metadata);
-            self.claim_peers.metadata_changed(&metadata);
+            self.verification_peers.metadata_changed(&metadata);
             if catalog.is_registered() && metadata.broker(self.settings.config.node_id).is_some_and(|it| !it.fenced) {
                 // New producers then get their ids even if the controllers go away.
                 self.producer_ids.fetch_ahead(self);
@@ -145,8 +145,8 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Tells the logs of this shard whose topics have other settings now.
-    fn take_over_settings(&self, before: &Catalog, catalog: &Catalog, delta: &MetadataDelta) {
-        let take_over = |topic: &Arc<Topic>| {
+    fn apply_settings(&self, before: &Catalog, catalog: &Catalog, delta: &MetadataDelta) {
+        let apply = |topic: &Arc<Topic>| {
             let Some(known) = before.topic_by_id(topic.image.id) else { return };
             let is_tiered = topic.settings.is_tiered;
             if Arc::ptr_eq(&known.settings, &topic.settings) || (known.settings.log == topic.settings.log && !is_tiered)
@@ -166,9 +166,9 @@ impl<S: ShardSys> Shard<S> {
             }
         };
         if catalog.has_defaults_of(before) {
-            delta.topics.iter().filter_map(|change| catalog.topic_by_id(change.id)).for_each(take_over);
+            delta.topics.iter().filter_map(|change| catalog.topic_by_id(change.id)).for_each(apply);
         } else {
-            catalog.topics().for_each(take_over);
+            catalog.topics().for_each(apply);
         }
     }
 
@@ -186,7 +186,7 @@ impl<S: ShardSys> Shard<S> {
         let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
         let ends = logs.iter().map(|log| ((log.topic.clone(), log.key.index), end_of(log))).collect();
         // One call for all of them is enough, unless it fails.
-        if self.ask(CONTROLLER_SHARD, LowerCheckpoints(ends)).await.is_err() {
+        if self.call(CONTROLLER_SHARD, LowerCheckpoints(ends)).await.is_err() {
             all_of(logs.iter().map(PartitionLog::lower_checkpoints_or_pause).collect()).await;
         }
         for log in logs {
@@ -233,11 +233,11 @@ impl<S: ShardSys> Shard<S> {
             }
         });
         let weak: Weak<Self> = Rc::downgrade(self);
-        let ask_coordinator: AskCoordinator = Rc::new(move |claim, partition| {
+        let verify_with_coordinator: VerifyWithCoordinator = Rc::new(move |verification, partition| {
             let shard = weak.upgrade();
             Box::pin(async move {
                 match shard {
-                    Some(shard) => shard.check_claim(claim, partition).await,
+                    Some(shard) => shard.verify_partition(verification, partition).await,
                     None => Err(ErrorCode::NOT_COORDINATOR),
                 }
             })
@@ -259,7 +259,7 @@ impl<S: ShardSys> Shard<S> {
             write_batcher: Rc::clone(&self.write_batcher),
             open_files: Rc::clone(&self.open_files),
             notify,
-            ask_coordinator,
+            verify_with_coordinator,
             on_progress: self.is_in_cluster().then(|| self.on_progress()),
         };
         open::open(&self.sys, options).await.inspect_err(|_| of_shard.remove_log()).map_err(|error| (place, error))
@@ -267,7 +267,7 @@ impl<S: ShardSys> Shard<S> {
 
     /// Says it once. Unless the log is refused, it is tried again every second.
     fn log_not_opened(&self, key: PartitionKey, name: &str, place: usize, error: &io::Error) {
-        self.open_files.make_room_after(error);
+        self.open_files.close_files_after(error);
         let cause = match error {
             error if is_refusal(error) => OpenFailure::Content,
             error if lacks_descriptors(error) => OpenFailure::Busy,
@@ -321,7 +321,7 @@ impl<S: ShardSys> Shard<S> {
         }
     }
 
-    pub(super) async fn close_logs(&self) -> Result<Vec<PartitionMarks>, String> {
+    pub(super) async fn close_logs(&self) -> Result<Vec<CheckpointOffsets>, String> {
         // Behind a log that is just being opened.
         let _guard = self.publishing.lock().await;
         self.partitions.role_changes.all_ended().await;
@@ -339,25 +339,27 @@ impl<S: ShardSys> Shard<S> {
         all_closed?;
         let catalog = self.catalog();
         let mut clean = Vec::new();
-        for marks in self.partitions.marks(&catalog) {
-            if !self.needs_recovery(&catalog, &marks).await {
-                clean.push(marks);
+        for checkpoint_offsets in self.partitions.checkpoint_offsets(&catalog) {
+            if !self.needs_recovery(&catalog, &checkpoint_offsets).await {
+                clean.push(checkpoint_offsets);
             }
         }
         Ok(clean)
     }
 
     /// Whether a log must be recovered by the next start, although all open logs are closed.
-    async fn needs_recovery(&self, catalog: &Catalog, marks: &PartitionMarks) -> bool {
-        let directory = &catalog.start.directories.0[marks.directory];
-        match marks.availability {
+    async fn needs_recovery(&self, catalog: &Catalog, checkpoint_offsets: &CheckpointOffsets) -> bool {
+        let directory = &catalog.start.directories.0[checkpoint_offsets.directory];
+        match checkpoint_offsets.availability {
             Availability::Open => false,
             Availability::Failed => true,
             // A refused log is as the last run left it.
             Availability::Refused if directory.checkpoints.previous == PreviousRun::Stopped => false,
             // A topic that was tiered from its beginning has no files here.
             Availability::Refused => {
-                let path = directory.path.join(PartitionDirectory::live(&marks.topic, marks.index).name());
+                let path = directory
+                    .path
+                    .join(PartitionDirectory::live(&checkpoint_offsets.topic, checkpoint_offsets.index).name());
                 !self.sys.list(path).await.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
             }
         }

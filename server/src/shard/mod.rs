@@ -27,7 +27,7 @@ use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, WriteTxnMarke
 use corelane_core::telemetry::TelemetryClients;
 use corelane_core::transaction::TransactionCoordinator;
 
-use self::calls::{Mail, Marks, Origin, PendingCalls, Serve};
+use self::calls::{GetCheckpointOffsets, Mail, Origin, PendingCalls, Serve};
 use self::checkpoint_writer::CheckpointWriter;
 use self::connections::Connections;
 use self::outbox::Outbox;
@@ -45,7 +45,7 @@ use crate::coordination::Coordinators;
 use crate::metadata::catalog::{Catalog, StartFacts};
 use crate::metadata::controller::Controller;
 use crate::metrics::latency::Stages;
-use crate::metrics::questions::Phase;
+use crate::metrics::queries::Phase;
 use crate::metrics::requests::Requests;
 use crate::metrics::traffic::ShardTraffic;
 use crate::node::settings::Settings;
@@ -123,7 +123,7 @@ pub(crate) struct Shard<S: ShardSys> {
     /// Connections on which other brokers are asked to write markers.
     pub(crate) marker_peers: Peers<S, WriteTxnMarkersRequest>,
     /// Connections on which other brokers are asked whether partitions take part in transactions.
-    pub(crate) claim_peers: Peers<S, AddPartitionsToTxnRequest>,
+    pub(crate) verification_peers: Peers<S, AddPartitionsToTxnRequest>,
     /// What this shard knows of the followers of its partitions.
     pub(crate) leading: Leading,
     /// The brokers that lead its other partitions.
@@ -183,7 +183,7 @@ impl<S: ShardSys> Shard<S> {
             controller: RefCell::default(),
             cluster: RefCell::default(),
             marker_peers: Peers::default(),
-            claim_peers: Peers::default(),
+            verification_peers: Peers::default(),
             leading: Leading::default(),
             following: Following::default(),
             producer_ids: ProducerIds::default(),
@@ -222,7 +222,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Asks the owner, which may be this shard.
-    pub(crate) async fn ask<Q: Serve<S>>(self: &Rc<Self>, owner: ShardId, question: Q) -> Q::Answer {
+    pub(crate) async fn call<Q: Serve<S>>(self: &Rc<Self>, owner: ShardId, question: Q) -> Q::Answer {
         if owner == self.sys.shard() {
             question.serve(self, owner).await
         } else {
@@ -325,11 +325,15 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Asks shards where their logs stand.
-    pub(crate) async fn marks(
+    pub(crate) async fn checkpoint_offsets(
         self: &Rc<Self>,
         shards: impl Iterator<Item = ShardId>,
-    ) -> Vec<checkpoints::PartitionMarks> {
+    ) -> Vec<checkpoints::CheckpointOffsets> {
         // Boxed: shard 0 asks itself too, and may have been asked for this.
-        all_of(shards.map(|to| Box::pin(self.ask(to, Marks))).collect()).await.into_iter().flatten().collect()
+        all_of(shards.map(|to| Box::pin(self.call(to, GetCheckpointOffsets))).collect())
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }

@@ -38,7 +38,7 @@ impl<S: Sys> Outbox<S> {
 
     async fn drain(self: Rc<Self>, to: ShardId) {
         loop {
-            self.sys.room_freed(to).await;
+            self.sys.capacity_freed(to).await;
             let mut queues = self.queues.borrow_mut();
             let Some(queue) = queues.get_mut(&to) else { return };
             if let Some(mail) = std::iter::from_fn(|| queue.pop_front()).find_map(|mail| self.sys.post(to, mail).err())
@@ -60,7 +60,7 @@ impl<S: Sys> Outbox<S> {
     }
 
     /// Whether a message to any shard would go into its ring at once.
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.blocked().is_none()
     }
 
@@ -68,7 +68,7 @@ impl<S: Sys> Outbox<S> {
     pub(crate) async fn room(&self) {
         while let Some(to) = self.blocked() {
             self.flushed(to).await;
-            self.sys.room_freed(to).await;
+            self.sys.capacity_freed(to).await;
         }
     }
 

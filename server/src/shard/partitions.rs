@@ -10,13 +10,13 @@ use super::ShardSys;
 use crate::coordination::relocation;
 use crate::metadata::catalog::{Catalog, StartFacts};
 use crate::storage::append::{AppendError, AppendItem, AppendResult};
-use crate::storage::files::checkpoints::{Availability, PartitionMarks};
+use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{InProgress, all_until};
 
 /// Where a log stands, and in which data directory.
-fn marks_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> PartitionMarks {
-    PartitionMarks { directory: start.directories.place_of(log), ..log.marks() }
+fn checkpoint_offsets_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> CheckpointOffsets {
+    CheckpointOffsets { directory: start.directories.index_of(log), ..log.checkpoint_offsets() }
 }
 
 /// A log that could not be opened.
@@ -117,7 +117,7 @@ impl<S: ShardSys> Partitions<S> {
 
     /// Where the logs stand. A log that could not be opened stands where it did at the start: a mark that is not written down
     /// is lost.
-    pub(super) fn marks(&self, catalog: &Catalog) -> Vec<PartitionMarks> {
+    pub(super) fn checkpoint_offsets(&self, catalog: &Catalog) -> Vec<CheckpointOffsets> {
         let start = &catalog.start;
         let unopened = self.unopened.borrow();
         let unopened = unopened.iter().filter_map(|(key, log)| {
@@ -127,10 +127,11 @@ impl<S: ShardSys> Partitions<S> {
                 OpenFailure::Content => (log.place, Availability::Refused),
                 OpenFailure::Device | OpenFailure::Busy => (known.next()?.0, Availability::Failed),
             };
-            let marks = start.directories.0.get(place)?.checkpoints.marks(name, key.index, availability);
-            Some(PartitionMarks { directory: place, ..marks })
+            let checkpoint_offsets =
+                start.directories.0.get(place)?.checkpoints.checkpoint_offsets(name, key.index, availability);
+            Some(CheckpointOffsets { directory: place, ..checkpoint_offsets })
         });
-        self.logs.borrow().values().map(|log| marks_of(start, log)).chain(unopened).collect()
+        self.logs.borrow().values().map(|log| checkpoint_offsets_of(start, log)).chain(unopened).collect()
     }
 
     /// Appends batches; one result for each. Batches take their places in the queues of their partitions at the first poll.
@@ -142,14 +143,14 @@ impl<S: ShardSys> Partitions<S> {
         are_coordinators_in_place: bool,
         timeout: impl Future<Output = ()>,
     ) -> Vec<AppendResult> {
-        let appends = items.into_iter().map(|AppendItem { partition, batch, claim, acks }| {
+        let appends = items.into_iter().map(|AppendItem { partition, batch, verification, acks }| {
             // The place in the partition's queue, or among its claims, is taken here, before anything waits.
             let appended = self.served(partition).map(|log| {
                 if !are_coordinators_in_place {
                     relocation::trust(&log, &batch);
                 }
                 // A follower must not add the partition to a transaction.
-                log.check_leads().map(|()| log.append_verified(batch, claim, acks))
+                log.check_leads().map(|()| log.append_verified(batch, verification, acks))
             });
             async move {
                 match appended {

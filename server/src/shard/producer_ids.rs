@@ -76,9 +76,9 @@ impl ProducerIds {
 
 async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>) {
     // A coordinator may have started this in the middle of a step.
-    shard.sys.breathe().await;
+    shard.sys.yield_now().await;
     let ids = &shard.producer_ids;
-    match shard.ask(CONTROLLER_SHARD, AllocateProducerIds).await {
+    match shard.call(CONTROLLER_SHARD, AllocateProducerIds).await {
         Ok(block) => *ids.next.borrow_mut() = block,
         Err(error) => tracing::warn!(%error, "no block of producer ids"),
     }

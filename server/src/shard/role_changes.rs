@@ -66,7 +66,7 @@ impl<S: ShardSys> Shard<S> {
             if !self.partitions.role_changes.begin(log.key) {
                 continue;
             }
-            if log.is_being_cut() {
+            if log.is_being_truncated() {
                 // A cut may read a whole segment.
                 self.sys.spawn("role after cut", Rc::clone(self).change_role(log));
             } else {

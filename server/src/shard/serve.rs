@@ -12,14 +12,14 @@ use corelane_core::protocol::messages::list_transactions_response::TransactionSt
 use corelane_core::transaction;
 
 use super::calls::{
-    Append, CloseLogs, DeleteLogs, DeleteRecords, EpochEnds, Group, GroupCall, List, ListGroups, ListTransactions,
-    LogStats, LowerCheckpoints, Marks, Producers, Publish, Read, Segments, Serve, StopServing, Transaction,
+    Append, CloseLogs, DeleteLogs, DeleteRecords, EpochEnds, GetCheckpointOffsets, Group, GroupCall, List, ListGroups,
+    ListTransactions, LogStats, LowerCheckpoints, Producers, Publish, Read, Segments, Serve, StopServing, Transaction,
     TransactionCall, WriteCheckpoints, WriteMarkers,
 };
 use super::{Shard, ShardSys};
 use crate::storage::append::AppendResult;
 use crate::storage::cleanup::retention::delete_records;
-use crate::storage::files::checkpoints::PartitionMarks;
+use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::read::segment_times::segment_offsets;
 use crate::storage::read::{self, EpochEndResult, ListResult, ReadResult};
 use crate::storage::transactions::producers::{ActiveProducer, producers};
@@ -155,13 +155,13 @@ impl<S: ShardSys> Serve<S> for DeleteLogs {
 
 impl<S: ShardSys> Serve<S> for Publish {
     async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) {
-        shard.take_over(self.0, &self.1).await;
+        shard.apply(self.0, &self.1).await;
     }
 }
 
-impl<S: ShardSys> Serve<S> for Marks {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<PartitionMarks> {
-        shard.partitions.marks(&shard.catalog())
+impl<S: ShardSys> Serve<S> for GetCheckpointOffsets {
+    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<CheckpointOffsets> {
+        shard.partitions.checkpoint_offsets(&shard.catalog())
     }
 }
 
@@ -190,7 +190,7 @@ impl<S: ShardSys> Serve<S> for StopServing {
 }
 
 impl<S: ShardSys> Serve<S> for CloseLogs {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Result<Vec<PartitionMarks>, String> {
+    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Result<Vec<CheckpointOffsets>, String> {
         shard.close_logs().await
     }
 }

@@ -35,7 +35,7 @@
 //! | **Maintenance** | |
 //! | [`retention`] | deletes old segments |
 //! | [`cleaner`] | compacts |
-//! | [`cleaning_turns`] | bounds the cleanings of all shards |
+//! | [`cleaning_permits`] | bounds the cleanings of all shards |
 //! | `segment_swap` | has a cleaned segment take the place of others |
 //! | `segment_lock` | keeps readers and replaced files apart |
 //! | **Replicas** | |
@@ -75,7 +75,7 @@ use self::append::write_batching::WriteBatcher;
 use self::append::write_failure::WriteFailure;
 use self::cleanup::cleaner::CleaningState;
 use self::cleanup::truncation::{Cut, CutsInProgress};
-use self::files::checkpoints::{Availability, LowerEntries, PartitionMarks};
+use self::files::checkpoints::{Availability, CheckpointOffsets, LowerEntries};
 use self::files::leader_epoch_file::LeaderEpochFile;
 use self::files::log_files::LogFiles;
 use self::files::open_files::OpenFiles;
@@ -87,7 +87,7 @@ use self::sync::writeback::Writeback;
 use self::transactions::index::TransactionIndexes;
 use self::transactions::markers_in_progress::MarkersInProgress;
 use self::transactions::producers::ProducerSnapshots;
-use self::transactions::verification::TransactionVerification;
+use self::transactions::verification::PendingVerifications;
 use crate::metrics::latency::Stages;
 use crate::metrics::traffic::TopicTraffic;
 use crate::sys::Sys;
@@ -129,7 +129,7 @@ pub(crate) struct PartitionLog<S: Sys> {
 
     queue: AppendQueue,
     write_batcher: Rc<WriteBatcher<S>>,
-    verification: TransactionVerification,
+    verification: PendingVerifications,
     pending: PendingAppends,
     pub(crate) markers: MarkersInProgress,
     write_failure: WriteFailure,
@@ -194,7 +194,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Notifies readers and answers producers after the high watermark may have moved.
     fn high_watermark_moved(&self) {
-        self.tell_readers();
+        self.notify_readers();
         self.acknowledge();
     }
 
@@ -228,9 +228,9 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// The offsets of the log for the checkpoint files.
-    pub(crate) fn marks(&self) -> PartitionMarks {
+    pub(crate) fn checkpoint_offsets(&self) -> CheckpointOffsets {
         let machine = self.machine.borrow();
-        PartitionMarks {
+        CheckpointOffsets {
             topic: self.topic.clone(),
             index: self.key.index,
             directory: 0,
@@ -255,7 +255,7 @@ impl<S: Sys> PartitionLog<S> {
     /// A write or a sync failed; the log is then as after a crash.
     pub(crate) async fn close(self: &Rc<Self>) -> io::Result<()> {
         let was = self.state.replace(State::Closed);
-        self.tell_readers();
+        self.notify_readers();
         self.queue.wake_roll_requesters();
         self.queue.drained().await;
         let _guard = self.maintenance.lock().await;

@@ -83,7 +83,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             }
             if subscription.table.borrow().has_stale_rows() || self.has_news_here() {
                 // A log that changes all the time must not keep the shard from its other tasks.
-                shard.sys.breathe().await;
+                shard.sys.yield_now().await;
             } else {
                 let news = first_of(subscription.news.next(), peer.ended());
                 if let Either::Second(()) = first_of(news, shard.sys.sleep_until(deadline)).await {

@@ -156,13 +156,16 @@ pub trait Sys: Clone + Sized + 'static {
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + 'static);
     /// A real yield: lets completions, timers and mail be looked at before the task goes on. Long loops call it
     /// every [`limits::TASK_BUDGET_US`](corelane_core::limits::TASK_BUDGET_US).
-    fn breathe(&self) -> impl Future<Output = ()> + 'static;
+    fn yield_now(&self) -> impl Future<Output = ()> + 'static;
     /// What this shard did with its time so far.
     fn activity(&self) -> Activity;
     /// Resolves when somebody outside asks what the node does, with SIGUSR1. One shard at a time waits for it.
-    fn asked(&self) -> impl Future<Output = io::Result<()>> + 'static;
+    fn stats_signal(&self) -> impl Future<Output = io::Result<()>> + 'static;
     /// Runs `job` on a helper thread. For CPU work longer than a shard may be held, such as recompressing a batch.
-    fn work<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> + 'static;
+    fn spawn_blocking<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + 'static;
 
     // Mail between shards: one bounded ring each way for each pair.
 
@@ -172,13 +175,13 @@ pub trait Sys: Clone + Sized + 'static {
     /// Gives the mail back if the ring holds [`limits::mailbox_messages`](corelane_core::limits::mailbox_messages).
     fn post(&self, to: ShardId, mail: Self::Mail) -> Result<(), Self::Mail>;
     /// How many more messages the ring to that shard takes now.
-    fn room(&self, to: ShardId) -> usize;
+    fn mailbox_capacity(&self, to: ShardId) -> usize;
     /// A shard whose ring takes no message now, if there is one.
     fn full_ring(&self) -> Option<ShardId> {
-        (0..self.shards()).map(ShardId).find(|to| self.room(*to) == 0)
+        (0..self.shards()).map(ShardId).find(|to| self.mailbox_capacity(*to) == 0)
     }
     /// Resolves when the ring to that shard has taken messages out since the future was first polled, or has room.
-    fn room_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static;
+    fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static;
     /// The next message for this shard. One task at a time waits here.
     fn mail(&self) -> impl Future<Output = (ShardId, Self::Mail)> + 'static;
     /// Whether a message has come that [`mail`](Self::mail) would give at once.

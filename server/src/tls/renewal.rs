@@ -93,7 +93,7 @@ pub(crate) async fn with_stores<S: Sys, T: Send + 'static>(
     for path in LOCATIONS.iter().filter_map(|name| security.set(name)).chain(public) {
         files.insert(path.to_owned(), read(sys, path).await);
     }
-    sys.work(move || {
+    sys.spawn_blocking(move || {
         open(&security, &|path| match files.get(path) {
             Some(Ok(bytes)) => Ok(bytes.to_vec()),
             Some(Err(error)) => Err(io::Error::new(error.kind(), error.to_string())),

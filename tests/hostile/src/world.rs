@@ -114,7 +114,7 @@ fn settings(configured: &[(&str, &str)]) -> Settings {
         answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX,
         log: Arc::new(Logging::new(LogLevels::new(LogLevel::Warn, []), |_| {})),
         boot_id: "boot".into(),
-        questions: None,
+        queries: None,
     }
 }
 

@@ -209,7 +209,7 @@ impl Sys for SimulatedSys {
         }
     }
 
-    fn breathe(&self) -> impl Future<Output = ()> + 'static {
+    fn yield_now(&self) -> impl Future<Output = ()> + 'static {
         let sys = self.clone();
         async move { sys.pause(BREATHE_NS).await }
     }
@@ -219,11 +219,14 @@ impl Sys for SimulatedSys {
     }
 
     // Nobody sends signals to a simulated process.
-    fn asked(&self) -> impl Future<Output = io::Result<()>> + 'static {
+    fn stats_signal(&self) -> impl Future<Output = io::Result<()>> + 'static {
         std::future::pending()
     }
 
-    fn work<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> + 'static {
+    fn spawn_blocking<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + 'static {
         let sys = self.clone();
         async move {
             sys.pause(WORK_NS).await;
@@ -250,11 +253,11 @@ impl Sys for SimulatedSys {
         Ok(())
     }
 
-    fn room(&self, to: ShardId) -> usize {
+    fn mailbox_capacity(&self, to: ShardId) -> usize {
         self.process.0.mailboxes.borrow_mut().room(self.shard, to)
     }
 
-    fn room_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
+    fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
         let sys = self.clone();
         poll_fn(move |context| sys.process.0.mailboxes.borrow_mut().poll_room(sys.shard, to, context))
     }

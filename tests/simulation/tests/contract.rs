@@ -194,9 +194,9 @@ fn mail_keeps_its_order_and_its_bound() {
         for _ in 0..MAILBOX_MESSAGES_MAX {
             assert!(sys.post(other, Mail::Exit).is_ok());
         }
-        assert_eq!(sys.room(other), 0);
+        assert_eq!(sys.mailbox_capacity(other), 0);
         assert!(sys.post(other, Mail::Exit).is_err(), "a full ring gives the mail back");
-        sys.room_freed(other).await;
+        sys.capacity_freed(other).await;
         assert!(sys.post(other, Mail::Exit).is_ok());
         // The process lives until the other shard has read everything.
     });

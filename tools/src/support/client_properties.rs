@@ -12,7 +12,7 @@ use corelane_client::{
     Address, Assignor, ConsumerOptions, IsolationLevel, MemberOptions, ProducerOptions, StartOffset,
 };
 use corelane_core::base::Timestamp;
-use corelane_core::config::{Access, Place, STORES, SecurityProtocol, Setting};
+use corelane_core::config::{Access, STORES, SecurityProtocol, Setting, SettingSource};
 use corelane_core::record::Codec;
 use corelane_core::security::client::Credentials;
 use corelane_perf::driver::Cluster;
@@ -58,7 +58,7 @@ impl PropertyArguments {
 #[derive(Debug, Default)]
 pub(crate) struct Properties {
     /// Value, and where it stands, by name.
-    given: BTreeMap<String, (String, Place)>,
+    given: BTreeMap<String, (String, SettingSource)>,
 }
 
 impl Properties {
@@ -71,7 +71,7 @@ impl Properties {
             }
         }
         for (name, value) in pairs {
-            given.insert(name.clone(), (value.clone(), Place::Argument("--command-property")));
+            given.insert(name.clone(), (value.clone(), SettingSource::Argument("--command-property")));
         }
         Ok(Self { given })
     }
@@ -172,7 +172,7 @@ impl Properties {
 
     /// How brokers want to be reached.
     fn access(&mut self) -> Result<groups::Access, Failure> {
-        let setting = |(name, (value, place)): (&String, &(String, Place))| Setting {
+        let setting = |(name, (value, place)): (&String, &(String, SettingSource))| Setting {
             name: name.clone(),
             value: value.clone(),
             place: place.clone(),
@@ -299,7 +299,7 @@ impl Properties {
             }
             if !REPLACED.contains(&name.as_str()) {
                 let origin = match origin {
-                    Place::File { path, .. } => path.to_string(),
+                    SettingSource::File { path, .. } => path.to_string(),
                     other => other.to_string(),
                 };
                 passed_over.entry(origin).or_default().push(name);

@@ -1,7 +1,7 @@
 //! JoinGroup.
 
 use super::super::message::{Answer, RequestContext, beginning, detached_text};
-use super::super::turn::{Replacement, Then, Turn, Wishes};
+use super::super::turn::{GroupContext, JoinParameters, OnAppend, Replacement};
 use super::super::versions::refused_join;
 use super::member::{Member, Parked};
 use super::{ClassicGroup, State};
@@ -22,11 +22,11 @@ pub(in super::super) struct Join<'a> {
     pub(in super::super) request: RequestId,
     pub(in super::super) context: &'a RequestContext,
     pub(in super::super) asked: &'a JoinGroupRequest,
-    pub(in super::super) wishes: Wishes,
+    pub(in super::super) parameters: JoinParameters,
 }
 
 impl Join<'_> {
-    fn refuse(&self, turn: &mut Turn<'_>, member_id: &KafkaString, code: ErrorCode) {
+    fn refuse(&self, turn: &mut GroupContext<'_>, member_id: &KafkaString, code: ErrorCode) {
         let refused = refused_join(self.context.version, code);
         turn.answer(self.request, Answer::JoinGroup(JoinGroupResponse { member_id: member_id.clone(), ..refused }));
     }
@@ -37,7 +37,7 @@ impl Join<'_> {
 }
 
 impl ClassicGroup {
-    pub(in super::super) fn join(&mut self, turn: &mut Turn<'_>, join: Join<'_>) {
+    pub(in super::super) fn join(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
         let member_id = &join.asked.member_id;
         if self.state == State::Dead {
             join.refuse(turn, member_id, ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -46,7 +46,7 @@ impl ClassicGroup {
             self.forget_pending(member_id);
             join.refuse(turn, &KafkaString::EMPTY, ErrorCode::GROUP_MAX_SIZE_REACHED);
             self.maybe_complete_join(turn);
-        } else if !self.supports(&join.asked.protocol_type, &join.wishes.protocols) {
+        } else if !self.supports(&join.asked.protocol_type, &join.parameters.protocols) {
             join.refuse(turn, member_id, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         } else if member_id.is_empty() {
             self.join_new(turn, join);
@@ -57,7 +57,7 @@ impl ClassicGroup {
 
     /// Whether there is room for this member. While members join again it is those who came that are counted, so that
     /// a group which is too large sheds the last ones.
-    fn accepts(&self, turn: &Turn<'_>, member_id: &str) -> bool {
+    fn accepts(&self, turn: &GroupContext<'_>, member_id: &str) -> bool {
         let size_max = turn.settings.group_size_max.min(GROUP_MEMBERS_MAX);
         let member = self.members.get(member_id);
         if member.is_none()
@@ -75,7 +75,7 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new(&mut self, turn: &mut Turn<'_>, join: Join<'_>) {
+    fn join_new(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
         let instance_id = join.asked.group_instance_id.clone();
         let prefix = instance_id.as_ref().unwrap_or(&join.context.client_id);
         let new_id = member_id(prefix, join.context.random);
@@ -85,7 +85,7 @@ impl ClassicGroup {
                 None => self.add(turn, join, new_id),
             }
         } else if join.context.version >= MEMBER_ID_REQUIRED_FROM {
-            let session_ms = super::millis(join.wishes.session_timeout_ms);
+            let session_ms = super::millis(join.parameters.session_timeout_ms);
             self.add_pending(new_id.clone(), turn.now.monotonic.plus_ms(session_ms));
             join.refuse(turn, &new_id, ErrorCode::MEMBER_ID_REQUIRED);
         } else {
@@ -93,7 +93,7 @@ impl ClassicGroup {
         }
     }
 
-    fn join_known(&mut self, turn: &mut Turn<'_>, join: Join<'_>) {
+    fn join_known(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
         let id = join.asked.member_id.clone();
         let instance_id = join.asked.group_instance_id.as_deref();
         if self.pending.contains_key(&id) {
@@ -106,7 +106,8 @@ impl ClassicGroup {
         if let Err(code) = self.check_member(&id, instance_id) {
             return join.refuse(turn, &id, code);
         }
-        let is_changed = self.members.get(&id).is_some_and(|member| member.wishes.protocols != join.wishes.protocols);
+        let is_changed =
+            self.members.get(&id).is_some_and(|member| member.parameters.protocols != join.parameters.protocols);
         match self.state {
             State::PreparingRebalance => self.join_again(turn, join),
             // The answer was lost: here is the same one again.
@@ -118,7 +119,7 @@ impl ClassicGroup {
         }
     }
 
-    fn answer_current(&self, turn: &mut Turn<'_>, join: &Join<'_>) {
+    fn answer_current(&self, turn: &mut GroupContext<'_>, join: &Join<'_>) {
         let id = &join.asked.member_id;
         // Only the leader of a generation that is not assigned yet needs to know the members.
         let tell_members = self.state == State::CompletingRebalance && self.is_leader(id);
@@ -151,7 +152,7 @@ impl ClassicGroup {
         self.members.values().map(member).collect()
     }
 
-    fn add(&mut self, turn: &mut Turn<'_>, join: Join<'_>, id: KafkaString) {
+    fn add(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>, id: KafkaString) {
         if self.state == State::PreparingRebalance && self.initial {
             self.more_joined = true;
         }
@@ -164,7 +165,7 @@ impl ClassicGroup {
             client_host: detached_text(beginning(&join.context.client_host, CLIENT_NAME_BYTES_MAX)),
             protocol_type: detached_text(&join.asked.protocol_type),
             join: Some(join.parked()),
-            wishes: join.wishes,
+            parameters: join.parameters,
             assignment: bytes::Bytes::new(),
             sync: None,
             is_new: true,
@@ -173,10 +174,10 @@ impl ClassicGroup {
         self.rebalance_or_complete(turn);
     }
 
-    fn join_again(&mut self, turn: &mut Turn<'_>, join: Join<'_>) {
+    fn join_again(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
         let parked = Some(join.parked());
         let id = join.asked.member_id.clone();
-        let before = self.update_member(&id, join.wishes, parked);
+        let before = self.update_member(&id, join.parameters, parked);
         if let Some(before) = before {
             // The client gave up waiting and asks again on another connection; the first request must end, too.
             self.refuse_parked_join(turn, before, &id, ErrorCode::REBALANCE_IN_PROGRESS);
@@ -186,7 +187,7 @@ impl ClassicGroup {
 
     pub(super) fn refuse_parked_join(
         &self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         parked: Parked,
         member_id: &KafkaString,
         code: ErrorCode,
@@ -199,7 +200,7 @@ impl ClassicGroup {
     /// fenced.
     fn replace(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         join: Join<'_>,
         instance_id: &KafkaString,
         old_id: KafkaString,
@@ -207,17 +208,17 @@ impl ClassicGroup {
     ) {
         let old_leader = self.leader.clone();
         let Some(member) = self.members.get(&old_id) else { return };
-        let old = member.wishes.clone();
+        let old = member.parameters.clone();
         self.fence(turn, &old_id, &new_id);
         let version = join.context.version;
-        self.update_member(&new_id, join.wishes.clone(), Some(join.parked()));
+        self.update_member(&new_id, join.parameters.clone(), Some(join.parked()));
         self.touch(turn, &new_id);
         match self.state {
             State::Stable if self.select_protocol() == self.protocol_name => {
                 let assignments = self.assignments();
                 turn.append(
                     self.record(&assignments),
-                    Then::Replaced(Box::new(Replacement {
+                    OnAppend::Replaced(Box::new(Replacement {
                         request: join.request,
                         version,
                         instance_id: detached_text(instance_id),
@@ -235,7 +236,7 @@ impl ClassicGroup {
     }
 
     /// Gives the place of `old_id` to `new_id` and tells open requests of the old one.
-    fn fence(&mut self, turn: &mut Turn<'_>, old_id: &KafkaString, new_id: &KafkaString) {
+    fn fence(&mut self, turn: &mut GroupContext<'_>, old_id: &KafkaString, new_id: &KafkaString) {
         let Some((join, sync)) = self.replace_static_member(old_id, new_id) else { return };
         if let Some(join) = join {
             self.refuse_parked_join(turn, join, old_id, ErrorCode::FENCED_INSTANCE_ID);
@@ -248,7 +249,7 @@ impl ClassicGroup {
     /// The new id of a static member is in the log, or could not be written there.
     pub(in super::super) fn replaced(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         replacement: Replacement,
         result: Result<(), ErrorCode>,
     ) {

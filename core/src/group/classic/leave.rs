@@ -1,7 +1,7 @@
 //! LeaveGroup, and members that go without it.
 
 use super::super::message::{Answer, Request, RequestContext};
-use super::super::turn::{Step, Then, Turn};
+use super::super::turn::{GroupContext, OnAppend, Step};
 use super::{ClassicGroup, State};
 use crate::coordinator::RequestId;
 use crate::protocol::messages::leave_group_request::MemberIdentity;
@@ -15,7 +15,7 @@ const MEMBERS_FROM: i16 = 3;
 impl ClassicGroup {
     pub(in super::super) fn leave(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         request: RequestId,
         context: &RequestContext,
         asked: &LeaveGroupRequest,
@@ -48,13 +48,13 @@ impl ClassicGroup {
         let answer = Answer::LeaveGroup(answer);
         // If the group is empty now, that is written first.
         let written = turn.steps.iter_mut().skip(mark).find_map(|step| match step {
-            Step::Append(draft) if matches!(draft.then, Then::Emptied) => Some(&mut draft.then),
+            Step::Append(draft) if matches!(draft.then, OnAppend::Emptied) => Some(&mut draft.then),
             _ => None,
         });
         match written {
             None => turn.answer(request, answer),
             Some(then) => {
-                *then = Then::Answer {
+                *then = OnAppend::Answer {
                     id: request,
                     answer: Box::new(answer),
                     request: Box::new(Request::LeaveGroup(asked.clone())),
@@ -64,7 +64,12 @@ impl ClassicGroup {
         }
     }
 
-    fn leave_one(&mut self, turn: &mut Turn<'_>, member_id: &KafkaString, instance_id: Option<&str>) -> ErrorCode {
+    fn leave_one(
+        &mut self,
+        turn: &mut GroupContext<'_>,
+        member_id: &KafkaString,
+        instance_id: Option<&str>,
+    ) -> ErrorCode {
         if member_id.is_empty() {
             // An operator removes a static member, whose id only the member knows.
             let Some(id) = instance_id.and_then(|instance_id| self.static_member(instance_id).cloned()) else {
@@ -86,7 +91,7 @@ impl ClassicGroup {
     }
 
     /// Takes a member out and ends what it waits for: if it still lives, it joins anew.
-    pub(super) fn drop_member(&mut self, turn: &mut Turn<'_>, id: &str) {
+    pub(super) fn drop_member(&mut self, turn: &mut GroupContext<'_>, id: &str) {
         let Some(member) = self.take_member(id) else { return };
         if let Some(parked) = member.join {
             self.refuse_parked_join(turn, parked, &KafkaString::EMPTY, ErrorCode::UNKNOWN_MEMBER_ID);
@@ -97,7 +102,7 @@ impl ClassicGroup {
     }
 
     /// Ends all that members wait for, and has them go.
-    pub(in super::super) fn disband(&mut self, turn: &mut Turn<'_>, code: ErrorCode) {
+    pub(in super::super) fn disband(&mut self, turn: &mut GroupContext<'_>, code: ErrorCode) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let Some(member) = self.take_member(&id) else { continue };

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::super::message::{detached, detached_text};
-use super::super::turn::Wishes;
+use super::super::turn::JoinParameters;
 use crate::base::Monotonic;
 use crate::coordinator::RequestId;
 use crate::protocol::KafkaString;
@@ -53,7 +53,7 @@ pub(in super::super) struct Member {
     pub(in super::super) client_id: KafkaString,
     pub(in super::super) client_host: KafkaString,
     pub(in super::super) protocol_type: KafkaString,
-    pub(in super::super) wishes: Wishes,
+    pub(in super::super) parameters: JoinParameters,
     pub(in super::super) assignment: Bytes,
     /// Its open JoinGroup.
     pub(in super::super) join: Option<Parked>,
@@ -68,7 +68,7 @@ pub(in super::super) struct Member {
 impl Member {
     /// What it tells the leader under `protocol`.
     pub(in super::super) fn metadata(&self, protocol: &str) -> Option<&Bytes> {
-        self.wishes.protocols.iter().find(|known| *known.name == *protocol).map(|known| &known.metadata)
+        self.parameters.protocols.iter().find(|known| *known.name == *protocol).map(|known| &known.metadata)
     }
 
     pub(in super::super) fn bytes(&self) -> usize {
@@ -76,7 +76,7 @@ impl Member {
         MEMBER_BYTES
             + texts.into_iter().map(|text| text.len()).sum::<usize>()
             + self.instance_id.as_ref().map_or(0, |text| text.len())
-            + self.wishes.protocols.iter().map(Protocol::bytes).sum::<usize>()
+            + self.parameters.protocols.iter().map(Protocol::bytes).sum::<usize>()
             + self.assignment.len()
     }
 

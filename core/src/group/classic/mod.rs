@@ -17,7 +17,7 @@ pub(super) use join::{Join, member_id};
 pub(super) use member::{Member, Parked, Protocol};
 use timers::JoinTimer;
 
-use super::turn::{Turn, Wishes};
+use super::turn::{GroupContext, JoinParameters};
 use crate::base::{Monotonic, Timestamp};
 use crate::protocol::{ErrorCode, KafkaString};
 
@@ -149,7 +149,7 @@ impl ClassicGroup {
         matches!(self.state, State::Empty | State::CompletingRebalance | State::Stable)
     }
 
-    fn enter(&mut self, turn: &Turn<'_>, state: State) {
+    fn enter(&mut self, turn: &GroupContext<'_>, state: State) {
         self.state = state;
         self.since = turn.now.wall;
     }
@@ -223,7 +223,7 @@ impl ClassicGroup {
     }
 
     fn count_in(&mut self, member: &Member) {
-        for protocol in &member.wishes.protocols {
+        for protocol in &member.parameters.protocols {
             *self.supported.entry(protocol.name.clone()).or_default() += 1;
         }
         self.awaiting_join += usize::from(member.join.is_some());
@@ -231,7 +231,7 @@ impl ClassicGroup {
     }
 
     fn count_out(&mut self, member: &Member) {
-        for protocol in &member.wishes.protocols {
+        for protocol in &member.parameters.protocols {
             if let Some(count) = self.supported.get_mut(&protocol.name) {
                 *count -= 1;
                 if *count == 0 {
@@ -291,7 +291,7 @@ impl ClassicGroup {
 
     /// The longest time that a member wants to have for a rebalance.
     fn rebalance_timeout_ms(&self) -> u64 {
-        self.members.values().map(|member| millis(member.wishes.rebalance_timeout_ms)).max().unwrap_or(0)
+        self.members.values().map(|member| millis(member.parameters.rebalance_timeout_ms)).max().unwrap_or(0)
     }
 
     fn have_all_joined(&self) -> bool {
@@ -304,16 +304,17 @@ impl ClassicGroup {
         let is_candidate = |name: &KafkaString| self.supported.get(name).copied().unwrap_or(0) == all;
         let mut votes: BTreeMap<&KafkaString, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let choice = member.wishes.protocols.iter().map(|protocol| &protocol.name).find(|name| is_candidate(name));
+            let choice =
+                member.parameters.protocols.iter().map(|protocol| &protocol.name).find(|name| is_candidate(name));
             *votes.entry(choice?).or_default() += 1;
         }
         // Among equals the first by name, so that the choice depends on nothing else.
         votes.into_iter().rev().max_by_key(|(_, count)| *count).map(|(name, _)| name.clone())
     }
 
-    fn update_member(&mut self, member_id: &str, wishes: Wishes, join: Option<Parked>) -> Option<Parked> {
+    fn update_member(&mut self, member_id: &str, parameters: JoinParameters, join: Option<Parked>) -> Option<Parked> {
         self.change_member(member_id, |member| {
-            member.wishes = wishes;
+            member.parameters = parameters;
             std::mem::replace(&mut member.join, join)
         })?
     }

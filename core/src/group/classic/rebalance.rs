@@ -1,7 +1,7 @@
 //! From one generation to the next.
 
 use super::super::message::Answer;
-use super::super::turn::{Then, Turn};
+use super::super::turn::{GroupContext, OnAppend};
 use super::timers::{Initial, JoinTimer};
 use super::{ClassicGroup, State};
 use crate::protocol::ErrorCode;
@@ -11,7 +11,7 @@ const RETRY_MS_MIN: u64 = 100;
 
 impl ClassicGroup {
     /// Begins a rebalance, or sees whether the running one can go on.
-    pub(super) fn rebalance_or_complete(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn rebalance_or_complete(&mut self, turn: &mut GroupContext<'_>) {
         if self.can_rebalance() {
             self.prepare_rebalance(turn);
         } else {
@@ -20,7 +20,7 @@ impl ClassicGroup {
     }
 
     /// Has all members join again.
-    pub(in super::super) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>) {
+    pub(in super::super) fn prepare_rebalance(&mut self, turn: &mut GroupContext<'_>) {
         if self.state == State::CompletingRebalance {
             self.reset_assignments(turn, ErrorCode::REBALANCE_IN_PROGRESS);
         }
@@ -42,28 +42,28 @@ impl ClassicGroup {
         }
     }
 
-    fn arm_join(&mut self, turn: &Turn<'_>, after_ms: u64, initial: Option<Initial>) {
+    fn arm_join(&mut self, turn: &GroupContext<'_>, after_ms: u64, initial: Option<Initial>) {
         let at = turn.now.monotonic.plus_ms(after_ms);
         self.join_timer = Some(JoinTimer { at, initial });
         self.wake_at(at);
     }
 
     /// Goes on if everybody is there, unless an initial round waits for more.
-    pub(super) fn maybe_complete_join(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn maybe_complete_join(&mut self, turn: &mut GroupContext<'_>) {
         if self.state == State::PreparingRebalance && !self.initial && self.have_all_joined() {
             self.complete_join(turn);
         }
     }
 
     /// Goes on if everybody who was waited for is there or gone, even in an initial round.
-    pub(super) fn complete_join_if_all_are_here(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn complete_join_if_all_are_here(&mut self, turn: &mut GroupContext<'_>) {
         if self.state == State::PreparingRebalance && self.have_all_joined() {
             self.complete_join(turn);
         }
     }
 
     /// The time of an initial round is over, or is prolonged because somebody joined meanwhile.
-    pub(super) fn initial_delay_is_over(&mut self, turn: &mut Turn<'_>, initial: Initial) {
+    pub(super) fn initial_delay_is_over(&mut self, turn: &mut GroupContext<'_>, initial: Initial) {
         if !self.more_joined || initial.remaining_ms == 0 {
             return self.complete_join(turn);
         }
@@ -74,7 +74,7 @@ impl ClassicGroup {
     }
 
     /// Ends the joining: who did not come is out, unless it is static; the others are the next generation.
-    pub(super) fn complete_join(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn complete_join(&mut self, turn: &mut GroupContext<'_>) {
         self.join_timer = None;
         let missing: Vec<_> = self
             .members
@@ -97,7 +97,7 @@ impl ClassicGroup {
             self.protocol_name = None;
             self.enter(turn, State::Empty);
             // If this is lost, a restart finds the last generation instead, and its members' sessions run out there.
-            turn.append(self.record(&[]), Then::Emptied);
+            turn.append(self.record(&[]), OnAppend::Emptied);
         } else {
             self.protocol_name = self.select_protocol();
             self.enter(turn, State::CompletingRebalance);
@@ -116,7 +116,7 @@ impl ClassicGroup {
         true
     }
 
-    fn answer_joins(&mut self, turn: &mut Turn<'_>) {
+    fn answer_joins(&mut self, turn: &mut GroupContext<'_>) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let parked = self.change_member(&id, |member| {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::super::log_record::group_record;
 use super::super::message::{detached, detached_text};
-use super::super::turn::{Turn, Wishes};
+use super::super::turn::{GroupContext, JoinParameters};
 use super::{ClassicGroup, Member, Protocol, State};
 use crate::base::Timestamp;
 use crate::coordinator::LogRecord;
@@ -31,8 +31,8 @@ impl ClassicGroup {
             group_instance_id: member.instance_id.clone(),
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            rebalance_timeout: member.wishes.rebalance_timeout_ms,
-            session_timeout: member.wishes.session_timeout_ms,
+            rebalance_timeout: member.parameters.rebalance_timeout_ms,
+            session_timeout: member.parameters.session_timeout_ms,
             subscription: member.metadata(protocol).cloned().unwrap_or_default(),
             assignment: assignment(&member.id),
         };
@@ -81,7 +81,7 @@ impl ClassicGroup {
                 client_id: detached_text(&member.client_id),
                 client_host: detached_text(&member.client_host),
                 protocol_type: protocol_type.clone(),
-                wishes: Wishes {
+                parameters: JoinParameters {
                     protocols: vec![protocol],
                     session_timeout_ms: member.session_timeout,
                     rebalance_timeout_ms,
@@ -104,7 +104,12 @@ impl ClassicGroup {
     }
 
     /// A stable group of consumers.
-    pub(in super::super) fn stable(turn: &Turn<'_>, id: KafkaString, generation: i32, members: Vec<Member>) -> Self {
+    pub(in super::super) fn stable(
+        turn: &GroupContext<'_>,
+        id: KafkaString,
+        generation: i32,
+        members: Vec<Member>,
+    ) -> Self {
         let mut group = Self::new(id, turn.now.wall);
         members.into_iter().for_each(|member| group.add_member(member));
         group.generation = generation;
@@ -117,7 +122,7 @@ impl ClassicGroup {
     /// Starts the sessions of a loaded group.
     pub(in super::super) fn resume(&mut self, now: Now) {
         for member in self.members.values_mut() {
-            let deadline = now.monotonic.plus_ms(super::millis(member.wishes.session_timeout_ms));
+            let deadline = now.monotonic.plus_ms(super::millis(member.parameters.session_timeout_ms));
             member.deadline = Some(deadline);
         }
         self.wake = self.members.values().filter_map(|member| member.deadline).min();

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::super::message::{Answer, RequestContext, detached};
-use super::super::turn::{Then, Turn};
+use super::super::turn::{GroupContext, OnAppend};
 use super::{ClassicGroup, Parked, State};
 use crate::coordinator::RequestId;
 use crate::protocol::messages::{HeartbeatRequest, SyncGroupRequest, SyncGroupResponse};
@@ -14,12 +14,12 @@ use crate::protocol::{ErrorCode, KafkaString};
 impl ClassicGroup {
     pub(in super::super) fn sync(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         request: RequestId,
         context: &RequestContext,
         asked: &SyncGroupRequest,
     ) {
-        let refuse = |turn: &mut Turn<'_>, code| turn.answer(request, Answer::SyncGroup(refused(code)));
+        let refuse = |turn: &mut GroupContext<'_>, code| turn.answer(request, Answer::SyncGroup(refused(code)));
         if let Err(code) = self.check_sync(asked) {
             return refuse(turn, code);
         }
@@ -76,19 +76,19 @@ impl ClassicGroup {
 
     /// The leader brought the assignment: it is written before anybody learns it, so that a member which acts on it
     /// finds it again after a crash.
-    fn assign(&mut self, turn: &mut Turn<'_>, asked: &SyncGroupRequest) {
+    fn assign(&mut self, turn: &mut GroupContext<'_>, asked: &SyncGroupRequest) {
         let brought: BTreeMap<&str, &Bytes> =
             asked.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).collect();
         let of = |id: &KafkaString| brought.get(id.as_str()).map(|bytes| detached(bytes)).unwrap_or_default();
         let assignments: Vec<_> = self.members.keys().map(|id| (id.clone(), of(id))).collect();
         self.is_assigning = true;
-        turn.append(self.record(&assignments), Then::Assigned { generation: self.generation, assignments });
+        turn.append(self.record(&assignments), OnAppend::Assigned { generation: self.generation, assignments });
     }
 
     /// The assignment of `generation` is in the log, or could not be written there.
     pub(in super::super) fn assigned_is(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         generation: i32,
         assignments: Vec<(KafkaString, Bytes)>,
         result: Result<(), ErrorCode>,
@@ -118,7 +118,7 @@ impl ClassicGroup {
     }
 
     /// Takes all assignments back and tells who waits for one.
-    pub(super) fn reset_assignments(&mut self, turn: &mut Turn<'_>, code: ErrorCode) {
+    pub(super) fn reset_assignments(&mut self, turn: &mut GroupContext<'_>, code: ErrorCode) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let parked = self.change_member(&id, |member| {
@@ -132,7 +132,7 @@ impl ClassicGroup {
         }
     }
 
-    pub(super) fn refuse_parked_sync(&self, turn: &mut Turn<'_>, parked: Parked, code: ErrorCode) {
+    pub(super) fn refuse_parked_sync(&self, turn: &mut GroupContext<'_>, parked: Parked, code: ErrorCode) {
         turn.answer(parked.request, Answer::SyncGroup(refused(code)));
     }
 
@@ -145,7 +145,7 @@ impl ClassicGroup {
         }
     }
 
-    pub(in super::super) fn heartbeat(&mut self, turn: &mut Turn<'_>, asked: &HeartbeatRequest) -> ErrorCode {
+    pub(in super::super) fn heartbeat(&mut self, turn: &mut GroupContext<'_>, asked: &HeartbeatRequest) -> ErrorCode {
         if self.state == State::Dead {
             return ErrorCode::COORDINATOR_NOT_AVAILABLE;
         }

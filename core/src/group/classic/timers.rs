@@ -1,6 +1,6 @@
 //! What a group does when time passes: sessions, joins and assignments that take too long.
 
-use super::super::turn::Turn;
+use super::super::turn::GroupContext;
 use super::{ClassicGroup, State, millis};
 use crate::base::Monotonic;
 use crate::protocol::KafkaString;
@@ -38,15 +38,15 @@ impl ClassicGroup {
     }
 
     /// A member showed that it lives.
-    pub(in super::super) fn touch(&mut self, turn: &Turn<'_>, member_id: &str) {
+    pub(in super::super) fn touch(&mut self, turn: &GroupContext<'_>, member_id: &str) {
         let Some(member) = self.members.get_mut(member_id) else { return };
-        let deadline = turn.now.monotonic.plus_ms(millis(member.wishes.session_timeout_ms));
+        let deadline = turn.now.monotonic.plus_ms(millis(member.parameters.session_timeout_ms));
         member.deadline = Some(deadline);
         self.wake_at(deadline);
     }
 
     /// Does everything that is due.
-    pub(in super::super) fn on_time(&mut self, turn: &mut Turn<'_>) {
+    pub(in super::super) fn on_time(&mut self, turn: &mut GroupContext<'_>) {
         for (at, timer) in self.due(turn.now.monotonic) {
             // What was due may be settled by what came before it.
             match timer {
@@ -86,7 +86,7 @@ impl ClassicGroup {
         members.chain(self.pending.iter().map(|(id, at)| (*at, id)))
     }
 
-    fn session_is_over(&mut self, turn: &mut Turn<'_>, id: &KafkaString) {
+    fn session_is_over(&mut self, turn: &mut GroupContext<'_>, id: &KafkaString) {
         let now = turn.now.monotonic;
         if self.pending.get(id).is_some_and(|deadline| *deadline <= now) {
             self.forget_pending(id);
@@ -110,7 +110,7 @@ impl ClassicGroup {
     }
 
     /// Members that did not ask for their assignment in time are gone.
-    fn sync_is_over(&mut self, turn: &mut Turn<'_>) {
+    fn sync_is_over(&mut self, turn: &mut GroupContext<'_>) {
         self.sync_deadline = None;
         let missing = std::mem::take(&mut self.unsynced);
         if missing.is_empty() {

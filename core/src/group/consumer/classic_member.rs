@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::assignor::Partitions;
-use super::member::{Member, Told};
+use super::member::{Member, MemberMetadata};
 use super::reconciliation::{Holding, MemberState};
 use super::{ConsumerGroup, RecordKey};
 use crate::base::PartitionIndex;
 use crate::coordinator::RequestId;
 use crate::group::classic::{self, CONSUMER_PROTOCOL_TYPE, ClassicGroup, Join, Protocol};
 use crate::group::message::{Answer, Request, RequestContext, beginning, detached_text};
-use crate::group::turn::{Then, Turn, Wishes};
+use crate::group::turn::{GroupContext, JoinParameters, OnAppend};
 use crate::group::versions::refused_join;
 use crate::limits::{CLIENT_NAME_BYTES_MAX, GROUP_MEMBERS_MAX};
 use crate::metadata::MetadataImage;
@@ -126,8 +126,8 @@ impl Member {
 /// What a member of a classic group becomes; `None` if what it says cannot be understood.
 fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage) -> Option<Member> {
     let side = ClassicSide {
-        session_timeout_ms: member.wishes.session_timeout_ms,
-        protocols: member.wishes.protocols.clone(),
+        session_timeout_ms: member.parameters.session_timeout_ms,
+        protocols: member.parameters.protocols.clone(),
     };
     let (subscription, _) = side.subscription().ok()?;
     let has = assigned(&member.assignment, metadata)?;
@@ -137,7 +137,7 @@ fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage
     converted.told.client_id = member.client_id.clone();
     converted.told.client_host = member.client_host.clone();
     converted.told.names = subscription.topics.iter().map(|name| detached_text(name)).collect();
-    converted.told.rebalance_timeout_ms = member.wishes.rebalance_timeout_ms;
+    converted.told.rebalance_timeout_ms = member.parameters.rebalance_timeout_ms;
     converted.told.classic = Some(side);
     converted.target = has.clone();
     converted.holding = Holding {
@@ -155,7 +155,7 @@ fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage
 impl ConsumerGroup {
     /// The group that a classic group of consumers becomes; `None` if it cannot. Its records are written with the next
     /// change.
-    pub(in super::super) fn of_classic(turn: &Turn<'_>, group: &ClassicGroup) -> Option<Self> {
+    pub(in super::super) fn of_classic(turn: &GroupContext<'_>, group: &ClassicGroup) -> Option<Self> {
         let settings = &turn.settings.consumer;
         let size_max = settings.group_size_max.min(GROUP_MEMBERS_MAX);
         if !settings.migration.upgrades || !group.is_consumer_group() || group.members.len() > size_max {
@@ -181,7 +181,7 @@ impl ConsumerGroup {
     }
 
     /// Whether nobody is left who speaks the consumer protocol, so that it becomes a classic group again.
-    pub(in super::super) fn is_to_be_classic(&self, turn: &Turn<'_>) -> bool {
+    pub(in super::super) fn is_to_be_classic(&self, turn: &GroupContext<'_>) -> bool {
         turn.settings.consumer.migration.downgrades
             && !self.is_dead
             && !self.members.is_empty()
@@ -191,7 +191,7 @@ impl ConsumerGroup {
 
     /// The classic group that it becomes, whose members join again. Its records are taken out of the log, and those of the
     /// classic group written.
-    pub(in super::super) fn into_classic(mut self, turn: &mut Turn<'_>) -> ClassicGroup {
+    pub(in super::super) fn into_classic(mut self, turn: &mut GroupContext<'_>) -> ClassicGroup {
         let metadata = turn.metadata;
         let members = std::mem::take(&mut self.members);
         for text in self.patterns.keys() {
@@ -215,7 +215,7 @@ impl ConsumerGroup {
         turn.append_parts(parts);
         let members = members.into_values().filter_map(|member| {
             let assignment = member.assignment_bytes(metadata);
-            let Told { instance_id, client_id, client_host, rebalance_timeout_ms, classic, .. } = member.told;
+            let MemberMetadata { instance_id, client_id, client_host, rebalance_timeout_ms, classic, .. } = member.told;
             let side = classic?;
             Some(classic::Member {
                 id: member.id,
@@ -223,7 +223,7 @@ impl ConsumerGroup {
                 client_id,
                 client_host,
                 protocol_type: KafkaString::from_static(CONSUMER_PROTOCOL_TYPE),
-                wishes: Wishes {
+                parameters: JoinParameters {
                     protocols: side.protocols,
                     session_timeout_ms: side.session_timeout_ms,
                     rebalance_timeout_ms,
@@ -243,7 +243,7 @@ impl ConsumerGroup {
         member.told.classic.as_ref().map(|side| u64::try_from(side.session_timeout_ms).unwrap_or(0))
     }
 
-    pub(in super::super) fn classic_join(&mut self, turn: &mut Turn<'_>, join: Join<'_>) {
+    pub(in super::super) fn classic_join(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
         let (request, version) = (join.request, join.context.version);
         let member_id = join.asked.member_id.clone();
         match self.join_classic(turn, join) {
@@ -263,10 +263,10 @@ impl ConsumerGroup {
     /// A refusal may give the member an id to come again with.
     fn join_classic(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         join: Join<'_>,
     ) -> Result<JoinGroupResponse, (Option<KafkaString>, ErrorCode)> {
-        let Join { context, asked, wishes, .. } = join;
+        let Join { context, asked, parameters, .. } = join;
         let refuse = |code| Err((None, code));
         if self.is_dead {
             return refuse(ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -275,7 +275,7 @@ impl ConsumerGroup {
         if !migration.upgrades && !migration.downgrades {
             return refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
-        let side = ClassicSide { session_timeout_ms: wishes.session_timeout_ms, protocols: wishes.protocols };
+        let side = ClassicSide { session_timeout_ms: parameters.session_timeout_ms, protocols: parameters.protocols };
         let Ok((subscription, _)) = side.subscription() else { return refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL) };
         if asked.protocol_type != CONSUMER_PROTOCOL_TYPE || !self.supports(&asked.member_id, &side.protocols) {
             return refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
@@ -303,14 +303,14 @@ impl ConsumerGroup {
             self.add_member(Member::new(id.clone()));
         }
         let protocol_name = side.protocols.first().map(|protocol| protocol.name.clone());
-        let told = Told {
+        let told = MemberMetadata {
             instance_id: asked.group_instance_id.as_deref().map(detached_text),
             rack_id: subscription.rack_id.as_deref().map(detached_text),
             client_id: detached_text(beginning(&context.client_id, CLIENT_NAME_BYTES_MAX)),
             client_host: detached_text(beginning(&context.client_host, CLIENT_NAME_BYTES_MAX)),
             names: subscription.topics.iter().map(|name| detached_text(name)).collect(),
             pattern: None,
-            rebalance_timeout_ms: wishes.rebalance_timeout_ms,
+            rebalance_timeout_ms: parameters.rebalance_timeout_ms,
             assignor: None,
             classic: Some(side),
         };
@@ -351,7 +351,7 @@ impl ConsumerGroup {
     }
 
     /// Has a member join again, within its rebalance timeout.
-    fn call_back(&mut self, turn: &Turn<'_>, id: &str) {
+    fn call_back(&mut self, turn: &GroupContext<'_>, id: &str) {
         if let Some(member) = self.members.get_mut(id) {
             let timeout_ms = u64::try_from(member.told.rebalance_timeout_ms).unwrap_or(0);
             let deadline = *member.rebalance_deadline.get_or_insert(turn.now.monotonic.plus_ms(timeout_ms));
@@ -361,7 +361,7 @@ impl ConsumerGroup {
 
     pub(in super::super) fn classic_sync(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         request: RequestId,
         context: &RequestContext,
         asked: &SyncGroupRequest,
@@ -403,7 +403,7 @@ impl ConsumerGroup {
 
     pub(in super::super) fn classic_heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         request: RequestId,
         asked: &HeartbeatRequest,
     ) {
@@ -439,7 +439,7 @@ impl ConsumerGroup {
 
     pub(in super::super) fn classic_leave(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         request: RequestId,
         context: &RequestContext,
         asked: &LeaveGroupRequest,
@@ -460,7 +460,7 @@ impl ConsumerGroup {
         turn.answer_when_written(request, Answer::LeaveGroup(answer), refusal, context.version);
     }
 
-    fn leave_classic(&mut self, turn: &Turn<'_>, member_id: &str, instance_id: Option<&str>) -> ErrorCode {
+    fn leave_classic(&mut self, turn: &GroupContext<'_>, member_id: &str, instance_id: Option<&str>) -> ErrorCode {
         if self.is_dead {
             return ErrorCode::COORDINATOR_NOT_AVAILABLE;
         }
@@ -486,11 +486,16 @@ impl ConsumerGroup {
 impl ClassicGroup {
     /// The group that one of the consumer protocol becomes when only members of the classic protocol are left: they are to
     /// join again. It is written as it stands.
-    fn of_consumer(turn: &mut Turn<'_>, id: KafkaString, generation: i32, members: Vec<classic::Member>) -> Self {
+    fn of_consumer(
+        turn: &mut GroupContext<'_>,
+        id: KafkaString,
+        generation: i32,
+        members: Vec<classic::Member>,
+    ) -> Self {
         let assignments: BTreeMap<KafkaString, Bytes> =
             members.iter().map(|member| (member.id.clone(), member.assignment.clone())).collect();
         let mut group = Self::stable(turn, id, generation, members);
-        turn.append(group.record(&assignments.into_iter().collect::<Vec<_>>()), Then::Created);
+        turn.append(group.record(&assignments.into_iter().collect::<Vec<_>>()), OnAppend::Created);
         group.prepare_rebalance(turn);
         group
     }

@@ -9,10 +9,10 @@ use crate::group::classic::State;
 use crate::group::coordinator::{Group, GroupCoordinator, Kind};
 use crate::group::log_record::group_tombstone;
 use crate::group::message::{Answer, Effect, RequestContext, detached_text};
-use crate::group::turn::{Step, Turn, Waiting};
+use crate::group::turn::{GroupContext, Step, Waiting};
 use crate::limits::GROUPS_MAX;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, consumer_group_describe_response};
-use crate::protocol::{ErrorCode, KafkaString, Refusal};
+use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
 impl GroupCoordinator {
     /// The search whose result a heartbeat needs as [`RequestContext::matches`].
@@ -23,7 +23,7 @@ impl GroupCoordinator {
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
     ) -> PatternSearch {
-        let turn = Turn::new(now, &self.settings, &self.metadata, &self.history);
+        let turn = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
         let new_group = ConsumerGroup::new(KafkaString::EMPTY);
         let group = match self.groups.get(&asked.group_id).map(|group| &group.kind) {
             Some(Kind::Consumer(group)) => group,
@@ -65,16 +65,16 @@ impl GroupCoordinator {
         now: Now,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         check(&self.settings, context.version, asked)?;
         let group_id = &asked.group_id;
         let joins = asked.member_epoch == 0;
         if joins && self.bytes > self.settings.state_bytes_max {
             let message = "This coordinator holds as many groups and members as it may.";
-            return Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
+            return Err(ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
         }
         let not_found =
-            |what: &str| Err(Refusal::new(ErrorCode::GROUP_ID_NOT_FOUND, format!("Group {group_id} {what}")));
+            |what: &str| Err(ApiError::new(ErrorCode::GROUP_ID_NOT_FOUND, format!("Group {group_id} {what}")));
         match self.groups.get(group_id).map(|group| (&group.kind, group.is_recorded || group.in_flight > 0)) {
             Some((Kind::Consumer(_), _)) => Ok(()),
             // Who was given an id and has not come with it is no member yet.
@@ -86,7 +86,7 @@ impl GroupCoordinator {
                 Ok(())
             }
             Some((Kind::Classic(group), may_be_recorded)) if joins => {
-                let turn = Turn::new(now, &self.settings, &self.metadata, &self.history);
+                let turn = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
                 let Some(next) = ConsumerGroup::of_classic(&turn, group) else {
                     return not_found("is not a consumer group.");
                 };
@@ -97,7 +97,7 @@ impl GroupCoordinator {
             None if !joins => not_found("not found."),
             None if self.groups.len() >= GROUPS_MAX => {
                 let message = "This coordinator has as many groups as it may.";
-                Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
+                Err(ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message))
             }
             None => {
                 let id = detached_text(group_id);
@@ -112,7 +112,7 @@ impl GroupCoordinator {
     /// A classic group becomes one of the consumer protocol. Who waits for its rebalance joins again.
     fn change_over(&mut self, now: Now, id: &KafkaString, may_be_recorded: bool, next: ConsumerGroup) {
         let metadata = Arc::clone(&self.metadata);
-        let mut turn = Turn::new(now, &self.settings, &metadata, &self.history);
+        let mut turn = GroupContext::new(now, &self.settings, &metadata, &self.history);
         if let Some(Kind::Classic(group)) = self.groups.get_mut(id).map(|group| &mut group.kind) {
             let before = group.bytes();
             group.disband(&mut turn, ErrorCode::REBALANCE_IN_PROGRESS);

@@ -3,7 +3,7 @@
 use super::ConsumerGroup;
 use super::assignor::Partitions;
 use super::member::Member;
-use crate::group::turn::Turn;
+use crate::group::turn::GroupContext;
 use crate::metadata::MetadataImage;
 use crate::protocol::KafkaString;
 use crate::protocol::messages::consumer_group_describe_response::{self as response, DescribedGroup};
@@ -17,7 +17,7 @@ const MEMBER_TYPE_CONSUMER: i8 = 1;
 const TYPE: &str = "consumer";
 
 impl ConsumerGroup {
-    pub(in super::super) fn describe(&self, turn: &Turn<'_>) -> DescribedGroup {
+    pub(in super::super) fn describe(&self, turn: &GroupContext<'_>) -> DescribedGroup {
         DescribedGroup {
             group_id: self.id.clone(),
             group_state: KafkaString::from_static(self.state_name()),

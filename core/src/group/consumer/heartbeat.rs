@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::assignor::{Assignor, Partitions};
-use super::member::{Member, Told};
+use super::member::{Member, MemberMetadata};
 use super::pattern_search::{Pending, Scope};
 use super::records::partitions;
 use super::visibility::Viewer;
@@ -11,11 +11,11 @@ use super::{ConsumerGroup, LEAVES, LEAVES_FOR_A_WHILE, RecordKey};
 use crate::coordinator::{RequestId, is_too_long};
 use crate::group::message::{Answer, Request, RequestContext, beginning, detached_text};
 use crate::group::settings::GroupSettings;
-use crate::group::turn::Turn;
+use crate::group::turn::GroupContext;
 use crate::limits::{CLIENT_NAME_BYTES_MAX, GROUP_MEMBERS_MAX, GROUP_PATTERNS_MAX};
 use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use crate::protocol::{ErrorCode, KafkaString, Refusal};
+use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
 /// First version in which clients make their member ids themselves.
 const CLIENT_MAKES_ID_FROM: i16 = 1;
@@ -27,7 +27,7 @@ const NAME_OVERHEAD_BYTES: usize = 4;
 const QUOTED_PATTERN_BYTES_MAX: usize = 256;
 
 /// The answer to a heartbeat that is refused.
-pub(in super::super) fn refused_heartbeat(refusal: Refusal) -> ConsumerGroupHeartbeatResponse {
+pub(in super::super) fn refused_heartbeat(refusal: ApiError) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse {
         error_code: refusal.code,
         error_message: Some(refusal.message.into()),
@@ -40,8 +40,8 @@ pub(in super::super) fn check(
     settings: &GroupSettings,
     version: i16,
     asked: &ConsumerGroupHeartbeatRequest,
-) -> Result<(), Refusal> {
-    let invalid = |why: &str| Err(Refusal::new(ErrorCode::INVALID_REQUEST, why));
+) -> Result<(), ApiError> {
+    let invalid = |why: &str| Err(ApiError::new(ErrorCode::INVALID_REQUEST, why));
     let is_empty = |text: &Option<KafkaString>| text.as_deref().is_some_and(str::is_empty);
     let has_id = !asked.member_id.is_empty();
     let texts = [&asked.instance_id, &asked.rack_id, &asked.subscribed_topic_regex, &asked.server_assignor];
@@ -93,7 +93,7 @@ pub(in super::super) fn check(
         let known: Vec<&str> = settings.consumer.assignors.iter().map(|assignor| assignor.name()).collect();
         let known = known.join(", ");
         let message = format!("ServerAssignor {name} is not supported. Supported assignors: {known}.");
-        return Err(Refusal::new(ErrorCode::UNSUPPORTED_ASSIGNOR, message));
+        return Err(ApiError::new(ErrorCode::UNSUPPORTED_ASSIGNOR, message));
     }
     Ok(())
 }
@@ -102,7 +102,7 @@ impl ConsumerGroup {
     /// Answers a heartbeat that [`check`] has passed.
     pub(in super::super) fn heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         id: RequestId,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
@@ -120,9 +120,9 @@ impl ConsumerGroup {
 
     fn leave(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         asked: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         let id = self.check_known(&asked.member_id, asked.instance_id.as_deref())?;
         if asked.member_epoch == LEAVES {
             self.remove_member(turn.metadata, &id);
@@ -138,12 +138,12 @@ impl ConsumerGroup {
 
     fn beat(
         &mut self,
-        turn: &mut Turn<'_>,
+        turn: &mut GroupContext<'_>,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+    ) -> Result<ConsumerGroupHeartbeatResponse, ApiError> {
         if self.is_dead {
-            return Err(Refusal::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, "The group is being deleted."));
+            return Err(ApiError::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, "The group is being deleted."));
         }
         let owned = asked.topic_partitions.as_ref();
         let owned = owned.map(|topics| partitions(topics.iter().map(|its| (its.topic_id, &its.partitions[..]))));
@@ -181,7 +181,7 @@ impl ConsumerGroup {
     /// The searches whose results a heartbeat needs.
     pub(super) fn searches_for(
         &self,
-        turn: &Turn<'_>,
+        turn: &GroupContext<'_>,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
     ) -> Vec<Pending> {
@@ -198,7 +198,7 @@ impl ConsumerGroup {
         &self,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let is_new = |text: &&KafkaString| !text.is_empty() && !self.patterns.contains_key(*text);
         let Some(text) = asked.subscribed_topic_regex.as_ref().filter(is_new) else { return Ok(()) };
         if self.patterns.len() >= GROUP_PATTERNS_MAX {
@@ -206,7 +206,7 @@ impl ConsumerGroup {
                 "The members of the group subscribe to {GROUP_PATTERNS_MAX} different patterns already; use one of these, or \
                  another group."
             );
-            return Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
+            return Err(ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
         }
         let viewer = Some(Viewer::new(&member_id(context, asked), context));
         let mut own = context.matches.0.iter().filter(|found| found.basis.viewer == viewer);
@@ -215,15 +215,15 @@ impl ConsumerGroup {
             Some(Err(why)) => {
                 let text = beginning(text, QUOTED_PATTERN_BYTES_MAX);
                 let message = format!("SubscribedTopicRegex {text} is not a valid regular expression: {why}");
-                Err(Refusal::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message))
+                Err(ApiError::new(ErrorCode::INVALID_REGULAR_EXPRESSION, message))
             }
             // Its last subscriber has left during the search. Clients retry after this error.
-            None => Err(Refusal::new(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, "The pattern is not matched yet.")),
+            None => Err(ApiError::new(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, "The pattern is not matched yet.")),
         }
     }
 
     /// The id of a member that there is, which keeps no request alive.
-    fn check_known(&self, member_id: &str, instance_id: Option<&str>) -> Result<KafkaString, Refusal> {
+    fn check_known(&self, member_id: &str, instance_id: Option<&str>) -> Result<KafkaString, ApiError> {
         if let Some(instance_id) = instance_id {
             self.check_instance(member_id, instance_id).map_err(|code| {
                 let message = match code {
@@ -234,17 +234,17 @@ impl ConsumerGroup {
                     }
                     _ => format!("Instance id {instance_id} is unknown."),
                 };
-                Refusal::new(code, message)
+                ApiError::new(code, message)
             })?;
         }
         self.members.get(member_id).map(|member| member.id.clone()).ok_or_else(|| {
             let message = format!("Member {member_id} is not a member of group {}.", self.id);
-            Refusal::new(ErrorCode::UNKNOWN_MEMBER_ID, message)
+            ApiError::new(ErrorCode::UNKNOWN_MEMBER_ID, message)
         })
     }
 
     /// The member may be behind by one answer that was lost, if it has nothing that it should not have.
-    fn check_epoch(&self, asked: &ConsumerGroupHeartbeatRequest, owned: Option<&Partitions>) -> Result<(), Refusal> {
+    fn check_epoch(&self, asked: &ConsumerGroupHeartbeatRequest, owned: Option<&Partitions>) -> Result<(), ApiError> {
         let Some(holding) = self.members.get(&asked.member_id).map(|member| &member.holding) else { return Ok(()) };
         let (received, known) = (asked.member_epoch, holding.epoch);
         let is_within = |owned: &Partitions| {
@@ -258,16 +258,16 @@ impl ConsumerGroup {
             "The consumer group member has a {what} member epoch ({received}) than the one known by the group coordinator \
              ({known}). The member must abandon all its partitions and rejoin."
         );
-        Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
+        Err(ApiError::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
     }
 
     /// A member joins, or joins again. Its id.
     fn admit(
         &mut self,
-        turn: &Turn<'_>,
+        turn: &GroupContext<'_>,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
-    ) -> Result<KafkaString, Refusal> {
+    ) -> Result<KafkaString, ApiError> {
         let id = member_id(context, asked);
         let namesake = asked.instance_id.as_ref().and_then(|it| self.static_members.get(it)).cloned();
         // One that asks again under its own id has lost an answer.
@@ -280,7 +280,7 @@ impl ConsumerGroup {
                      {before} member.",
                     asked.instance_id.as_deref().unwrap_or_default()
                 );
-                return Err(Refusal::new(ErrorCode::UNRELEASED_INSTANCE_ID, message));
+                return Err(ApiError::new(ErrorCode::UNRELEASED_INSTANCE_ID, message));
             }
             self.replace(&before, &id);
             return Ok(id);
@@ -291,7 +291,7 @@ impl ConsumerGroup {
         let size_max = turn.settings.consumer.group_size_max.min(GROUP_MEMBERS_MAX);
         if self.members.len() >= size_max {
             let message = format!("The consumer group has reached its maximum capacity of {size_max} members.");
-            return Err(Refusal::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
+            return Err(ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
         }
         self.add_member(Member::new(id.clone()));
         Ok(id)
@@ -300,7 +300,7 @@ impl ConsumerGroup {
     /// Takes over what a member tells of itself.
     fn update(
         &mut self,
-        turn: &Turn<'_>,
+        turn: &GroupContext<'_>,
         id: &KafkaString,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
@@ -334,7 +334,7 @@ impl ConsumerGroup {
 
     /// A member is as it tells from now on. The group is another one if it reads something else, or if what there is to be
     /// read is something else.
-    pub(super) fn tell(&mut self, turn: &Turn<'_>, id: &KafkaString, told: Told) {
+    pub(super) fn tell(&mut self, turn: &GroupContext<'_>, id: &KafkaString, told: MemberMetadata) {
         let Some(member) = self.members.get(id) else { return };
         let before = &member.told;
         let reads_otherwise = told.names != before.names || told.pattern != before.pattern;

@@ -17,7 +17,7 @@ const PARTITION_BYTES: usize = 8;
 
 /// What a member tells of itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Told {
+pub(super) struct MemberMetadata {
     /// Name of a static member.
     pub(super) instance_id: Option<KafkaString>,
     pub(super) rack_id: Option<KafkaString>,
@@ -35,7 +35,7 @@ pub(super) struct Told {
     pub(super) classic: Option<ClassicSide>,
 }
 
-impl Default for Told {
+impl Default for MemberMetadata {
     fn default() -> Self {
         Self {
             instance_id: None,
@@ -55,7 +55,7 @@ impl Default for Told {
 #[derive(Clone, Debug)]
 pub(in super::super) struct Member {
     pub(super) id: KafkaString,
-    pub(super) told: Told,
+    pub(super) told: MemberMetadata,
     /// What it is to have.
     pub(super) target: Partitions,
     /// What it has.
@@ -75,7 +75,7 @@ impl Member {
     pub(super) fn new(id: KafkaString) -> Self {
         Self {
             id,
-            told: Told::default(),
+            told: MemberMetadata::default(),
             target: Partitions::new(),
             holding: Holding::default(),
             since: BTreeMap::new(),
@@ -86,7 +86,7 @@ impl Member {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let Told { instance_id, rack_id, client_id, client_host, names, pattern, classic, .. } = &self.told;
+        let MemberMetadata { instance_id, rack_id, client_id, client_host, names, pattern, classic, .. } = &self.told;
         let texts = [&self.id, client_id, client_host];
         let optional = [instance_id, rack_id, pattern].into_iter().flatten();
         let partitions = |partitions: &Partitions| -> usize {

@@ -37,7 +37,7 @@ use self::reconciliation::{Holding, MemberState, Target};
 pub use self::records::Part;
 pub(super) use self::records::RecordKey;
 use self::subscription::Pattern;
-use super::turn::Turn;
+use super::turn::GroupContext;
 use crate::base::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
 use crate::coordinator::{LogRecord, Now};
 use crate::metadata::MetadataImage;
@@ -227,7 +227,7 @@ impl ConsumerGroup {
 
     /// Assigns anew if the group has changed, but not more often than its settings say. Milliseconds after which it is to be
     /// tried again, if it is too early.
-    fn assign(&mut self, turn: &Turn<'_>) -> Option<i64> {
+    fn assign(&mut self, turn: &GroupContext<'_>) -> Option<i64> {
         if self.epoch <= self.target_epoch {
             return None;
         }
@@ -268,7 +268,7 @@ impl ConsumerGroup {
     }
 
     /// The assignor that most members ask for; without any wish, the first of the settings.
-    fn assignor(&self, turn: &Turn<'_>) -> Assignor {
+    fn assignor(&self, turn: &GroupContext<'_>) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         for assignor in self.members.values().filter_map(|member| member.told.assignor) {
             *votes.entry(assignor).or_default() += 1;
@@ -278,7 +278,7 @@ impl ConsumerGroup {
     }
 
     /// Brings a member as near to its target as is possible now. Whether what it is assigned has changed.
-    fn reconcile(&mut self, turn: &Turn<'_>, id: &KafkaString, owned: Option<&Partitions>) -> bool {
+    fn reconcile(&mut self, turn: &GroupContext<'_>, id: &KafkaString, owned: Option<&Partitions>) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let target = Target { epoch: self.target_epoch, partitions: &member.target };
         let is_free = |topic, index| self.owners.get(&(topic, index)).is_none_or(|owner| owner == id);
@@ -293,7 +293,7 @@ impl ConsumerGroup {
 
     /// A static member goes for a while: it keeps what it is assigned until its session is over, but reads nothing any more,
     /// so that what it was to give back is free.
-    fn release(&mut self, turn: &Turn<'_>, id: &KafkaString) {
+    fn release(&mut self, turn: &GroupContext<'_>, id: &KafkaString) {
         let Some(member) = self.members.get(id) else { return };
         let mut next = Holding { epoch: LEAVES_FOR_A_WHILE, revoking: Partitions::new(), ..member.holding.clone() };
         if next.state == MemberState::UnrevokedPartitions {
@@ -302,7 +302,7 @@ impl ConsumerGroup {
         self.hold(turn, id, next);
     }
 
-    fn hold(&mut self, turn: &Turn<'_>, id: &KafkaString, next: Holding) {
+    fn hold(&mut self, turn: &GroupContext<'_>, id: &KafkaString, next: Holding) {
         for place in self.members.get(id).into_iter().flat_map(Member::places) {
             self.owners.remove(&place);
         }
@@ -315,7 +315,7 @@ impl ConsumerGroup {
     }
 
     /// A member showed that it lives.
-    pub(super) fn touch(&mut self, turn: &Turn<'_>, id: &str) {
+    pub(super) fn touch(&mut self, turn: &GroupContext<'_>, id: &str) {
         if let Some(member) = self.members.get_mut(id) {
             let of_group = || turn.settings.consumer.of_group(turn.metadata, &self.id).session_timeout_ms;
             let session_ms = Self::classic_session_ms(member).unwrap_or_else(of_group);
@@ -331,7 +331,7 @@ impl ConsumerGroup {
     }
 
     /// Members whose session is over, or that did not give back in time, are out.
-    pub(super) fn on_time(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn on_time(&mut self, turn: &mut GroupContext<'_>) {
         let now = turn.now.monotonic;
         let is_over = |member: &&Member| member.deadlines().any(|at| at <= now);
         let over: Vec<KafkaString> = self.members.values().filter(is_over).map(|member| member.id.clone()).collect();
@@ -343,7 +343,7 @@ impl ConsumerGroup {
     }
 
     /// Writes what has changed.
-    pub(super) fn write(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn write(&mut self, turn: &mut GroupContext<'_>) {
         if self.unwritten.is_empty() {
             return;
         }
@@ -371,7 +371,7 @@ impl ConsumerGroup {
     }
 
     /// Starts the sessions of a loaded group, and drops what is no member's.
-    pub(super) fn resume(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn resume(&mut self, turn: &mut GroupContext<'_>) {
         let partial: Vec<_> = self.members.values().filter(|member| !member.is_known).map(|it| it.id.clone()).collect();
         partial.iter().for_each(|id| drop(self.take_out(id)));
         self.unwritten.clear();
@@ -392,7 +392,7 @@ impl ConsumerGroup {
     }
 
     /// Patterns that nobody reads any more go, and such as have no record are added.
-    fn resume_patterns(&mut self, turn: &Turn<'_>) {
+    fn resume_patterns(&mut self, turn: &GroupContext<'_>) {
         let read: BTreeSet<_> = self.members.values().filter_map(|member| member.told.pattern.clone()).collect();
         let unread: Vec<_> = self.patterns.keys().filter(|text| !read.contains(*text)).cloned().collect();
         unread.into_iter().for_each(|text| self.put_pattern(text, None));

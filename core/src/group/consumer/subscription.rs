@@ -7,7 +7,7 @@ use super::pattern_search::{Basis, Match, PatternMatches, Pending, Scope};
 use super::visibility::{Viewer, Visibility};
 use super::{ConsumerGroup, Member, RecordKey};
 use crate::base::{Timestamp, TopicId};
-use crate::group::turn::Turn;
+use crate::group::turn::GroupContext;
 use crate::metadata::{MetadataImage, Topic, TopicChange};
 use crate::protocol::KafkaString;
 
@@ -39,7 +39,11 @@ impl Pattern {
 impl ConsumerGroup {
     /// The searches for the patterns that are behind the metadata or their rights. `subscriber` is the member that asks, with
     /// the pattern that it has after its heartbeat; that one may be new.
-    pub(super) fn searches(&self, turn: &Turn<'_>, subscriber: Option<(&KafkaString, &Viewer)>) -> Vec<Pending> {
+    pub(super) fn searches(
+        &self,
+        turn: &GroupContext<'_>,
+        subscriber: Option<(&KafkaString, &Viewer)>,
+    ) -> Vec<Pending> {
         let new = subscriber.map(|(text, _)| text).filter(|text| !self.patterns.contains_key(*text));
         let search = |text: &KafkaString| {
             let offered = subscriber.filter(|(its, _)| *its == text).map(|(_, viewer)| viewer);
@@ -48,7 +52,7 @@ impl ConsumerGroup {
         self.patterns.keys().chain(new).filter_map(search).collect()
     }
 
-    fn search(&self, turn: &Turn<'_>, text: &KafkaString, viewer: Option<&Viewer>) -> Option<Pending> {
+    fn search(&self, turn: &GroupContext<'_>, text: &KafkaString, viewer: Option<&Viewer>) -> Option<Pending> {
         let (position, acls) = (turn.metadata.position.end_offset, Arc::downgrade(&turn.metadata.acls));
         let has_same_rights = |basis: &Basis| {
             turn.settings.authorizer.is_none()
@@ -77,7 +81,7 @@ impl ConsumerGroup {
     }
 
     /// Takes over the results of a search. One that another search has overtaken is dropped.
-    pub(super) fn take_matches(&mut self, turn: &Turn<'_>, matches: &PatternMatches) {
+    pub(super) fn take_matches(&mut self, turn: &GroupContext<'_>, matches: &PatternMatches) {
         for Match { text, basis, scope, topics } in &matches.0 {
             let Some(pattern) = self.patterns.get_mut(text) else { continue };
             let position = pattern.basis.as_ref().map(|basis| basis.position);
@@ -138,7 +142,7 @@ impl ConsumerGroup {
     }
 
     /// Looks at the metadata, if there is something new; whether what the group reads is another than before.
-    pub(super) fn has_other_topics(&mut self, turn: &Turn<'_>) -> bool {
+    pub(super) fn has_other_topics(&mut self, turn: &GroupContext<'_>) -> bool {
         let position = turn.metadata.position.end_offset;
         if self.seen == Some(position) || self.awaits_search() {
             return false;

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use super::ConsumerGroup;
 use crate::base::TopicId;
 use crate::group::message::RequestContext;
-use crate::group::turn::Turn;
+use crate::group::turn::GroupContext;
 use crate::metadata::Topic;
 use crate::protocol::KafkaString;
 use crate::security::Principal;
@@ -51,7 +51,11 @@ pub(super) enum Visibility {
 
 impl Visibility {
     /// `known` gives the topics that the pattern had before.
-    pub(super) fn of(turn: &Turn<'_>, viewer: Option<&Viewer>, known: impl FnOnce() -> BTreeSet<TopicId>) -> Self {
+    pub(super) fn of(
+        turn: &GroupContext<'_>,
+        viewer: Option<&Viewer>,
+        known: impl FnOnce() -> BTreeSet<TopicId>,
+    ) -> Self {
         match (&turn.settings.authorizer, viewer) {
             (None, _) => Self::All,
             (Some(rules), Some(viewer)) => {
@@ -88,7 +92,7 @@ impl ConsumerGroup {
 
     /// The topics that a pattern is known to have matched. Its record leaves them out if they are very many, but the
     /// assignments of its members have them.
-    pub(super) fn known_topics(&self, turn: &Turn<'_>, text: &KafkaString) -> BTreeSet<TopicId> {
+    pub(super) fn known_topics(&self, turn: &GroupContext<'_>, text: &KafkaString) -> BTreeSet<TopicId> {
         let recorded = self.patterns.get(text).into_iter().flat_map(|pattern| &pattern.topics);
         let members = self.members.values().filter(|member| member.told.pattern.as_ref() == Some(text));
         let assigned = members.flat_map(|member| member.target.keys().copied());

@@ -17,7 +17,7 @@ use super::message::{Answer, Effect, Request, RequestContext, detached_text};
 use super::offsets::{Offsets, Stored};
 use super::settings::GroupSettings;
 use super::topic_history::TopicHistory;
-use super::turn::{Draft, OffsetChange, Step, Then, Turn, Waiting, Wishes};
+use super::turn::{Draft, GroupContext, JoinParameters, OffsetChange, OnAppend, Step, Waiting};
 use crate::base::{Monotonic, Offset, ProducerId};
 use crate::coordinator::{Append, AppendId, Appends, LogRecord, Now, RequestId, append_error, is_too_long};
 use crate::limits::GROUPS_MAX;
@@ -118,7 +118,7 @@ pub(super) struct Pending {
     pub(super) group: KafkaString,
     producer: Option<ProducerId>,
     changes: Vec<OffsetChange>,
-    then: Then,
+    then: OnAppend,
     /// Fetches that wait for it: they want to see what is on its way.
     fetches: Vec<(RequestId, OffsetFetchRequestGroup)>,
     /// Answers that wait for it.
@@ -274,23 +274,23 @@ impl GroupCoordinator {
                 self.effects.push(Effect::Answer(waiting.request, waiting.refusal(code)));
             }
             match pending.then {
-                Then::Answer { id, request, version, .. } => {
+                OnAppend::Answer { id, request, version, .. } => {
                     self.effects.push(Effect::Answer(id, request.refuse(version, code)));
                 }
-                Then::Deleted { request: Some(id) } => {
+                OnAppend::Deleted { request: Some(id) } => {
                     let request = Request::DeleteGroup(pending.group);
                     self.effects.push(Effect::Answer(id, request.refuse(0, code)));
                 }
-                Then::Emptied
-                | Then::Removed
-                | Then::Created
-                | Then::Assigned { .. }
-                | Then::Replaced(_)
-                | Then::Written(_)
-                | Then::Deleted { request: None } => {}
+                OnAppend::Emptied
+                | OnAppend::Removed
+                | OnAppend::Created
+                | OnAppend::Assigned { .. }
+                | OnAppend::Replaced(_)
+                | OnAppend::Written(_)
+                | OnAppend::Deleted { request: None } => {}
             }
         }
-        let mut turn = Turn::new(now, &self.settings, &self.metadata, &self.history);
+        let mut turn = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
         for group in self.groups.values_mut() {
             if let Kind::Classic(group) = &mut group.kind {
                 group.disband(&mut turn, code);
@@ -338,7 +338,8 @@ impl GroupCoordinator {
         let rebalance_timeout_ms =
             if context.version == 0 { asked.session_timeout_ms } else { asked.rebalance_timeout_ms };
         let protocols = Protocol::copied(&asked.protocols);
-        let wishes = Wishes { protocols, session_timeout_ms: asked.session_timeout_ms, rebalance_timeout_ms };
+        let parameters =
+            JoinParameters { protocols, session_timeout_ms: asked.session_timeout_ms, rebalance_timeout_ms };
         let group_id = &asked.group_id;
         let is_new = self.groups.get(group_id).is_none_or(|group| matches!(group.kind, Kind::Consumer(_)));
         match self.groups.get(group_id).map(|group| &group.kind) {
@@ -349,14 +350,14 @@ impl GroupCoordinator {
                 });
             }
             Some(Kind::Consumer(_)) => {
-                let join = Join { request: id, context, asked, wishes };
+                let join = Join { request: id, context, asked, parameters };
                 self.with_consumer(now, group_id, |group, turn| group.classic_join(turn, join));
                 return;
             }
             Some(Kind::Other { .. }) => return self.answer(id, refusal(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)),
             Some(Kind::Classic(_)) => {}
             None if !asked.member_id.is_empty() => return self.answer(id, refusal(ErrorCode::UNKNOWN_MEMBER_ID)),
-            None if asked.protocol_type.is_empty() || wishes.protocols.is_empty() => {
+            None if asked.protocol_type.is_empty() || parameters.protocols.is_empty() => {
                 return self.answer(id, refusal(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
             }
             None => {
@@ -365,15 +366,19 @@ impl GroupCoordinator {
         }
         let mut first_record = None;
         self.with_classic(now, group_id, |group, turn| {
-            group.join(turn, Join { request: id, context, asked, wishes });
+            group.join(turn, Join { request: id, context, asked, parameters });
             if is_new && !turn.appends() {
                 // As in Kafka a group is in the log from the moment on that somebody wanted to join.
                 first_record = Some(group.first_record());
             }
         });
         if let Some(record) = first_record {
-            let draft =
-                Draft { records: record.map(|r| vec![r]), producer: None, changes: Vec::new(), then: Then::Created };
+            let draft = Draft {
+                records: record.map(|r| vec![r]),
+                producer: None,
+                changes: Vec::new(),
+                then: OnAppend::Created,
+            };
             self.begin_append(now, group_id, draft);
         }
     }
@@ -464,7 +469,7 @@ impl GroupCoordinator {
     ) {
         if !tombstones.is_empty() {
             let records = tombstones.into_iter().collect();
-            self.begin_append(now, id, Draft { records, producer: None, changes: Vec::new(), then: Then::Removed });
+            self.begin_append(now, id, Draft { records, producer: None, changes: Vec::new(), then: OnAppend::Removed });
         }
         self.set_kind(id, kind(detached_text(id), now));
     }
@@ -484,7 +489,7 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         id: &KafkaString,
-        handle: impl FnOnce(&mut ClassicGroup, &mut Turn<'_>) -> R,
+        handle: impl FnOnce(&mut ClassicGroup, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
         self.with_group(now, id, |kind, turn| match kind {
             Kind::Classic(group) => Some(handle(group, turn)),
@@ -497,7 +502,7 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         id: &KafkaString,
-        handle: impl FnOnce(&mut ConsumerGroup, &mut Turn<'_>) -> R,
+        handle: impl FnOnce(&mut ConsumerGroup, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
         self.with_group(now, id, |kind, turn| match kind {
             Kind::Consumer(group) => Some(handle(group, turn)),
@@ -511,7 +516,7 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         id: &KafkaString,
-        handle: impl FnOnce(&mut Kind, &mut Turn<'_>) -> R,
+        handle: impl FnOnce(&mut Kind, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
         self.with_kind(now, id, |kind, turn| {
             let result = handle(kind, turn);
@@ -529,11 +534,11 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         id: &KafkaString,
-        handle: impl FnOnce(&mut Kind, &mut Turn<'_>) -> R,
+        handle: impl FnOnce(&mut Kind, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
         let metadata = Arc::clone(&self.metadata);
         let group = self.groups.get_mut(id)?;
-        let mut turn = Turn::new(now, &self.settings, &metadata, &self.history);
+        let mut turn = GroupContext::new(now, &self.settings, &metadata, &self.history);
         let before = group.kind.bytes();
         let result = handle(&mut group.kind, &mut turn);
         self.bytes = self.bytes - before + group.kind.bytes();
@@ -643,13 +648,13 @@ impl GroupCoordinator {
             group.in_flight -= 1;
         }
         // Nobody but who asked for it depends on an offset.
-        let is_of_offsets = !changes.is_empty() && matches!(then, Then::Answer { .. } | Then::Removed);
+        let is_of_offsets = !changes.is_empty() && matches!(then, OnAppend::Answer { .. } | OnAppend::Removed);
         self.settle_offsets(&id, producer, changes, result);
         let result = result.map(|_| ()).map_err(append_error);
         match then {
-            Then::Removed => {}
-            Then::Emptied => self.has_recorded(&id, result),
-            Then::Created => {
+            OnAppend::Removed => {}
+            OnAppend::Emptied => self.has_recorded(&id, result),
+            OnAppend::Created => {
                 self.has_recorded(&id, result);
                 if let Err(code) = result {
                     self.with_classic(now, &id, |group, turn| {
@@ -660,15 +665,15 @@ impl GroupCoordinator {
                     });
                 }
             }
-            Then::Assigned { generation, assignments } => {
+            OnAppend::Assigned { generation, assignments } => {
                 self.has_recorded(&id, result);
                 self.with_classic(now, &id, |group, turn| group.assigned_is(turn, generation, assignments, result));
             }
-            Then::Replaced(replacement) => {
+            OnAppend::Replaced(replacement) => {
                 self.has_recorded(&id, result);
                 self.with_classic(now, &id, |group, turn| group.replaced(turn, *replacement, result));
             }
-            Then::Answer { id: request, answer, request: asked, version } => {
+            OnAppend::Answer { id: request, answer, request: asked, version } => {
                 if matches!(*asked, Request::LeaveGroup(_)) {
                     self.has_recorded(&id, result);
                 }
@@ -678,8 +683,8 @@ impl GroupCoordinator {
                 };
                 self.answer(request, answer);
             }
-            Then::Deleted { request } => self.deleted(now, &id, request, result),
-            Then::Written(keys) => {
+            OnAppend::Deleted { request } => self.deleted(now, &id, request, result),
+            OnAppend::Written(keys) => {
                 self.has_recorded(&id, result);
                 if result.is_err() {
                     self.with_consumer(now, &id, |group, _| group.was_not_written(keys));

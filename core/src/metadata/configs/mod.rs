@@ -16,7 +16,7 @@ use crate::config::{
     validate_broker_config, validate_group_configs, validate_topic_config, validate_topic_configs,
 };
 use crate::limits::CONFIG_TEXT_BYTES_MAX;
-use crate::protocol::{ErrorCode, Refusal};
+use crate::protocol::{ApiError, ErrorCode};
 use crate::telemetry::Subscription;
 
 /// What is to become of one setting.
@@ -71,7 +71,7 @@ pub fn alter_configs(
     wanted: &[ConfigAlteration<'_>],
     validate_only: bool,
     broker: &BrokerConfig,
-) -> Decision<Result<(), Refusal>> {
+) -> Decision<Result<(), ApiError>> {
     let twice = repeated(wanted.iter().map(|alteration| &alteration.resource));
     let mut records = Vec::new();
     let mut answers: Vec<_> = wanted
@@ -94,19 +94,19 @@ pub fn alter_configs(
     Decision { records, answers }
 }
 
-fn invalid_request(message: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::INVALID_REQUEST, message)
+fn invalid_request(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::INVALID_REQUEST, message)
 }
 
-fn invalid_config(message: impl Into<String>) -> Refusal {
-    Refusal::new(ErrorCode::INVALID_CONFIG, message)
+fn invalid_config(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::INVALID_CONFIG, message)
 }
 
 fn alter(
     image: &MetadataImage,
     alteration: &ConfigAlteration<'_>,
     broker: &BrokerConfig,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ApiError> {
     let ConfigAlteration { resource, operations, incremental } = alteration;
     if let Some(name) = repeated(operations.iter().map(|(name, _)| *name)).first() {
         return Err(invalid_request(format!("Error due to duplicate config keys: {name}")));
@@ -155,7 +155,7 @@ fn alter(
     // Kafka looks at the settings first: an unknown one is the error, whether the topic exists or not.
     if resource.kind == ConfigResourceKind::TOPIC && image.topic(&resource.name).is_none() {
         let message = format!("The topic '{}' does not exist.", resource.name);
-        return Err(Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
+        return Err(ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
     }
     // As in Kafka, a setting of a broker is recorded though its value is the old one: that has the broker read a renewed
     // certificate.
@@ -165,14 +165,14 @@ fn alter(
     Ok(changed.map(record).collect())
 }
 
-fn check_resource(resource: &ConfigResource, node: NodeId) -> Result<(), Refusal> {
+fn check_resource(resource: &ConfigResource, node: NodeId) -> Result<(), ApiError> {
     let name = &resource.name;
     match resource.kind {
         ConfigResourceKind::TOPIC if name.is_empty() => {
             Err(invalid_request("Default topic resources are not allowed."))
         }
         ConfigResourceKind::TOPIC => {
-            check_topic_name(name).map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))
+            check_topic_name(name).map_err(|error| ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))
         }
         ConfigResourceKind::BROKER if name.is_empty() || *name == node.to_string() => Ok(()),
         ConfigResourceKind::BROKER if name.parse::<i32>().is_err() => {
@@ -213,7 +213,7 @@ fn new_value(
     operation: ConfigOperation<'_>,
     old: Option<&str>,
     broker: &BrokerConfig,
-) -> Result<Option<String>, Refusal> {
+) -> Result<Option<String>, ApiError> {
     let elements = match operation {
         ConfigOperation::Set(value) => return Ok(value.map(str::to_owned)),
         ConfigOperation::Delete => return Ok(None),
@@ -253,7 +253,7 @@ fn new_value(
     Ok(Some(result.join(",")))
 }
 
-fn check(resource: &ConfigResource, name: &str, value: &str, broker: &BrokerConfig) -> Result<(), Refusal> {
+fn check(resource: &ConfigResource, name: &str, value: &str, broker: &BrokerConfig) -> Result<(), ApiError> {
     // Kafka reads no longer text from its metadata log.
     if name.len().max(value.len()) > CONFIG_TEXT_BYTES_MAX {
         return Err(invalid_config(format!("a setting is longer than {CONFIG_TEXT_BYTES_MAX} bytes")));

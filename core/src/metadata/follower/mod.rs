@@ -83,7 +83,7 @@ pub enum Followed {
     /// Ask again.
     Next,
     /// Ask the leader that is known now, or any controller if none is. The text is for the log, if there is anything to say.
-    AskLeader(Option<String>),
+    FindLeader(Option<String>),
     /// Ask any controller, once this broker may follow them.
     Refused(ErrorCode),
     /// Nothing can go on before a person has acted.
@@ -284,7 +284,7 @@ impl MetadataFollower {
             return Followed::Refused(error);
         }
         let Some(partition) = partition else {
-            return Followed::AskLeader(Some(format!("the answer has error {error}")));
+            return Followed::FindLeader(Some(format!("the answer has error {error}")));
         };
         let is_current = self.take_leader(partition.current_leader.leader_id, partition.current_leader.leader_epoch);
         match partition.error_code {
@@ -294,8 +294,8 @@ impl MetadataFollower {
             | ErrorCode::FENCED_LEADER_EPOCH
             | ErrorCode::NOT_LEADER_OR_FOLLOWER
             | ErrorCode::UNKNOWN_LEADER_EPOCH
-            | ErrorCode::BROKER_NOT_AVAILABLE => Followed::AskLeader(None),
-            error => Followed::AskLeader(Some(format!("the answer has error {error}"))),
+            | ErrorCode::BROKER_NOT_AVAILABLE => Followed::FindLeader(None),
+            error => Followed::FindLeader(Some(format!("the answer has error {error}"))),
         }
     }
 
@@ -416,7 +416,7 @@ impl MetadataFollower {
         let Some(mut download) = self.download.take() else { return Followed::Next };
         let partition = response.topics.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
         let Some(partition) = partition.filter(|partition| partition.error_code.is_none()) else {
-            return Followed::AskLeader(Some("a snapshot of the metadata log cannot be had any more".to_owned()));
+            return Followed::FindLeader(Some("a snapshot of the metadata log cannot be had any more".to_owned()));
         };
         let size = usize::try_from(partition.size).unwrap_or(usize::MAX);
         if size > METADATA_SNAPSHOT_BYTES_MAX {
@@ -426,7 +426,7 @@ impl MetadataFollower {
         }
         let continues = usize::try_from(partition.position).is_ok_and(|position| position == download.bytes.len());
         if !continues || partition.unaligned_records.is_empty() {
-            return Followed::AskLeader(Some("a part of a snapshot of the metadata log is missing".to_owned()));
+            return Followed::FindLeader(Some("a part of a snapshot of the metadata log is missing".to_owned()));
         }
         download.bytes.extend_from_slice(&partition.unaligned_records);
         if download.bytes.len() < size {
@@ -436,7 +436,7 @@ impl MetadataFollower {
         let Download { end_offset, epoch, bytes } = download;
         let bytes = bytes.freeze();
         if let Err(error) = self.replay.snapshot(&metadata_snapshot_name(end_offset, epoch), bytes.clone()) {
-            return Followed::AskLeader(Some(format!("a snapshot of the metadata log is damaged: {error}")));
+            return Followed::FindLeader(Some(format!("a snapshot of the metadata log is damaged: {error}")));
         }
         self.begin_behind(end_offset, epoch);
         self.changes = vec![LogChange::Snapshot { end_offset, epoch, bytes }];

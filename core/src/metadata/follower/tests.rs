@@ -48,7 +48,7 @@ fn asked(follower: &MetadataFollower) -> FetchPartition {
 fn begun() -> MetadataFollower {
     let mut follower = follower();
     let refused = PartitionData { error_code: ErrorCode::FENCED_LEADER_EPOCH, ..Default::default() };
-    assert_eq!(follower.fetched(answer(refused, 1)), Followed::AskLeader(None));
+    assert_eq!(follower.fetched(answer(refused, 1)), Followed::FindLeader(None));
     assert_eq!(follower.leader(), Some((LEADER, &"c1".into(), 9093)));
     assert_eq!(asked(&follower).current_leader_epoch, 1);
     let change = ControlRecord::LeaderChange { leader: LEADER, voters: vec![LEADER], granting_voters: vec![LEADER] };
@@ -117,7 +117,7 @@ fn batches_of_a_later_epoch_than_the_requests_wait() {
     let mut follower = begun();
     follower.fetched(answer(sent(records(3, 9, &[topic(2)]), 4), 1));
     assert_eq!(asked(&follower).fetch_offset, 3);
-    assert_eq!(follower.fetched(answer(sent(records(3, 1, &[topic(2)]), 4), 0)), Followed::AskLeader(None));
+    assert_eq!(follower.fetched(answer(sent(records(3, 1, &[topic(2)]), 4), 0)), Followed::FindLeader(None));
     assert_eq!(asked(&follower).fetch_offset, 3, "an answer of an older epoch does not count");
 }
 

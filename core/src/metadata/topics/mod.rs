@@ -14,7 +14,7 @@ use super::records::MetadataRecord;
 use super::topic_name::{METADATA_TOPIC_NAME, check_topic_name};
 use crate::base::{PartitionIndex, TopicId, Uuid};
 use crate::limits::{CONFIG_TEXT_BYTES_MAX, CREATE_TOPICS_PARTITIONS_MAX, METADATA_CHANGE_RECORDS_MAX};
-use crate::protocol::{ErrorCode, Refusal};
+use crate::protocol::{ApiError, ErrorCode};
 
 // People look for Kafka's texts in the answers ("already exists"), so refusals here begin with the same words.
 const DUPLICATE_NAME: &str = "Duplicate topic name.";
@@ -65,7 +65,7 @@ pub struct Decision<A> {
 }
 
 /// The outcome for one topic that was named.
-pub type TopicAnswer<T> = (String, Result<T, Refusal>);
+pub type TopicAnswer<T> = (String, Result<T, ApiError>);
 
 /// Checks the settings of a topic, by name; an error says what is wrong.
 pub type ValidateConfigs<'a> = &'a dyn Fn(&BTreeMap<&str, &str>) -> Result<(), String>;
@@ -81,7 +81,7 @@ pub fn create_topics(
     validate_configs: ValidateConfigs<'_>,
     random: &mut dyn FnMut() -> u128,
 ) -> Decision<TopicAnswer<CreatedTopic>> {
-    let refuse_all = |refusal: &Refusal| Decision {
+    let refuse_all = |refusal: &ApiError| Decision {
         records: Vec::new(),
         answers: wanted.iter().map(|topic| (topic.name.to_owned(), Err(refusal.clone()))).collect(),
     };
@@ -93,7 +93,7 @@ pub fn create_topics(
             "Excessively large number of partitions per request. It asks for {partitions}; at most \
              {CREATE_TOPICS_PARTITIONS_MAX} are possible."
         );
-        return refuse_all(&Refusal::new(ErrorCode::POLICY_VIOLATION, message));
+        return refuse_all(&ApiError::new(ErrorCode::POLICY_VIOLATION, message));
     }
 
     let (mut records, mut answers, mut answered) = (Vec::new(), Vec::new(), BTreeSet::new());
@@ -102,10 +102,10 @@ pub fn create_topics(
             continue;
         }
         let outcome = if repeated.contains(topic.name) {
-            Err(Refusal::new(ErrorCode::INVALID_REQUEST, DUPLICATE_NAME))
+            Err(ApiError::new(ErrorCode::INVALID_REQUEST, DUPLICATE_NAME))
         } else if topic.name == METADATA_TOPIC_NAME {
             let message = format!("Creation of internal topic {METADATA_TOPIC_NAME} is prohibited.");
-            Err(Refusal::new(ErrorCode::INVALID_REQUEST, message))
+            Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))
         } else {
             create_topic(image, topic, defaults, validate_configs, random).map(|(created, mut more)| {
                 records.append(&mut more);
@@ -170,7 +170,7 @@ pub fn create_partitions(
             continue;
         }
         let outcome = if repeated.contains(topic.name) {
-            Err(Refusal::new(ErrorCode::INVALID_REQUEST, DUPLICATE_NAME))
+            Err(ApiError::new(ErrorCode::INVALID_REQUEST, DUPLICATE_NAME))
         } else {
             let room = METADATA_CHANGE_RECORDS_MAX - records.len();
             grow_topic(image, topic, room, random).map(|mut more| records.append(&mut more))
@@ -200,7 +200,7 @@ pub struct TopicDeletion {
     /// Identity; zero if the topic was not found by its name.
     pub id: TopicId,
     /// Whether it goes.
-    pub outcome: Result<(), Refusal>,
+    pub outcome: Result<(), ApiError>,
 }
 
 /// Decides a DeleteTopics request.
@@ -276,12 +276,12 @@ fn removal_records(image: &MetadataImage, topic: &Topic) -> Vec<MetadataRecord> 
 
 fn refuse_deletion(topic: &TopicToDelete<'_>, kind: ErrorCode, message: &str) -> TopicDeletion {
     let name = topic.name.map(str::to_owned);
-    TopicDeletion { name, id: topic.id, outcome: Err(Refusal::new(kind, message)) }
+    TopicDeletion { name, id: topic.id, outcome: Err(ApiError::new(kind, message)) }
 }
 
 fn deletion(topic: &Topic, named_too: &BTreeSet<TopicId>) -> TopicDeletion {
     let outcome = if named_too.contains(&topic.id) {
-        Err(Refusal::new(ErrorCode::INVALID_REQUEST, "the request names this topic by its name and by its id"))
+        Err(ApiError::new(ErrorCode::INVALID_REQUEST, "the request names this topic by its name and by its id"))
     } else {
         Ok(())
     };
@@ -294,17 +294,17 @@ fn create_topic(
     defaults: TopicDefaults,
     validate_configs: ValidateConfigs<'_>,
     random: &mut dyn FnMut() -> u128,
-) -> Result<(CreatedTopic, Vec<MetadataRecord>), Refusal> {
+) -> Result<(CreatedTopic, Vec<MetadataRecord>), ApiError> {
     check_topic_name(topic.name)
-        .map_err(|error| Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))?;
+        .map_err(|error| ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))?;
     if image.topic(topic.name).is_some() {
         let message = format!("Topic '{}' already exists.", topic.name);
-        return Err(Refusal::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
+        return Err(ApiError::new(ErrorCode::TOPIC_ALREADY_EXISTS, message));
     }
     // Two such topics in one request pass, as in Kafka: it looks at those that exist.
     if let Some(other) = image.similar_topic(topic.name) {
         let message = format!("Topic '{}' collides with existing topic: {other}", topic.name);
-        return Err(Refusal::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
+        return Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
     }
     let configs = check_configs(&topic.configs, validate_configs)?;
     let partitions = place_partitions(image, topic, defaults, random)?;
@@ -327,10 +327,10 @@ fn create_topic(
 fn check_configs<'a>(
     configs: &[(&'a str, Option<&'a str>)],
     validate_configs: ValidateConfigs<'_>,
-) -> Result<BTreeMap<&'a str, &'a str>, Refusal> {
+) -> Result<BTreeMap<&'a str, &'a str>, ApiError> {
     let mut checked = BTreeMap::new();
     for &(name, value) in configs {
-        let refuse = |message: String| Refusal::new(ErrorCode::INVALID_CONFIG, message);
+        let refuse = |message: String| ApiError::new(ErrorCode::INVALID_CONFIG, message);
         let value = value.ok_or_else(|| refuse(format!("Null value not supported for topic configs: {name}")))?;
         // Kafka reads no longer text from its metadata log.
         if name.len().max(value.len()) > CONFIG_TEXT_BYTES_MAX {
@@ -338,7 +338,7 @@ fn check_configs<'a>(
         }
         checked.insert(name, value);
     }
-    validate_configs(&checked).map_err(|message| Refusal::new(ErrorCode::INVALID_CONFIG, message))?;
+    validate_configs(&checked).map_err(|message| ApiError::new(ErrorCode::INVALID_CONFIG, message))?;
     Ok(checked)
 }
 
@@ -347,7 +347,7 @@ fn place_partitions(
     topic: &NewTopic<'_>,
     defaults: TopicDefaults,
     random: &mut dyn FnMut() -> u128,
-) -> Result<Vec<Partition>, Refusal> {
+) -> Result<Vec<Partition>, ApiError> {
     if !topic.assignments.is_empty() {
         let counted = match (topic.replication_factor, topic.partition_count) {
             (-1, -1) => return place_by_hand(image, &topic.assignments),
@@ -355,7 +355,7 @@ fn place_partitions(
             _ => "replication factor",
         };
         let message = format!("A manual partition assignment was specified, but {counted} was not set to -1.");
-        return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
+        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
     }
     let replicas = match topic.replication_factor {
         -1 => defaults.replication_factor,
@@ -363,7 +363,7 @@ fn place_partitions(
     };
     let Some(replicas) = usize::try_from(replicas).ok().filter(|replicas| *replicas > 0) else {
         let message = "Replication factor must be larger than 0, or -1 to use the default value.";
-        return Err(Refusal::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
+        return Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
     };
     let partitions = match topic.partition_count {
         -1 => defaults.partition_count,
@@ -371,13 +371,13 @@ fn place_partitions(
     };
     let Some(partitions) = usize::try_from(partitions).ok().filter(|partitions| *partitions > 0) else {
         let message = "Number of partitions was set to an invalid non-positive value.";
-        return Err(Refusal::new(ErrorCode::INVALID_PARTITIONS, message));
+        return Err(ApiError::new(ErrorCode::INVALID_PARTITIONS, message));
     };
     Placement::new(image).choose(partitions, replicas, random())
 }
 
-fn place_by_hand(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Result<Vec<Partition>, Refusal> {
-    let refuse = |message: String| Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
+fn place_by_hand(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Result<Vec<Partition>, ApiError> {
+    let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
     let placement = Placement::new(image);
     let mut by_index = BTreeMap::new();
     let replicas = assignments.first().map(|(_, replicas)| replicas.len());
@@ -400,9 +400,9 @@ fn grow_topic(
     wanted: &NewPartitions<'_>,
     room: usize,
     random: &mut dyn FnMut() -> u128,
-) -> Result<Vec<MetadataRecord>, Refusal> {
+) -> Result<Vec<MetadataRecord>, ApiError> {
     let Some(topic) = image.topic(wanted.name) else {
-        return Err(Refusal::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC));
+        return Err(ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, UNKNOWN_TOPIC));
     };
     let present = i32::try_from(topic.partition_count()).unwrap_or(i32::MAX);
     let added = match usize::try_from(i64::from(wanted.partition_count) - i64::from(present)) {
@@ -416,14 +416,14 @@ fn grow_topic(
                     "The topic {name} currently has {present} partition(s); {partition_count} would not be an increase."
                 )
             };
-            return Err(Refusal::new(ErrorCode::INVALID_PARTITIONS, message));
+            return Err(ApiError::new(ErrorCode::INVALID_PARTITIONS, message));
         }
     };
     if added > room {
         let message = format!(
             "{added} more partitions are too many for one request; at most {METADATA_CHANGE_RECORDS_MAX} are possible"
         );
-        return Err(Refusal::new(ErrorCode::POLICY_VIOLATION, message));
+        return Err(ApiError::new(ErrorCode::POLICY_VIOLATION, message));
     }
     let replicas = topic.partitions().next().map_or(1, |(_, partition)| partition.replicas.len());
     let placement = Placement::new(image);
@@ -434,7 +434,7 @@ fn grow_topic(
                 "Attempted to add {added} additional partition(s), but only {} assignment(s) were specified.",
                 assignments.len()
             );
-            return Err(Refusal::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
+            return Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         }
         Some(assignments) => {
             assignments.iter().map(|nodes| placement.by_hand(nodes, Some(replicas))).collect::<Result<_, _>>()?
@@ -457,13 +457,13 @@ fn partitions_asked(topic: &NewTopic<'_>, defaults: TopicDefaults) -> i64 {
     }
 }
 
-pub(super) fn too_many_records(records: &[MetadataRecord]) -> Option<Refusal> {
+pub(super) fn too_many_records(records: &[MetadataRecord]) -> Option<ApiError> {
     (records.len() > METADATA_CHANGE_RECORDS_MAX).then(|| {
         let message = format!(
             "the request makes {} metadata records, one for each topic, new partition and setting; at most {METADATA_CHANGE_RECORDS_MAX} are possible at once",
             records.len()
         );
-        Refusal::new(ErrorCode::POLICY_VIOLATION, message)
+        ApiError::new(ErrorCode::POLICY_VIOLATION, message)
     })
 }
 

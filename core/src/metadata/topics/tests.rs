@@ -63,7 +63,7 @@ fn with<'a>(topic: NewTopic<'a>, configs: &[(&'a str, Option<&'a str>)]) -> NewT
 }
 
 fn codes<T>(answers: &[TopicAnswer<T>]) -> Vec<(&str, i16)> {
-    let code = |outcome: &Result<T, Refusal>| outcome.as_ref().err().map_or(0, |refusal| refusal.code.0);
+    let code = |outcome: &Result<T, ApiError>| outcome.as_ref().err().map_or(0, |refusal| refusal.code.0);
     answers.iter().map(|(name, outcome)| (name.as_str(), code(outcome))).collect()
 }
 
@@ -232,7 +232,7 @@ fn delete_topics_refuses_what_kafka_refuses() {
         let decision = delete_topics(&image, &unwanted);
         let next = applied(&image, &decision.records);
         let left: Vec<String> = next.topics().map(|topic| topic.name.to_string()).collect();
-        let code = |outcome: Result<(), Refusal>| outcome.err().map_or(0, |refusal| refusal.code.0);
+        let code = |outcome: Result<(), ApiError>| outcome.err().map_or(0, |refusal| refusal.code.0);
         let answers: Vec<_> = decision.answers.into_iter().map(|one| (one.name, one.id, code(one.outcome))).collect();
         (answers, left.concat())
     };

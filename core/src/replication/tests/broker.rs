@@ -202,16 +202,16 @@ impl Broker {
             FollowerStep::Append { from, records, offsets } => {
                 assert_eq!(from, log.end, "records are appended where they were asked for");
                 let replicated = split_records(records, offsets, log.state(), leader_epoch).unwrap();
-                if let Some(start) = replicated.begin_anew {
+                if let Some(start) = replicated.truncate_fully_and_start_at {
                     log.begin_at(start);
                 }
                 replicated.batches.into_iter().for_each(|batch| log.append(batch));
-                let offsets = offsets.taken_over(log.state());
+                let offsets = offsets.applied(log.state());
                 log.advance_start(offsets.log_start);
                 *high_watermark = offsets.high_watermark;
             }
-            FollowerStep::TakeOver(offsets) => {
-                let offsets = offsets.taken_over(log.state());
+            FollowerStep::ApplyOffsets(offsets) => {
+                let offsets = offsets.applied(log.state());
                 log.advance_start(offsets.log_start);
                 *high_watermark = offsets.high_watermark;
             }
@@ -219,7 +219,7 @@ impl Broker {
                 log.truncate_to(truncation_point(&log.epochs, log.end, leader_end));
                 *high_watermark = log.end.min(*high_watermark);
             }
-            FollowerStep::BeginAnew(start) => {
+            FollowerStep::TruncateFullyAndStartAt(start) => {
                 log.begin_at(start);
                 *high_watermark = start;
             }
@@ -259,7 +259,7 @@ impl Broker {
             high_watermark: data.high_watermark,
             log_start: data.log_start_offset,
             has_records: data.records.as_ref().is_some_and(|records| !records.is_empty()),
-            must_tell: !data.error_code.is_none() || data.diverging_epoch.epoch >= LeaderEpoch(0),
+            must_report: !data.error_code.is_none() || data.diverging_epoch.epoch >= LeaderEpoch(0),
         };
         let told = read.iter().map(|data| (&PARTITION, outcome(data)));
         let random_id = i32::try_from(random.below(1_000_000)).unwrap();

@@ -77,9 +77,9 @@ fn response(session_id: i32, partitions: Vec<PartitionData>) -> FetchResponse {
 }
 
 /// Hands in a response and performs the steps without records.
-fn take_over(fetcher: &mut Fetcher, response: FetchResponse, now: Monotonic) {
+fn apply(fetcher: &mut Fetcher, response: FetchResponse, now: Monotonic) {
     for task in fetcher.fetched(response, now) {
-        if matches!(task.step, FollowerStep::TakeOver(_)) {
+        if matches!(task.step, FollowerStep::ApplyOffsets(_)) {
             fetcher.performed(task.partition, task.leader_epoch, log(100));
         }
     }
@@ -100,7 +100,7 @@ fn a_session_names_only_what_changed() {
     let tasks = steps(fetcher.fetched(response(7, vec![with_records(0), quiet(1), quiet(2)]), NOW));
     let offsets = LeaderOffsets { high_watermark: Offset(100), log_start: Offset(10) };
     assert_eq!(tasks[0], (0, FollowerStep::Append { from: Offset(100), records: "records".into(), offsets }));
-    assert_eq!(tasks[1..], [(1, FollowerStep::TakeOver(offsets)), (2, FollowerStep::TakeOver(offsets))]);
+    assert_eq!(tasks[1..], [(1, FollowerStep::ApplyOffsets(offsets)), (2, FollowerStep::ApplyOffsets(offsets))]);
 
     fetcher.performed(key(0), EPOCH, log(120));
     fetcher.performed(key(1), EPOCH, log(100));
@@ -121,7 +121,7 @@ fn a_session_names_only_what_changed() {
 fn after_any_failure_a_new_session_begins() {
     let mut fetcher = fetcher(2);
     next_fetch(&mut fetcher, NOW);
-    take_over(&mut fetcher, response(7, vec![quiet(0), quiet(1)]), NOW);
+    apply(&mut fetcher, response(7, vec![quiet(0), quiet(1)]), NOW);
     next_fetch(&mut fetcher, NOW);
     let evicted = FetchResponse { error_code: ErrorCode::FETCH_SESSION_ID_NOT_FOUND, ..Default::default() };
     fetcher.fetched(evicted.clone(), NOW);
@@ -132,12 +132,12 @@ fn after_any_failure_a_new_session_begins() {
     let later = fetcher.retry_at().unwrap();
     assert_eq!(later, NOW.plus_ms(1_000));
     next_fetch(&mut fetcher, later);
-    take_over(&mut fetcher, response(8, vec![quiet(0), quiet(1)]), later);
+    apply(&mut fetcher, response(8, vec![quiet(0), quiet(1)]), later);
     next_fetch(&mut fetcher, later);
     fetcher.failed(later, 0);
     let reconnected = next_fetch(&mut fetcher, later.plus_ms(1_000));
     assert_eq!((reconnected.session_id, reconnected.session_epoch), (8, 0), "which closes the old one");
-    take_over(&mut fetcher, response(9, vec![quiet(0)]), later);
+    apply(&mut fetcher, response(9, vec![quiet(0)]), later);
     assert_eq!(next_fetch(&mut fetcher, later).session_epoch, 0, "the leader's session lacks a partition");
 }
 
@@ -152,7 +152,7 @@ fn without_sessions_all_partitions_get_their_turn() {
         let served = order[0].0;
         first.push(served);
         let data = order.iter().map(|(index, _)| if *index == served { with_records(served) } else { quiet(*index) });
-        take_over(&mut fetcher, response(0, data.collect()), NOW);
+        apply(&mut fetcher, response(0, data.collect()), NOW);
         fetcher.performed(key(served), EPOCH, log(order[0].1 + 1));
     }
     assert_eq!(first, [0, 1, 2, 0, 1, 2]);
@@ -162,7 +162,7 @@ fn without_sessions_all_partitions_get_their_turn() {
 fn an_answer_counts_only_for_what_was_asked() {
     let mut fetcher = fetcher(3);
     next_fetch(&mut fetcher, NOW);
-    take_over(&mut fetcher, response(7, vec![quiet(0), quiet(1), quiet(2)]), NOW);
+    apply(&mut fetcher, response(7, vec![quiet(0), quiet(1), quiet(2)]), NOW);
     next_fetch(&mut fetcher, NOW);
     // Meanwhile the leader leads on in a new epoch, and another partition is gone, or gone and back with less.
     fetcher.follow(key(0), "orders".into(), LeaderEpoch(6), log(100));
@@ -240,7 +240,7 @@ fn out_of_range(start: i64, end: i64) -> Option<FollowerStep> {
 fn an_offset_out_of_range_is_compared_with_both_ends_of_the_leader() {
     let cut = EpochEnd { epoch: LeaderEpoch::NONE, end_offset: Offset(80) };
     assert_eq!(out_of_range(0, 80), Some(FollowerStep::Truncate(cut)));
-    assert_eq!(out_of_range(150, 200), Some(FollowerStep::BeginAnew(Offset(150))));
+    assert_eq!(out_of_range(150, 200), Some(FollowerStep::TruncateFullyAndStartAt(Offset(150))));
     assert_eq!(out_of_range(0, 200), None);
 }
 
@@ -265,12 +265,12 @@ fn requests_can_be_written_at_every_level_of_metadata_version() {
 fn a_slow_step_delays_only_its_partition() {
     let mut fetcher = fetcher(2);
     let usual_wait_ms = next_fetch(&mut fetcher, NOW).max_wait_ms;
-    take_over(&mut fetcher, response(7, vec![with_records(0), quiet(1)]), NOW);
+    apply(&mut fetcher, response(7, vec![with_records(0), quiet(1)]), NOW);
     let without = next_fetch(&mut fetcher, NOW);
     assert_eq!(asked(&without), (vec![], vec![0]));
     assert!(without.max_wait_ms < usual_wait_ms, "the partition must not wait long for the next request");
     fetcher.performed(key(0), EPOCH, log(120));
-    take_over(&mut fetcher, response(7, vec![]), NOW);
+    apply(&mut fetcher, response(7, vec![]), NOW);
     let with = next_fetch(&mut fetcher, NOW);
     assert_eq!((asked(&with), with.max_wait_ms), ((vec![(0, 120)], vec![]), usual_wait_ms));
 }
@@ -279,10 +279,10 @@ fn a_slow_step_delays_only_its_partition() {
 fn the_leader_learns_of_retention_on_an_idle_follower() {
     let mut fetcher = fetcher(1);
     next_fetch(&mut fetcher, NOW);
-    take_over(&mut fetcher, response(7, vec![quiet(0)]), NOW);
+    apply(&mut fetcher, response(7, vec![quiet(0)]), NOW);
     next_fetch(&mut fetcher, NOW);
     fetcher.set_log_start(key(0), Offset(50));
-    take_over(&mut fetcher, response(7, vec![]), NOW);
+    apply(&mut fetcher, response(7, vec![]), NOW);
     assert_eq!(next_fetch(&mut fetcher, NOW).topics[0].partitions[0].log_start_offset, 50);
 }
 

@@ -35,7 +35,7 @@ fn log(start: i64, end: i64) -> FollowerLog {
 fn split(records: Bytes, log: FollowerLog) -> Result<(Vec<i64>, Option<i64>), RecordsFault> {
     let replicated = split_records(records, LEADER, log, EPOCH)?;
     let bases = replicated.batches.iter().map(|batch| batch.header().base_offset().0);
-    Ok((bases.collect(), replicated.begin_anew.map(|start| start.0)))
+    Ok((bases.collect(), replicated.truncate_fully_and_start_at.map(|start| start.0)))
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn the_high_watermark_follows_the_leader_within_the_log() {
         ((-1, -1), (10, 10)),
     ] {
         let answered = LeaderOffsets { high_watermark: Offset(high_watermark), log_start: Offset(log_start) };
-        let taken = answered.taken_over(log(10, 100));
+        let taken = answered.applied(log(10, 100));
         assert_eq!((taken.high_watermark.0, taken.log_start.0), expected, "{answered:?}");
     }
 }

@@ -7,7 +7,7 @@ use super::address_range::AddressRange;
 use super::codes::{Operation, PatternType, Permission, ResourceType};
 use crate::base::Uuid;
 use crate::protocol::records::AccessControlEntryRecord;
-use crate::protocol::{ErrorCode, KafkaString, Refusal};
+use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
 /// The name of the only resource of type [`ResourceType::CLUSTER`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
@@ -65,7 +65,7 @@ impl Acl {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), ApiError> {
         let fault = if !(ResourceType::TOPIC..=ResourceType::USER).contains(&self.resource_type) {
             format!("Invalid resourceType {}", self.resource_type)
         } else if !matches!(self.pattern_type, PatternType::LITERAL | PatternType::PREFIXED) {
@@ -87,14 +87,14 @@ impl Acl {
         } else {
             return Ok(());
         };
-        Err(Refusal::new(ErrorCode::INVALID_REQUEST, fault))
+        Err(ApiError::new(ErrorCode::INVALID_REQUEST, fault))
     }
 
     /// Checks the host of an ACL that somebody wants to add to a cluster that has address ranges.
     ///
     /// # Errors
     /// The host is empty, or a malformed range.
-    pub fn check_host(&self) -> Result<(), Refusal> {
+    pub fn check_host(&self) -> Result<(), ApiError> {
         let fault = if self.host.is_empty() {
             "Host pattern cannot be null or empty".to_owned()
         } else if self.host.contains('/') && AddressRange::parse(&self.host).is_none() {
@@ -102,7 +102,7 @@ impl Acl {
         } else {
             return Ok(());
         };
-        Err(Refusal::new(ErrorCode::INVALID_REQUEST, fault))
+        Err(ApiError::new(ErrorCode::INVALID_REQUEST, fault))
     }
 
     /// Whether it says something about an operation. An Allow also implies that one may look.
@@ -155,15 +155,15 @@ impl AclFilter {
     ///
     /// # Errors
     /// One of them means nothing.
-    pub fn check(&self) -> Result<(), Refusal> {
+    pub fn check(&self) -> Result<(), ApiError> {
         let is_known = (ResourceType::ANY..=ResourceType::USER).contains(&self.resource_type)
             && (PatternType::ANY..=PatternType::PREFIXED).contains(&self.pattern_type);
         let is_known_entry = (Operation::ANY..=Operation::TWO_PHASE_COMMIT).contains(&self.operation)
             && (Permission::ANY..=Permission::ALLOW).contains(&self.permission);
         match (is_known, is_known_entry) {
             (true, true) => Ok(()),
-            (false, _) => Err(Refusal::new(ErrorCode::INVALID_REQUEST, "Unknown patternFilter.")),
-            (true, false) => Err(Refusal::new(ErrorCode::INVALID_REQUEST, "Unknown entryFilter.")),
+            (false, _) => Err(ApiError::new(ErrorCode::INVALID_REQUEST, "Unknown patternFilter.")),
+            (true, false) => Err(ApiError::new(ErrorCode::INVALID_REQUEST, "Unknown entryFilter.")),
         }
     }
 

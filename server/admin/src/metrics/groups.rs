@@ -11,7 +11,7 @@ use corelane_core::limits::{METRICS_GROUP_NAME_BYTES_MAX, METRICS_GROUP_PARTITIO
 
 use super::names::{self as n, Metric};
 use super::page::Page;
-use super::scrape::{Reports, place_of, places};
+use super::scrape::{Reports, index_of, places};
 
 /// How far a group is in a partition.
 #[derive(Clone, Copy)]
@@ -106,7 +106,7 @@ fn committed_positions<'a>(reports: &Reports, groups: &[&'a GroupProgress]) -> V
     let of_group = |group: &&'a GroupProgress| {
         let positions = group.committed.iter().filter_map(|(topic, index, offset)| {
             first.catalog.image.topic(topic)?.partition(*index)?;
-            let end = place_of(&places, &reports.shards, topic, *index).map(|(_, log)| log.high_watermark);
+            let end = index_of(&places, &reports.shards, topic, *index).map(|(_, log)| log.high_watermark);
             // The commit may be newer than what the partition's shard told.
             let lag = end.map(|end| end.0.saturating_sub(offset.0).max(0));
             Some(Position { group: &group.group, topic, index: *index, committed: Some(*offset), lag })

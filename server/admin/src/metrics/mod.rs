@@ -21,7 +21,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use corelane_server::metrics::questions::Asker;
+use corelane_server::metrics::queries::MetricsClient;
 
 pub(crate) use self::page::escape;
 use self::page::{Dialect, Page};
@@ -36,7 +36,7 @@ struct Metrics {
     watch: Watch,
 }
 
-pub(crate) fn routes(asker: Asker, watch: Watch) -> Router {
+pub(crate) fn routes(asker: MetricsClient, watch: Watch) -> Router {
     let scraper = Arc::new(Scraper::new(asker));
     Router::new().route("/metrics", get(metrics)).with_state(Metrics { scraper, watch })
 }

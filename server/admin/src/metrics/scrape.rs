@@ -8,7 +8,7 @@ use corelane_core::base::{Offset, PartitionIndex};
 use corelane_core::limits::{LAGGING_PARTITIONS_MAX, REPORT_AGE_MS_MAX, SCRAPE_MS_MAX};
 use corelane_core::protocol::KafkaString;
 use corelane_server::metrics::PartitionKey;
-use corelane_server::metrics::questions::{Asker, Question, Reply};
+use corelane_server::metrics::queries::{MetricsClient, MetricsQuery, Reply};
 use corelane_server::metrics::report::{PartitionReport, ShardReport};
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::timeout;
@@ -36,13 +36,13 @@ struct Kept {
 
 /// Asks the shards.
 pub(super) struct Scraper {
-    asker: Asker,
+    asker: MetricsClient,
     /// Held while the shards are asked, so that a second scrape waits for the same answers.
     kept: Mutex<Kept>,
 }
 
 impl Scraper {
-    pub(super) fn new(asker: Asker) -> Self {
+    pub(super) fn new(asker: MetricsClient) -> Self {
         Self { asker, kept: Mutex::new(Kept { last: None, window: Window::new(Instant::now()) }) }
     }
 
@@ -54,7 +54,7 @@ impl Scraper {
         {
             return Ok(Arc::clone(reports));
         }
-        let asked = (0..self.asker.shards()).map(|shard| ask(&self.asker, shard, Question::Report));
+        let asked = (0..self.asker.shards()).map(|shard| ask(&self.asker, shard, MetricsQuery::Report));
         let mut shards = Vec::new();
         for report in asked.collect::<Vec<_>>() {
             shards.push(*report.await?);
@@ -77,7 +77,7 @@ impl Scraper {
         let groups = shards.iter().flat_map(|shard| &shard.groups);
         let committed = groups.flat_map(|group| group.committed.iter().map(move |place| (&group.group, place)));
         for (group, (topic, index, offset)) in committed {
-            let Some((shard, partition)) = place_of(&places, shards, topic, *index) else { continue };
+            let Some((shard, partition)) = index_of(&places, shards, topic, *index) else { continue };
             let pair = (group.clone(), topic.clone());
             let known = seconds.entry(pair.clone()).or_insert(Some(0.0));
             let (pairs, offsets): &mut (Vec<_>, Vec<(PartitionKey, Offset)>) = &mut asked[shard];
@@ -93,7 +93,7 @@ impl Scraper {
         }
         let asked = asked.into_iter().enumerate().filter(|(_, (pairs, _))| !pairs.is_empty());
         let answers = asked.map(|(shard, (pairs, offsets))| {
-            (pairs, ask(&self.asker, shard, |reply| Question::RecordTimes(offsets, reply)))
+            (pairs, ask(&self.asker, shard, |reply| MetricsQuery::RecordTimes(offsets, reply)))
         });
         for (pairs, answer) in answers.collect::<Vec<_>>() {
             let (now, times) = answer.await?;
@@ -109,14 +109,14 @@ impl Scraper {
 }
 
 /// Asks a shard at once, and gives its answer later.
-pub(super) fn ask<T: Send + 'static, Q: FnOnce(Reply<T>) -> Question>(
-    asker: &Asker,
+pub(super) fn ask<T: Send + 'static, Q: FnOnce(Reply<T>) -> MetricsQuery>(
+    asker: &MetricsClient,
     shard: usize,
-    question: Q,
+    query: Q,
 ) -> impl Future<Output = Result<T, usize>> + use<T, Q> {
     let (reply, answer) = oneshot::channel();
     // Nobody listens any more if the scrape was given up.
-    let is_asked = asker.ask(shard, question(Box::new(move |value| drop(reply.send(value)))));
+    let is_asked = asker.send(shard, query(Box::new(move |value| drop(reply.send(value)))));
     async move {
         let answered = async { if is_asked { answer.await.ok() } else { None } };
         timeout(Duration::from_millis(SCRAPE_MS_MAX), answered).await.ok().flatten().ok_or(shard)
@@ -135,7 +135,7 @@ pub(super) fn places(shards: &[ShardReport]) -> Places<'_> {
 }
 
 /// Where a partition is that a group names, if a replica is on this broker.
-pub(super) fn place_of<'a>(
+pub(super) fn index_of<'a>(
     places: &Places<'a>,
     shards: &[ShardReport],
     topic: &str,

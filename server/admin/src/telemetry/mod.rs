@@ -17,7 +17,7 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::IntoResponse;
 use axum::routing::get;
-use corelane_server::metrics::questions::ClientPush;
+use corelane_server::metrics::queries::ClientPush;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 

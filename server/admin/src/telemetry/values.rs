@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use corelane_core::base::Uuid;
 use corelane_core::limits::{TELEMETRY_CLIENT_BYTES_MAX, TELEMETRY_MEMORY_MS_MIN, TELEMETRY_VALUES_BYTES_MAX};
 use corelane_core::record::codec::decompress;
-use corelane_server::metrics::questions::ClientPush;
+use corelane_server::metrics::queries::ClientPush;
 use prost::Message;
 
 use super::labels::{self, Attributes, name_of};

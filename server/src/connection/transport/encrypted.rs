@@ -178,7 +178,7 @@ async fn shake_hands<S: Sys>(sys: &S, connection: &S::Connection, config: Arc<Se
         session.has_received(incoming);
         // A signature takes longer than a shard may be held.
         let (continued, outcome) = sys
-            .work(move || {
+            .spawn_blocking(move || {
                 let outcome = session.decrypt(&mut BytesMut::new(), 0);
                 (session, outcome)
             })

@@ -12,7 +12,7 @@ use corelane_core::metadata::{
 };
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
 use corelane_core::protocol::records::DelegationTokenRecord;
-use corelane_core::protocol::{ErrorCode, KafkaString, Refusal};
+use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Acl;
 
 use super::internal_topics;
@@ -29,7 +29,7 @@ pub(super) trait Change<S: ShardSys> {
     /// What is answered once the change is recorded.
     type Outcome;
     /// Whether it can give a full disk room again, by a deletion or by a shorter retention.
-    const GIVES_ROOM: bool = false;
+    const FREES_SPACE: bool = false;
 
     /// The records that make the change, and the answer.
     ///
@@ -69,12 +69,12 @@ changes! {
     CreateInternalTopic -> ();
     DeleteTopics -> Vec<TopicDeletion>;
     CreatePartitions -> Vec<TopicAnswer<()>>;
-    AlterConfigs -> Vec<Result<(), Refusal>>;
-    IncrementalAlterConfigs -> Vec<Result<(), Refusal>>;
-    CreateAcls -> Vec<Result<(), Refusal>>;
-    DeleteAcls -> Vec<Result<Vec<Acl>, Refusal>>;
-    UpdateFeatures -> Vec<Result<(), Refusal>>;
-    AlterScramCredentials -> Vec<(KafkaString, Result<(), Refusal>)>;
+    AlterConfigs -> Vec<Result<(), ApiError>>;
+    IncrementalAlterConfigs -> Vec<Result<(), ApiError>>;
+    CreateAcls -> Vec<Result<(), ApiError>>;
+    DeleteAcls -> Vec<Result<Vec<Acl>, ApiError>>;
+    UpdateFeatures -> Vec<Result<(), ApiError>>;
+    AlterScramCredentials -> Vec<(KafkaString, Result<(), ApiError>)>;
     AlterClientQuotas -> Vec<AlteredQuotas>;
     ChangeToken -> Result<DelegationTokenRecord, ErrorCode>;
     AllocateProducerIds -> ProducerIdBlock;
@@ -162,7 +162,7 @@ impl<S: ShardSys> Change<S> for CreateInternalTopic {
 
 impl<S: ShardSys> Change<S> for DeleteTopics {
     type Outcome = Vec<TopicDeletion>;
-    const GIVES_ROOM: bool = true;
+    const FREES_SPACE: bool = true;
 
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let unwanted = self.0.iter().map(|(name, id)| TopicToDelete { name: name.as_deref(), id: *id });
@@ -189,8 +189,8 @@ impl<S: ShardSys> Change<S> for CreatePartitions {
 }
 
 impl<S: ShardSys> Change<S> for AlterConfigs {
-    type Outcome = Vec<Result<(), Refusal>>;
-    const GIVES_ROOM: bool = true;
+    type Outcome = Vec<Result<(), ApiError>>;
+    const FREES_SPACE: bool = true;
 
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let Self(request) = self;
@@ -209,8 +209,8 @@ impl<S: ShardSys> Change<S> for AlterConfigs {
 }
 
 impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
-    type Outcome = Vec<Result<(), Refusal>>;
-    const GIVES_ROOM: bool = true;
+    type Outcome = Vec<Result<(), ApiError>>;
+    const FREES_SPACE: bool = true;
 
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let Self(request) = self;
@@ -232,7 +232,7 @@ impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
 }
 
 impl<S: ShardSys> Change<S> for CreateAcls {
-    type Outcome = Vec<Result<(), Refusal>>;
+    type Outcome = Vec<Result<(), ApiError>>;
 
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         decided(metadata::create_acls(image, &self.0, &mut || shard.random_bits()))
@@ -240,7 +240,7 @@ impl<S: ShardSys> Change<S> for CreateAcls {
 }
 
 impl<S: ShardSys> Change<S> for DeleteAcls {
-    type Outcome = Vec<Result<Vec<Acl>, Refusal>>;
+    type Outcome = Vec<Result<Vec<Acl>, ApiError>>;
 
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         decided(metadata::delete_acls(image, &self.0))
@@ -248,7 +248,7 @@ impl<S: ShardSys> Change<S> for DeleteAcls {
 }
 
 impl<S: ShardSys> Change<S> for UpdateFeatures {
-    type Outcome = Vec<Result<(), Refusal>>;
+    type Outcome = Vec<Result<(), ApiError>>;
 
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         decided(metadata::update_features(image, &self.0))
@@ -256,7 +256,7 @@ impl<S: ShardSys> Change<S> for UpdateFeatures {
 }
 
 impl<S: ShardSys> Change<S> for AlterScramCredentials {
-    type Outcome = Vec<(KafkaString, Result<(), Refusal>)>;
+    type Outcome = Vec<(KafkaString, Result<(), ApiError>)>;
 
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         decided(metadata::alter_scram_credentials(image, &self.0))

@@ -18,7 +18,7 @@
 //! So what was answered as refused never appears later, with one exception: a sync that failed, after which nobody can know.
 //!
 //! On a full disk what gives room again must work. The log keeps some room reserved, which only such changes may use up
-//! ([`Change::GIVES_ROOM`]); the others are refused before anything of them is written.
+//! ([`Change::FREES_SPACE`]); the others are refused before anything of them is written.
 
 mod decisions;
 pub(crate) mod internal_topics;
@@ -31,7 +31,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, Uuid};
-use corelane_core::limits::METADATA_ROOM_BYTES;
+use corelane_core::limits::METADATA_RESERVE_BYTES;
 use corelane_core::log::MetaProperties;
 use corelane_core::log::names::{PartitionDirectory, metadata_snapshot_name};
 use corelane_core::metadata::{
@@ -52,7 +52,7 @@ use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::shard::calls::Changed;
 use crate::storage::append::Incoming;
-use crate::storage::files::checkpoints::PartitionMarks;
+use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::recovery::open;
 use crate::storage::{PartitionLog, State};
 use crate::task_sync::Mutex;
@@ -159,10 +159,10 @@ impl<S: ShardSys> Controller<S> {
     ///
     /// # Errors
     /// What could not be written or synced.
-    pub(crate) async fn close(&self) -> io::Result<PartitionMarks> {
+    pub(crate) async fn close(&self) -> io::Result<CheckpointOffsets> {
         self.snapshots.close().await;
         self.partition.close().await?;
-        Ok(self.partition.marks())
+        Ok(self.partition.checkpoint_offsets())
     }
 
     /// Epoch of this broker's registration.
@@ -180,7 +180,7 @@ impl<S: ShardSys> Controller<S> {
         }
         let proposed = self.machine.borrow_mut().propose(&records, shard.sys.wall());
         let recorded = match proposed {
-            Ok(_) => self.record(shard, C::GIVES_ROOM).await,
+            Ok(_) => self.record(shard, C::FREES_SPACE).await,
             Err(error) => Err(io::Error::other(error)),
         };
         recorded.map_err(|error| {
@@ -199,7 +199,7 @@ impl<S: ShardSys> Controller<S> {
             let Some(append) = append else { break };
             let mut bytes = append.bytes;
             let len = bytes.len() as u64;
-            let mut reserved = self.partition.reserve_ahead(len + METADATA_ROOM_BYTES).await;
+            let mut reserved = self.partition.reserve_ahead(len + METADATA_RESERVE_BYTES).await;
             if !may_use_reserve && self.partition.disk_is_full().await {
                 reserved = Err(io::ErrorKind::StorageFull.into());
             }

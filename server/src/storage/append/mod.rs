@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 
 use corelane_core::base::{Offset, ProducerEpoch, ProducerId, Timestamp};
-use corelane_core::coordinator::Claim;
+use corelane_core::coordinator::TransactionVerification;
 use corelane_core::protocol::ErrorCode;
 pub(crate) use corelane_core::record::AppendError;
 use corelane_core::record::{
@@ -45,7 +45,7 @@ pub struct AppendItem {
     /// The batch.
     pub batch: Incoming,
     /// The transaction that the batch belongs to.
-    pub claim: Option<Claim>,
+    pub verification: Option<TransactionVerification>,
     /// Whom the producer waits for.
     pub acks: Acks,
 }

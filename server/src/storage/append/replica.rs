@@ -81,7 +81,7 @@ impl<S: Sys> PartitionLog<S> {
 
     fn switch_to(&self, leadership: Leadership) {
         self.machine.borrow_mut().set_leadership(leadership);
-        self.tell_readers();
+        self.notify_readers();
         if let Leadership::Theirs(_) = leadership {
             // The new leader may have them or not: their producers ask it.
             self.pending.refuse_all(&self.led_elsewhere());

@@ -89,7 +89,7 @@ impl<S: Sys> PartitionLog<S> {
             return Some(QueuedBatch { batch, since, acks, result });
         };
         let wall = self.sys.wall();
-        match self.sys.work(move || validate(&records, &rules, wall)).await {
+        match self.sys.spawn_blocking(move || validate(&records, &rules, wall)).await {
             Ok(batch) => Some(QueuedBatch { batch: Incoming::Valid(batch), since, acks, result }),
             Err(rejection) => {
                 result.fill(Err(rejection));
@@ -231,7 +231,7 @@ impl<S: Sys> PartitionLog<S> {
             (has_moved, machine.unsynced_records() >= machine.settings().flush_messages)
         };
         if has_moved {
-            self.tell_readers();
+            self.notify_readers();
             self.progressed();
         }
         self.acknowledge();

@@ -23,7 +23,7 @@ use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::{FilePosition, Monotonic};
-use corelane_core::limits::{RESUME_INTERVAL_MS, RESUME_ROOM_BYTES};
+use corelane_core::limits::{RESUME_FREE_BYTES, RESUME_INTERVAL_MS};
 use corelane_core::partition::Segment;
 use corelane_core::protocol::ErrorCode;
 
@@ -184,7 +184,7 @@ impl<S: Sys> PartitionLog<S> {
     async fn check_free_space(&self) -> io::Result<()> {
         let log = self.files.active_log();
         let end = self.truncate_to_written().await?;
-        self.sys.reserve(&log, FilePosition(end), RESUME_ROOM_BYTES).await?;
+        self.sys.reserve(&log, FilePosition(end), RESUME_FREE_BYTES).await?;
         // The space is released at once, so that no zeros stay behind the log.
         self.sys.truncate(&log, end).await
     }

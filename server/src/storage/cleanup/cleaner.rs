@@ -135,7 +135,7 @@ impl Throttle {
         #[expect(clippy::cast_sign_loss, clippy::cast_possible_truncation, reason = "saturates, and is not negative")]
         let due_ms = (self.bytes / self.bytes_per_second.max(1.0) * 1_000.0) as u64;
         let due = self.begun.plus_ms(due_ms);
-        log.sys.breathe().await;
+        log.sys.yield_now().await;
         while due > log.sys.now() {
             log.check_interrupted()?;
             log.sys.sleep_until(due.min(log.sys.now().plus_ms(THROTTLE_STEP_MS))).await;
@@ -298,7 +298,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Fails if the pass must end because the log no longer serves, is no longer compacted, or has to be cut.
     fn check_interrupted(&self) -> Result<(), PassError> {
         let is_compacted = self.machine.borrow().settings().compaction.is_some();
-        let may_go_on = is_compacted && self.state.get() == State::Serving && !self.is_being_cut();
+        let may_go_on = is_compacted && self.state.get() == State::Serving && !self.is_being_truncated();
         if may_go_on { Ok(()) } else { Err(PassError::Interrupted) }
     }
 
@@ -325,7 +325,7 @@ impl<S: Sys> PartitionLog<S> {
                 let step;
                 (keys, step) = self
                     .sys
-                    .work(move || {
+                    .spawn_blocking(move || {
                         let step = keys.feed(&chunk);
                         (keys, step)
                     })
@@ -404,7 +404,7 @@ impl<S: Sys> PartitionLog<S> {
                 let fed;
                 (copying, fed) = self
                     .sys
-                    .work(move || {
+                    .spawn_blocking(move || {
                         let fed = copying.feed(&chunk);
                         (copying, fed)
                     })

@@ -11,19 +11,19 @@ use crate::sys::Sys;
 
 /// The turns of all shards of a node.
 #[derive(Debug, Default)]
-pub(crate) struct CleaningTurns {
+pub(crate) struct CleaningPermits {
     asked: AtomicU64,
     ended: AtomicU64,
 }
 
 /// A turn, which lasts while this lives.
-pub(crate) struct CleaningTurn<'a>(&'a CleaningTurns);
+pub(crate) struct CleaningPermit<'a>(&'a CleaningPermits);
 
-impl CleaningTurns {
+impl CleaningPermits {
     /// Waits for a turn.
-    pub(crate) async fn take<S: Sys>(&self, sys: &S) -> CleaningTurn<'_> {
+    pub(crate) async fn take<S: Sys>(&self, sys: &S) -> CleaningPermit<'_> {
         let number = self.asked.fetch_add(1, Ordering::Relaxed);
-        let turn = CleaningTurn(self);
+        let turn = CleaningPermit(self);
         while number >= self.ended.load(Ordering::Relaxed) + CLEANINGS_AT_ONCE_MAX {
             sys.sleep_until(sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
         }
@@ -31,7 +31,7 @@ impl CleaningTurns {
     }
 }
 
-impl Drop for CleaningTurn<'_> {
+impl Drop for CleaningPermit<'_> {
     fn drop(&mut self) {
         self.0.ended.fetch_add(1, Ordering::Relaxed);
     }
@@ -48,7 +48,7 @@ mod tests {
     #[test]
     fn a_shard_waits_while_all_turns_are_taken() {
         let ran = run_shards(&[0], ShardOptions::default(), |sys: TokioSys<()>| async move {
-            let (turns, mut taken) = (CleaningTurns::default(), Vec::new());
+            let (turns, mut taken) = (CleaningPermits::default(), Vec::new());
             for _ in 0..CLEANINGS_AT_ONCE_MAX {
                 taken.push(turns.take(&sys).await);
             }

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, Offset, Timestamp};
-use corelane_core::limits::RESUME_ROOM_BYTES;
+use corelane_core::limits::RESUME_FREE_BYTES;
 use corelane_core::log::names::{FileStage, SegmentFileKind};
 use corelane_core::log::retention::Expired;
 use corelane_core::protocol::ErrorCode;
@@ -52,7 +52,7 @@ pub struct DeleteRecordsItem {
 pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>) -> Result<Offset, ErrorCode> {
     let log = readable(log)?;
     let start = log.machine.borrow_mut().delete_records(before)?;
-    log.tell_readers();
+    log.notify_readers();
     log.remove_deleted_records();
     Ok(start)
 }
@@ -63,7 +63,7 @@ impl<S: Sys> PartitionLog<S> {
     /// # Errors
     /// A file could not be examined, renamed or removed; the next call tries again.
     pub(crate) async fn apply_retention(self: &Rc<Self>) -> io::Result<()> {
-        if self.cleaning.is_running() || self.is_being_cut() {
+        if self.cleaning.is_running() || self.is_being_truncated() {
             return Ok(());
         }
         let _guard = self.maintenance.lock().await;
@@ -129,7 +129,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Raises the log's start in memory. Segments below it are removed in the background.
     pub(crate) fn raise_log_start(self: &Rc<Self>, offset: Offset) {
         self.machine.borrow_mut().advance_log_start(offset);
-        self.tell_readers();
+        self.notify_readers();
         self.remove_deleted_records();
     }
 
@@ -156,7 +156,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Like [`advance_log_start`](Self::advance_log_start), for a caller that holds the maintenance mutex.
     pub(in crate::storage) async fn remove_segments_below(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
         self.machine.borrow_mut().advance_log_start(offset);
-        self.tell_readers();
+        self.notify_readers();
         self.remove_unneeded_segments().await?;
         self.write_leader_epochs().await
     }
@@ -216,6 +216,6 @@ impl<S: Sys> PartitionLog<S> {
     /// Whether the disk has less space than a log needs to accept appends.
     pub(crate) async fn disk_is_full(&self) -> bool {
         let space = self.sys.disk_space(self.directory.clone()).await;
-        space.is_ok_and(|space| space.usable_bytes < RESUME_ROOM_BYTES)
+        space.is_ok_and(|space| space.usable_bytes < RESUME_FREE_BYTES)
     }
 }

@@ -95,7 +95,7 @@ impl<S: Sys> PartitionLog<S> {
     ///
     /// # Errors
     /// The files could not be changed. The log may be empty or not.
-    pub(crate) async fn begin_anew(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
+    pub(crate) async fn truncate_fully_and_start_at(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
         let replace_segments = async {
             let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
             for base in bases.into_iter().rev() {
@@ -110,13 +110,13 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Whether a cut waits for its locks or runs.
-    pub(crate) fn is_being_cut(&self) -> bool {
+    pub(crate) fn is_being_truncated(&self) -> bool {
         self.cuts_in_progress.count.get() > 0
     }
 
     /// Waits until no cut is in progress.
     pub(in crate::storage) async fn cuts_ended(&self) {
-        while self.is_being_cut() {
+        while self.is_being_truncated() {
             self.cuts_in_progress.ended.next().await;
         }
     }
@@ -295,7 +295,7 @@ mod tests {
             write_batcher: Rc::default(),
             open_files: Rc::default(),
             notify: Rc::new(|_| {}),
-            ask_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),
+            verify_with_coordinator: Rc::new(|_, _| Box::pin(async { Ok(()) })),
             on_progress: None,
         };
         open(sys, options).await.unwrap()
@@ -309,7 +309,7 @@ mod tests {
             let log = empty_log(&sys, root.path()).await;
             let cleaning = Cell::new(Some(log.maintenance.lock().await));
             let act = async |step| match step {
-                0 => log.begin_anew(Offset(7)).await.unwrap(),
+                0 => log.truncate_fully_and_start_at(Offset(7)).await.unwrap(),
                 1 => {
                     log.queue.start();
                     log.write_failed("write", &io::ErrorKind::Other.into()).await;

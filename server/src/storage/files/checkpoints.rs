@@ -42,7 +42,7 @@ pub enum Availability {
 
 /// The offsets of one partition that the checkpoint files have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionMarks {
+pub struct CheckpointOffsets {
     /// Topic.
     pub topic: String,
     /// Partition of the topic.
@@ -63,7 +63,7 @@ pub struct PartitionMarks {
     pub availability: Availability,
 }
 
-impl PartitionMarks {
+impl CheckpointOffsets {
     /// The highest of the offsets.
     pub(crate) fn highest(&self) -> (LogName, Offset) {
         let highest = self.recovery_point.max(self.log_start).max(self.high_watermark);
@@ -136,8 +136,13 @@ impl Checkpoints {
     }
 
     /// The offsets of a partition whose log is not open.
-    pub(crate) fn marks(&self, topic: &str, index: PartitionIndex, availability: Availability) -> PartitionMarks {
-        PartitionMarks {
+    pub(crate) fn checkpoint_offsets(
+        &self,
+        topic: &str,
+        index: PartitionIndex,
+        availability: Availability,
+    ) -> CheckpointOffsets {
+        CheckpointOffsets {
             topic: topic.to_owned(),
             index,
             directory: 0,
@@ -177,16 +182,24 @@ async fn read<S: Sys>(sys: &S, root: &Path, name: &str) -> io::Result<OffsetChec
 }
 
 /// Replaces all files.
-pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, marks: &[PartitionMarks]) -> io::Result<()> {
-    let checkpoint = |offset: fn(&PartitionMarks) -> Offset| {
-        let offsets = marks.iter().map(|marks| ((marks.topic.clone(), marks.index), offset(marks)));
+pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, checkpoint_offsets: &[CheckpointOffsets]) -> io::Result<()> {
+    let checkpoint = |offset: fn(&CheckpointOffsets) -> Offset| {
+        let offsets = checkpoint_offsets.iter().map(|checkpoint_offsets| {
+            ((checkpoint_offsets.topic.clone(), checkpoint_offsets.index), offset(checkpoint_offsets))
+        });
         Bytes::from(OffsetCheckpoint { offsets: offsets.collect() }.to_text())
     };
-    sys.replace_file(&root.join(RECOVERY_POINTS), checkpoint(|marks| marks.recovery_point)).await?;
-    sys.replace_file(&root.join(LOG_STARTS), checkpoint(|marks| marks.log_start)).await?;
-    sys.replace_file(&root.join(HIGH_WATERMARKS), checkpoint(|marks| marks.high_watermark)).await?;
-    let cleaned: BTreeMap<_, _> =
-        marks.iter().filter_map(|marks| Some(((marks.topic.clone(), marks.index), marks.cleaned_to?))).collect();
+    sys.replace_file(&root.join(RECOVERY_POINTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.recovery_point))
+        .await?;
+    sys.replace_file(&root.join(LOG_STARTS), checkpoint(|checkpoint_offsets| checkpoint_offsets.log_start)).await?;
+    sys.replace_file(&root.join(HIGH_WATERMARKS), checkpoint(|checkpoint_offsets| checkpoint_offsets.high_watermark))
+        .await?;
+    let cleaned: BTreeMap<_, _> = checkpoint_offsets
+        .iter()
+        .filter_map(|checkpoint_offsets| {
+            Some(((checkpoint_offsets.topic.clone(), checkpoint_offsets.index), checkpoint_offsets.cleaned_to?))
+        })
+        .collect();
     // An existing file is replaced even by an empty one: an old entry would count for the next topic of that name.
     if cleaned.is_empty() && sys.read_file(root.join(CLEANED)).await?.is_none_or(|bytes| bytes.is_empty()) {
         return Ok(());

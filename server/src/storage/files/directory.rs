@@ -104,7 +104,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Has the log of a deleted topic take no more appends.
     pub(crate) fn close_as_deleted(&self) {
         self.state.set(State::Closed);
-        self.tell_readers();
+        self.notify_readers();
         self.queue.wake_roll_requesters();
     }
 

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use corelane_core::base::{ShardId, Uuid};
 
-use super::checkpoints::{self, Checkpoints, PartitionMarks};
+use super::checkpoints::{self, CheckpointOffsets, Checkpoints};
 use super::open_files::OpenFiles;
 use crate::storage::PartitionLog;
 use crate::sys::Sys;
@@ -81,7 +81,7 @@ impl LogDirectories {
     }
 
     /// The place of the directory that a log is in.
-    pub(crate) fn place_of<S: Sys>(&self, log: &PartitionLog<S>) -> usize {
+    pub(crate) fn index_of<S: Sys>(&self, log: &PartitionLog<S>) -> usize {
         match self.0.as_slice() {
             [] | [_] => 0,
             all => all.iter().position(|known| log.directory.parent() == Some(&known.path)).unwrap_or(0),
@@ -107,7 +107,7 @@ impl LogDirectories {
 
     /// Whether this log, or another one in its directory, takes no records.
     pub(crate) fn has_failed_under<S: Sys>(&self, log: &PartitionLog<S>) -> bool {
-        self.0.get(self.place_of(log)).is_some_and(LogDirectory::is_failing)
+        self.0.get(self.index_of(log)).is_some_and(LogDirectory::is_failing)
     }
 
     /// Chooses the directory for the log in a folder called `name`: the one where it is, else the one that is `wanted`, else
@@ -143,7 +143,7 @@ impl LogDirectories {
         Ok(fewest.map_or(0, |(place, _)| place))
     }
 
-    /// Replaces the checkpoint files of each directory by what `marks` say of its logs.
+    /// Replaces the checkpoint files of each directory by what `checkpoint_offsets` say of its logs.
     ///
     /// # Errors
     /// One cannot be written; those before it are.
@@ -151,14 +151,14 @@ impl LogDirectories {
         &self,
         sys: &S,
         open_files: &OpenFiles<S>,
-        mut marks: Vec<PartitionMarks>,
+        mut checkpoint_offsets: Vec<CheckpointOffsets>,
     ) -> io::Result<()> {
-        marks.sort_by_key(|marks| marks.directory);
+        checkpoint_offsets.sort_by_key(|checkpoint_offsets| checkpoint_offsets.directory);
         for (place, directory) in self.0.iter().enumerate() {
-            let from = marks.partition_point(|marks| marks.directory < place);
-            let to = marks.partition_point(|marks| marks.directory <= place);
-            let marks = marks.get(from..to).unwrap_or_default();
-            open_files.retry(sys, || checkpoints::write(sys, &directory.path, marks)).await?;
+            let from = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory < place);
+            let to = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory <= place);
+            let checkpoint_offsets = checkpoint_offsets.get(from..to).unwrap_or_default();
+            open_files.retry(sys, || checkpoints::write(sys, &directory.path, checkpoint_offsets)).await?;
         }
         Ok(())
     }

@@ -118,7 +118,7 @@ impl<S: Sys> OpenFiles<S> {
     }
 
     /// Frees descriptors if `error` says that the process has none left.
-    pub(crate) fn make_room_after(&self, error: &io::Error) {
+    pub(crate) fn close_files_after(&self, error: &io::Error) {
         if lacks_descriptors(error) {
             self.close_unneeded();
             self.was_short.set(true);
@@ -140,7 +140,7 @@ impl<S: Sys> OpenFiles<S> {
         let mut wait_ms = 1;
         loop {
             match operation().await {
-                Err(error) if lacks_descriptors(&error) && sys.now() < deadline => self.make_room_after(&error),
+                Err(error) if lacks_descriptors(&error) && sys.now() < deadline => self.close_files_after(&error),
                 result => return result,
             }
             // Helper threads close the files, so their descriptors are not free at once.

@@ -142,7 +142,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         self.machine.borrow_mut().roll(self.sys.wall(), self.sys.random());
         // A follower may have skipped a gap.
-        self.tell_readers();
+        self.notify_readers();
         self.writeback.restart();
         // The ended segment becomes durable in the background, and the recovery point moves with it.
         self.request_sync();

@@ -171,7 +171,7 @@ impl<S: Sys> PartitionLog<S> {
             }
             position = walk.position();
             if self.sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
-                self.sys.breathe().await;
+                self.sys.yield_now().await;
                 yielded_at = self.sys.now();
             }
         }

@@ -156,6 +156,6 @@ impl<S: Sys> PartitionLog<S> {
     ) -> io::Result<Option<FoundRecord>> {
         let is_plain = batch.header().attributes().codec() == Some(Codec::None);
         let search = move || search(&batch.upgraded().map_err(io::Error::other)?).map_err(io::Error::other);
-        if is_plain { search() } else { self.sys.work(search).await }
+        if is_plain { search() } else { self.sys.spawn_blocking(search).await }
     }
 }

@@ -1,7 +1,7 @@
 //! The watches that readers leave on a partition.
 //!
 //! Readers keep a result for as long as their watch has not fired. So every change of a [`LogView`] must be followed by
-//! [`PartitionLog::tell_readers`] before the task waits. Debug builds check that in their housekeeping.
+//! [`PartitionLog::notify_readers`] before the task waits. Debug builds check that in their housekeeping.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -92,7 +92,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Fires the watches for which the log has changed.
-    pub(in crate::storage) fn tell_readers(&self) {
+    pub(in crate::storage) fn notify_readers(&self) {
         let Some(known) = self.watches.known.get() else { return };
         let view = self.view(Interest::LogEnd);
         if view == known {
@@ -111,7 +111,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Fires all watches, for a change that no offset shows.
     pub(crate) fn interrupt_readers(&self) {
         self.watches.interruptions.set(self.watches.interruptions.get() + 1);
-        self.tell_readers();
+        self.notify_readers();
     }
 
     /// Whether the watches know of every change.

@@ -38,7 +38,7 @@ use crate::storage::sync::writeback::Writeback;
 use crate::storage::transactions::index::TransactionIndexes;
 use crate::storage::transactions::markers_in_progress::MarkersInProgress;
 use crate::storage::transactions::producers::ProducerSnapshots;
-use crate::storage::transactions::verification::{AskCoordinator, TransactionVerification};
+use crate::storage::transactions::verification::{PendingVerifications, VerifyWithCoordinator};
 use crate::storage::{OnProgress, PartitionKey, PartitionLog, State};
 use crate::sys::{OpenMode, Sys};
 use crate::task_sync::{GroupCommit, Mutex};
@@ -69,7 +69,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) write_batcher: Rc<WriteBatcher<S>>,
     pub(crate) open_files: Rc<OpenFiles<S>>,
     pub(crate) notify: Notify,
-    pub(crate) ask_coordinator: AskCoordinator,
+    pub(crate) verify_with_coordinator: VerifyWithCoordinator,
     /// Told when this node has more of the log, if replicas decide on the high watermark.
     pub(crate) on_progress: Option<OnProgress>,
 }
@@ -124,7 +124,7 @@ pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Re
         queue: AppendQueue::default(),
         write_batcher: options.write_batcher,
         markers: MarkersInProgress::default(),
-        verification: TransactionVerification::new(options.ask_coordinator),
+        verification: PendingVerifications::new(options.verify_with_coordinator),
         pending: PendingAppends::default(),
         write_failure: WriteFailure::none(sys.now()),
         cut: Cell::new(Cut::Done),

@@ -71,7 +71,7 @@ async fn run<S: Sys>(sys: &S, directory: &Path, scan: ProducerScan, producers: &
         }
         position = walk.position();
         if sys.now().since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
-            sys.breathe().await;
+            sys.yield_now().await;
             yielded_at = sys.now();
         }
     }

@@ -48,7 +48,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         log_refusal(&self.name, error);
         self.state.set(State::Fenced);
-        self.tell_readers();
+        self.notify_readers();
         self.unsynced.close_logs();
         self.queue.wake_roll_requesters();
         let message = format!("the log of {} is refused; the broker's log names the cause", self.name);

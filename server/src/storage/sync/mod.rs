@@ -125,7 +125,7 @@ impl<S: Sys> PartitionLog<S> {
     pub(in crate::storage) fn fence(&self, what: &str, error: &io::Error) {
         tracing::error!(partition = %self.name, %error, "{what} failed; the log is fenced");
         self.state.set(State::Fenced);
-        self.tell_readers();
+        self.notify_readers();
         self.unsynced.close_logs();
         let message = format!("{what} of {} failed: {error}", self.name);
         self.pending.refuse_all(&AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, message));
@@ -159,7 +159,7 @@ impl<S: Sys> PartitionLog<S> {
         let has_moved = self.machine.borrow_mut().synced(target);
         self.close_durable_logs();
         if has_moved {
-            self.tell_readers();
+            self.notify_readers();
             self.progressed();
         }
         self.acknowledge();

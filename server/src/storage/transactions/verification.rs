@@ -22,7 +22,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use corelane_core::base::{ProducerEpoch, ProducerId};
-use corelane_core::coordinator::Claim;
+use corelane_core::coordinator::TransactionVerification;
 use corelane_core::log::producers::VerificationGuard;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
@@ -34,8 +34,8 @@ use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
 
 /// Asks the coordinator of a transactional id whether a partition takes part in its transaction.
-pub(crate) type AskCoordinator =
-    Rc<dyn Fn(Claim, PartitionKey) -> Pin<Box<dyn Future<Output = Result<(), ErrorCode>>>>>;
+pub(crate) type VerifyWithCoordinator =
+    Rc<dyn Fn(TransactionVerification, PartitionKey) -> Pin<Box<dyn Future<Output = Result<(), ErrorCode>>>>>;
 
 /// A transaction that is being verified.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,16 +46,16 @@ struct Guarded {
 }
 
 /// The batches of a partition that wait for a coordinator, by transaction.
-pub(in crate::storage) struct TransactionVerification {
+pub(in crate::storage) struct PendingVerifications {
     waiting: RefCell<BTreeMap<Guarded, VecDeque<QueuedBatch>>>,
     /// Counted here because the partition's state is made anew when its log is opened again.
     last_guard: Cell<u64>,
-    ask_coordinator: AskCoordinator,
+    verify_with_coordinator: VerifyWithCoordinator,
 }
 
-impl TransactionVerification {
-    pub(in crate::storage) fn new(ask_coordinator: AskCoordinator) -> Self {
-        Self { waiting: RefCell::default(), last_guard: Cell::new(0), ask_coordinator }
+impl PendingVerifications {
+    pub(in crate::storage) fn new(verify_with_coordinator: VerifyWithCoordinator) -> Self {
+        Self { waiting: RefCell::default(), last_guard: Cell::new(0), verify_with_coordinator }
     }
 
     /// Adds a batch behind those of its transaction. True if it is the first of them.
@@ -72,8 +72,8 @@ impl TransactionVerification {
 
     /// Asks the coordinator. Producers go on with a newer epoch after INVALID_PRODUCER_EPOCH, but give up after
     /// PRODUCER_FENCED, so they get the former.
-    async fn ask(&self, claim: Claim, partition: PartitionKey) -> Result<(), ErrorCode> {
-        let answer = (self.ask_coordinator)(claim, partition).await;
+    async fn ask(&self, verification: TransactionVerification, partition: PartitionKey) -> Result<(), ErrorCode> {
+        let answer = (self.verify_with_coordinator)(verification, partition).await;
         answer.map_err(|code| match code {
             ErrorCode::PRODUCER_FENCED => ErrorCode::INVALID_PRODUCER_EPOCH,
             code => code,
@@ -86,25 +86,27 @@ impl<S: Sys> PartitionLog<S> {
     pub(crate) fn append_verified(
         self: &Rc<Self>,
         batch: Incoming,
-        claim: Option<Claim>,
+        verification: Option<TransactionVerification>,
         acks: Acks,
     ) -> impl Future<Output = AppendResult> + use<S> {
         let (queued, result) = self.queued(batch, acks);
-        match claim {
-            Some(claim) if self.needs_verification(&queued, &claim) => self.hold_back(claim, queued),
+        match verification {
+            Some(verification) if self.needs_verification(&queued, &verification) => {
+                self.hold_back(verification, queued)
+            }
             _ => self.enqueue(queued),
         }
         result.take()
     }
 
     /// Verifies a transaction before anything of it is written here, unless it is open or verified already.
-    pub(crate) async fn verify_transaction(&self, claim: Claim) -> Result<(), ErrorCode> {
-        let Claim { producer, epoch, adds, .. } = claim;
+    pub(crate) async fn verify_transaction(&self, verification: TransactionVerification) -> Result<(), ErrorCode> {
+        let TransactionVerification { producer, epoch, adds, .. } = verification;
         if !self.machine.borrow().must_verify_producer(producer, epoch, adds) {
             return Ok(());
         }
-        let guarded = self.take_guard(&claim);
-        self.verification.ask(claim, self.key).await?;
+        let guarded = self.take_guard(&verification);
+        self.verification.ask(verification, self.key).await?;
         // Another commit of the same transaction may have begun it meanwhile.
         if !self.machine.borrow().must_verify_producer(producer, epoch, adds) {
             return Ok(());
@@ -115,34 +117,34 @@ impl<S: Sys> PartitionLog<S> {
         })
     }
 
-    fn needs_verification(&self, queued: &QueuedBatch, claim: &Claim) -> bool {
-        let Claim { producer, epoch, adds, .. } = *claim;
+    fn needs_verification(&self, queued: &QueuedBatch, verification: &TransactionVerification) -> bool {
+        let TransactionVerification { producer, epoch, adds, .. } = *verification;
         let machine = self.machine.borrow();
         let guarded = Guarded { producer, epoch, guard: machine.producers().guard(producer, epoch) };
         let begins = |header: BatchHeader| machine.must_verify(&header, adds);
         self.verification.waiting.borrow().contains_key(&guarded) || queued.header().is_some_and(begins)
     }
 
-    fn take_guard(&self, claim: &Claim) -> Guarded {
-        let Claim { producer, epoch, adds, .. } = *claim;
+    fn take_guard(&self, verification: &TransactionVerification) -> Guarded {
+        let TransactionVerification { producer, epoch, adds, .. } = *verification;
         let fresh = VerificationGuard(self.verification.last_guard.get() + 1);
         self.verification.last_guard.set(fresh.0);
         Guarded { producer, epoch, guard: self.machine.borrow_mut().guard_verification(producer, epoch, adds, fresh) }
     }
 
-    fn hold_back(self: &Rc<Self>, claim: Claim, queued: QueuedBatch) {
-        let guarded = self.take_guard(&claim);
+    fn hold_back(self: &Rc<Self>, verification: TransactionVerification, queued: QueuedBatch) {
+        let guarded = self.take_guard(&verification);
         if let Some(header) = queued.header() {
-            self.machine.borrow_mut().await_verification(&header, claim.adds);
+            self.machine.borrow_mut().await_verification(&header, verification.adds);
         }
         if self.verification.add(guarded, queued) {
-            self.sys.spawn("claim", Rc::clone(self).verify_waiting(claim, guarded));
+            self.sys.spawn("claim", Rc::clone(self).verify_waiting(verification, guarded));
         }
     }
 
     /// Queues or refuses the waiting batches of a transaction, as its coordinator says.
-    async fn verify_waiting(self: Rc<Self>, claim: Claim, guarded: Guarded) {
-        let answer = self.verification.ask(claim, self.key).await;
+    async fn verify_waiting(self: Rc<Self>, verification: TransactionVerification, guarded: Guarded) {
+        let answer = self.verification.ask(verification, self.key).await;
         let waiting = self.verification.take(guarded);
         match answer.map_err(|code| self.not_in_transaction(code)).and_then(|()| self.accept_answer(guarded)) {
             Ok(()) => waiting.into_iter().for_each(|queued| self.enqueue(queued)),

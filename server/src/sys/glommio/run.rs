@@ -24,7 +24,7 @@ const DEVICE_THREADS: usize = 3;
 ///
 /// Each shard is a thread named `corelane-shard-N`, pinned to its core. Tasks that still run when all those have
 /// returned are dropped at the place where they wait. SIGTERM, SIGINT and SIGUSR1 are blocked in the calling thread and all
-/// that it starts, and delivered to [`GlommioSys::stop_requested`] and [`Sys::asked`](crate::sys::Sys::asked). A panic on any
+/// that it starts, and delivered to [`GlommioSys::stop_requested`] and [`Sys::stats_signal`](crate::sys::Sys::stats_signal). A panic on any
 /// shard ends the process with its message.
 ///
 /// # Errors
@@ -73,8 +73,8 @@ where
     let resources = Resources::new(workers, options);
     let shard = Shard::new(id, mailbox.clone(), resources, Arc::clone(&pulse), ring, options);
     executor.run(async move {
-        let (stop_signals, ask_signals) = (Arc::clone(&node.stop_signals), Arc::clone(&node.ask_signals));
-        let task = make(GlommioSys { shard: shard.clone(), mailbox, stop_signals, ask_signals });
+        let (stop_signals, stats_signals) = (Arc::clone(&node.stop_signals), Arc::clone(&node.stats_signals));
+        let task = make(GlommioSys { shard: shard.clone(), mailbox, stop_signals, stats_signals });
         let main_node = Arc::clone(&node);
         shard.spawn("main", async move {
             task.await;

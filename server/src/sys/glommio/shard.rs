@@ -311,7 +311,7 @@ impl Host for Shard {
     }
 
     /// Resolves in the shard's next turn, when completions, timers and mail have been looked at.
-    fn breathe(self: &Rc<Self>) -> impl Future<Output = ()> + 'static {
+    fn yield_now(self: &Rc<Self>) -> impl Future<Output = ()> + 'static {
         let shard = Rc::clone(self);
         let mut turns = None;
         poll_fn(move |context| {

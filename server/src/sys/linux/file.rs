@@ -124,7 +124,7 @@ pub(crate) async fn read_at(shard: Rc<impl Host>, file: File, position: FilePosi
             Ok(Some(count)) => {
                 position += count as u64;
                 if buffer.len() < len && count == READ_BYTES_MAX {
-                    shard.breathe().await;
+                    shard.yield_now().await;
                 }
             }
             Ok(None) => {
@@ -213,7 +213,7 @@ pub(crate) async fn write_at(
     let mut unbroken = 0;
     while !rest.slices.is_empty() {
         if unbroken >= WRITE_BREATH_BYTES {
-            shard.breathe().await;
+            shard.yield_now().await;
             unbroken = 0;
         }
         if stall_guard.is_stalled() {

@@ -93,7 +93,7 @@ pub(super) trait Host: 'static {
     fn resources(&self) -> &Resources;
 
     /// Resolves when completions, timers and mail have been looked at.
-    fn breathe(self: &Rc<Self>) -> impl Future<Output = ()> + 'static;
+    fn yield_now(self: &Rc<Self>) -> impl Future<Output = ()> + 'static;
 
     /// Lets other tasks go first, for work that takes long and that somebody waits for who takes long as well.
     fn give_way(self: &Rc<Self>) -> impl Future<Output = ()> + 'static;

@@ -23,7 +23,7 @@ impl StopSignal {
 }
 
 /// Blocks SIGTERM, SIGINT and SIGUSR1 in the calling thread and those that it starts from now on, so that they are only
-/// delivered to the `stop_requested` of a shard and to [`Sys::asked`](crate::sys::Sys::asked). Call it before any thread is started: one that does not block them is ended by
+/// delivered to the `stop_requested` of a shard and to [`Sys::stats_signal`](crate::sys::Sys::stats_signal). Call it before any thread is started: one that does not block them is ended by
 /// them, and the process with it.
 ///
 /// # Errors

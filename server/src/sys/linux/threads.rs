@@ -24,7 +24,7 @@ pub(crate) struct Node {
     /// Shards whose main task has returned.
     returned: AtomicUsize,
     pub(crate) stop_signals: Arc<OwnedFd>,
-    pub(crate) ask_signals: Arc<OwnedFd>,
+    pub(crate) stats_signals: Arc<OwnedFd>,
 }
 
 impl Node {
@@ -90,7 +90,7 @@ where
         doorbells: Arc::clone(&doorbells),
         returned: AtomicUsize::new(0),
         stop_signals: Arc::new(signals::descriptor(signals::STOP)?),
-        ask_signals: Arc::new(signals::descriptor(signals::ASK)?),
+        stats_signals: Arc::new(signals::descriptor(signals::ASK)?),
     });
     let (report, reports) = mpsc::channel();
     let mut shards = Vec::new();

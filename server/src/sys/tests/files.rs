@@ -193,7 +193,7 @@ fn a_lock_keeps_other_processes_out_and_respects_javas() {
         assert_eq!(lock_from_another_process(&path, false), "refused");
         // Closing another descriptor of the file does not lose it, as it would with a record lock.
         drop(sys.open(path.clone(), OpenMode::Read).await.unwrap());
-        sys.work(|| ()).await;
+        sys.spawn_blocking(|| ()).await;
         assert_eq!(sys.lock(path.clone()).await.err().map(|error| error.kind()), Some(ErrorKind::WouldBlock));
         assert_eq!(lock_from_another_process(&path, false), "refused");
         drop(held);

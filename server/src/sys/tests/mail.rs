@@ -54,11 +54,11 @@ fn a_full_ring_gives_mail_back_and_tells_when_there_is_room() {
                     let mut message = number;
                     while let Err(back) = sys.post(ShardId(1), message) {
                         if !full.load(Ordering::Relaxed) {
-                            assert_eq!(sys.room(ShardId(1)), 0);
+                            assert_eq!(sys.mailbox_capacity(ShardId(1)), 0);
                             full.store(true, Ordering::Relaxed);
                         }
                         message = back;
-                        sys.room_freed(ShardId(1)).await;
+                        sys.capacity_freed(ShardId(1)).await;
                     }
                 }
             } else {
@@ -94,7 +94,7 @@ fn several_writers_wait_for_room_and_all_go_on() {
                         let mut message = 0;
                         while let Err(back) = sys.post(ShardId(1), message) {
                             message = back;
-                            sys.room_freed(ShardId(1)).await;
+                            sys.capacity_freed(ShardId(1)).await;
                         }
                     }
                     done.set(done.get() + 1);

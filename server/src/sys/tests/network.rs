@@ -427,7 +427,7 @@ fn dropped_receives_lose_no_byte_and_no_memory() {
                     dropped += 1;
                     if step % 6 == 0 {
                         // Sometimes the kernel has it, sometimes it was not even submitted.
-                        sys.breathe().await;
+                        sys.yield_now().await;
                     }
                 }
                 continue;
@@ -448,7 +448,7 @@ fn a_dropped_accept_leaves_the_connection_to_the_next_or_closes_it() {
         let listener = sys.listen(LOOPBACK.parse().unwrap()).unwrap();
         for _ in 0..10 {
             assert!(poll_once_and_drop(sys.accept(&listener)).await.is_none());
-            sys.breathe().await;
+            sys.yield_now().await;
         }
         let _client = TcpStream::connect(sys.local_address(&listener)).unwrap();
         sys.accept(&listener).await.unwrap();

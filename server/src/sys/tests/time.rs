@@ -71,7 +71,7 @@ fn breathing_lets_timers_and_other_tasks_run() {
         let end = sys.now().plus_ms(PATIENCE_MS);
         while *seen.borrow() < 10 {
             assert!(sys.now() < end, "a ticker of 1 ms ran {} times beside a task that only breathes", seen.borrow());
-            sys.breathe().await;
+            sys.yield_now().await;
         }
     });
 }
@@ -81,14 +81,14 @@ fn jobs_run_elsewhere_and_give_back_their_result() {
     on_shard(|sys| async move {
         let here = thread::current().id();
         for i in 0..100 {
-            let (there, value) = sys.work(move || (thread::current().id(), i * 2)).await;
+            let (there, value) = sys.spawn_blocking(move || (thread::current().id(), i * 2)).await;
             assert!(there != here);
             assert_eq!(value, i * 2);
         }
         // One that nobody waits for still runs.
         let ran = Arc::new(Mutex::new(false));
         let run = Arc::clone(&ran);
-        drop(sys.work(move || *run.lock().unwrap() = true));
+        drop(sys.spawn_blocking(move || *run.lock().unwrap() = true));
         let end = sys.now().plus_ms(PATIENCE_MS);
         while !*ran.lock().unwrap() {
             assert!(sys.now() < end);

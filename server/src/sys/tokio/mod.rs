@@ -41,7 +41,7 @@ pub struct TokioSys<M> {
     shard: Rc<Shard>,
     mailbox: Rc<Mailbox<M>>,
     stop_signals: Arc<OwnedFd>,
-    ask_signals: Arc<OwnedFd>,
+    stats_signals: Arc<OwnedFd>,
 }
 
 impl<M> Clone for TokioSys<M> {
@@ -50,7 +50,7 @@ impl<M> Clone for TokioSys<M> {
             shard: Rc::clone(&self.shard),
             mailbox: Rc::clone(&self.mailbox),
             stop_signals: Arc::clone(&self.stop_signals),
-            ask_signals: Arc::clone(&self.ask_signals),
+            stats_signals: Arc::clone(&self.stats_signals),
         }
     }
 }
@@ -120,20 +120,23 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         self.shard.spawn(name, task);
     }
 
-    fn breathe(&self) -> impl Future<Output = ()> + 'static {
-        self.shard.breathe()
+    fn yield_now(&self) -> impl Future<Output = ()> + 'static {
+        self.shard.yield_now()
     }
 
     fn activity(&self) -> Activity {
         self.shard.activity()
     }
 
-    fn asked(&self) -> impl Future<Output = io::Result<()>> + 'static {
-        let next = self.next_signal(&self.ask_signals);
+    fn stats_signal(&self) -> impl Future<Output = io::Result<()>> + 'static {
+        let next = self.next_signal(&self.stats_signals);
         async move { next.await.map(drop) }
     }
 
-    fn work<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> impl Future<Output = T> + 'static {
+    fn spawn_blocking<T: Send + 'static>(
+        &self,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> impl Future<Output = T> + 'static {
         self.shard.work(Lane::Quick, job)
     }
 
@@ -145,7 +148,7 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         self.mailbox.post(to, mail)
     }
 
-    fn room(&self, to: ShardId) -> usize {
+    fn mailbox_capacity(&self, to: ShardId) -> usize {
         self.mailbox.room(to)
     }
 
@@ -153,7 +156,7 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         self.mailbox.full_ring()
     }
 
-    fn room_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
+    fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
         let mailbox = Rc::clone(&self.mailbox);
         poll_fn(move |context| if mailbox.poll_room(to, context.waker()) { Poll::Ready(()) } else { Poll::Pending })
     }

@@ -116,7 +116,7 @@ pub(super) async fn receive(
     let receiving = Receiving::begin(&endpoint);
     if endpoint.got_all.get() {
         // There may be more, which would not have to be waited for.
-        shard.breathe().await;
+        shard.yield_now().await;
     }
     let result = loop {
         if let Err(error) = endpoint.check_connected() {

@@ -50,8 +50,8 @@ where
     let mailbox = Rc::new(Mailbox::new(mailbox));
     let shard = Rc::new(Shard::new(id, mailbox.clone(), Resources::new(workers, options)));
     runtime.block_on(async {
-        let (stop_signals, ask_signals) = (Arc::clone(&node.stop_signals), Arc::clone(&node.ask_signals));
-        let task = make(TokioSys { shard: Rc::clone(&shard), mailbox, stop_signals, ask_signals });
+        let (stop_signals, stats_signals) = (Arc::clone(&node.stop_signals), Arc::clone(&node.stats_signals));
+        let task = make(TokioSys { shard: Rc::clone(&shard), mailbox, stop_signals, stats_signals });
         let main_node = Arc::clone(&node);
         shard.spawn("main", async move {
             task.await;

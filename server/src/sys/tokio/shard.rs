@@ -91,7 +91,7 @@ impl Host for Shard {
         &self.resources
     }
 
-    fn breathe(self: &Rc<Self>) -> impl Future<Output = ()> + 'static {
+    fn yield_now(self: &Rc<Self>) -> impl Future<Output = ()> + 'static {
         tokio::task::yield_now()
     }
 

@@ -140,7 +140,7 @@ impl Toy {
             apply_batch(&mut image, &batch, false);
         }
         let applied = image.position.end_offset.0;
-        self.take_over(image).await;
+        self.apply(image).await;
         self.applied.set(applied);
     }
 
@@ -181,7 +181,7 @@ impl Toy {
             apply_batch(&mut image, &batch, adds);
         }
         image.position.end_offset = id.end_offset;
-        self.take_over(image).await;
+        self.apply(image).await;
         self.applied.set(id.end_offset.0);
         *fetched = Fetched {
             leader_epoch: fetched.leader_epoch,

@@ -141,7 +141,7 @@ impl Toy {
     }
 
     /// Has an image count: leaders first, then followers.
-    async fn take_over(self: &Rc<Self>, image: MetadataImage) {
+    async fn apply(self: &Rc<Self>, image: MetadataImage) {
         *self.image.borrow_mut() = image.clone();
         for leads in [true, false] {
             for topic in image.topics() {

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::ask_registered;
 use crate::commands::reassignment::plan::{Layout, NoPlace, Step};
 use crate::commands::reassignment::throttle::{self, Move};
-use crate::commands::reassignment::{Refusal, StoredReplica, moving, racks, reassign, stored};
+use crate::commands::reassignment::{ApiError, StoredReplica, moving, racks, reassign, stored};
 use crate::support::admin::{Admin, TopicPartition, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{line, note, print_json, table};
@@ -156,8 +156,8 @@ fn carry_out(
     if arguments.throttle.is_some() { lift_throttles(admin) } else { Ok(()) }
 }
 
-fn accepted(refused: &[Refusal]) -> Result<(), Failure> {
-    let words = |refusal: &Refusal| match refusal.message.as_str() {
+fn accepted(refused: &[ApiError]) -> Result<(), Failure> {
+    let words = |refusal: &ApiError| match refusal.message.as_str() {
         "" => refusal.say(refusal.code.message()),
         message => refusal.say(message),
     };

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args};
 use corelane_client::{Acks, ProducerOptions};
 use corelane_core::config::decode_properties;
-use corelane_perf::crew::Placement;
 use corelane_perf::payload::{Keys, RecordHeaders, RecordSpec, Sizes, Values};
 use corelane_perf::run_file::Settings;
+use corelane_perf::workers::Placement;
 use regex::Regex;
 
 use crate::commands::produce::{CodecName, parse_acks};

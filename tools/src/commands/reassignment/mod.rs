@@ -61,14 +61,14 @@ pub(crate) fn moving(admin: &mut Admin) -> Result<BTreeMap<TopicPartition, Ongoi
 }
 
 /// Why controllers refuse to move a partition, or all of them.
-pub(crate) struct Refusal {
+pub(crate) struct ApiError {
     pub(crate) partition: Option<TopicPartition>,
     pub(crate) code: ErrorCode,
     /// What they say themselves, which may be nothing.
     pub(crate) message: String,
 }
 
-impl Refusal {
+impl ApiError {
     fn new(partition: Option<TopicPartition>, code: ErrorCode, message: Option<KafkaString>) -> Option<Self> {
         let message = message.map_or_else(String::new, |text| text.to_string());
         (!code.is_none()).then_some(Self { partition, code, message })
@@ -84,7 +84,7 @@ impl Refusal {
 pub(crate) fn reassign<'a>(
     admin: &mut Admin,
     wanted: impl IntoIterator<Item = (&'a TopicPartition, Option<Vec<i32>>)>,
-) -> Result<Vec<Refusal>, Failure> {
+) -> Result<Vec<ApiError>, Failure> {
     let mut topics = Vec::new();
     for (name, partitions) in by_topic(wanted) {
         let partitions = partitions
@@ -98,12 +98,12 @@ pub(crate) fn reassign<'a>(
         ..AlterPartitionReassignmentsRequest::default()
     };
     let response = admin.call(Destination::Controller, request)?;
-    let mut refused: Vec<Refusal> =
-        Refusal::new(None, response.error_code, response.error_message).into_iter().collect();
+    let mut refused: Vec<ApiError> =
+        ApiError::new(None, response.error_code, response.error_message).into_iter().collect();
     for topic in response.responses {
         refused.extend(topic.partitions.into_iter().filter_map(|each| {
             let at = TopicPartition::new(&topic.name, each.partition_index);
-            Refusal::new(Some(at), each.error_code, each.error_message)
+            ApiError::new(Some(at), each.error_code, each.error_message)
         }));
     }
     Ok(refused)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use corelane_admin::{Web, WebOptions};
 use corelane_client::Address;
 use corelane_core::config::{BrokerConfig, Listener, WebAccess, WebConfig};
-use corelane_server::metrics::questions::{Asker, Questions, questions};
+use corelane_server::metrics::queries::{MetricsClient, MetricsInbox, queries};
 use corelane_server::node::Ready;
 use corelane_server::sys::linux::block_signals;
 use corelane_tls::TlsConnector;
@@ -28,23 +28,26 @@ pub(super) struct OwnWeb {
 }
 
 /// Opens the configured ports. The shards must answer the returned questions.
-pub(super) fn start(config: &BrokerConfig, shards: usize) -> Result<(Option<Arc<Questions>>, Option<OwnWeb>), Failure> {
+pub(super) fn start(
+    config: &BrokerConfig,
+    shards: usize,
+) -> Result<(Option<Arc<MetricsInbox>>, Option<OwnWeb>), Failure> {
     if config.admin_address.is_none() && config.web.is_none() {
         return Ok((None, None));
     }
     // The threads inherit this: a SIGTERM must come to the shards and not to them, where it would end the process.
     block_signals()?;
-    let (asker, pushes, questions) = questions(shards);
+    let (asker, pushes, queries) = queries(shards);
     if let Some(address) = &config.admin_address {
         corelane_admin::start(address, asker.clone(), pushes)?;
     }
     let web = config.web.clone().map(|web| OwnWeb::listen(config, web, asker)).transpose()?;
     let has_console = config.web.as_ref().is_some_and(|web| web.console_address.is_some());
-    Ok(((config.admin_address.is_some() || has_console).then_some(questions), web))
+    Ok(((config.admin_address.is_some() || has_console).then_some(queries), web))
 }
 
 impl OwnWeb {
-    fn listen(config: &BrokerConfig, web: WebConfig, asker: Asker) -> Result<Self, Failure> {
+    fn listen(config: &BrokerConfig, web: WebConfig, asker: MetricsClient) -> Result<Self, Failure> {
         let ((cluster, mechanisms), advertised) = match web.access {
             WebAccess::Listener(index) => {
                 let security = &config.security[index];

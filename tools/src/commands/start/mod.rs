@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::Args;
-use corelane_core::config::{BrokerConfig, Notice, Place};
+use corelane_core::config::{BrokerConfig, Notice, SettingSource};
 
 use corelane_core::limits::SHARDS_MAX;
 use corelane_server::logging::Logging;
@@ -63,7 +63,7 @@ impl Start {
                     let message = format!(
                         "{why}: clients are told localhost, which only those on this machine can connect to; {REMEDY}"
                     );
-                    notices.push(Notice { place: Place::BuiltIn, message });
+                    notices.push(Notice { place: SettingSource::BuiltIn, message });
                     "localhost".to_owned()
                 }
             };
@@ -101,7 +101,7 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
     let cores: Vec<usize> = cores.iter().copied().cycle().take(shards.map_or(cores.len(), usize::from)).collect();
     hang_up::stop_at_hang_up()?;
     // Before the logs are opened: a long recovery must not look like a broker that is stuck.
-    let (questions, web) = http::start(&config, cores.len())?;
+    let (queries, web) = http::start(&config, cores.len())?;
     let started = std::time::Instant::now();
     let announce = move |ready: Ready| {
         let listening = ready.listening.iter().map(|(name, addresses)| {
@@ -118,5 +118,5 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
         }
         service::tell_ready();
     };
-    process::run(config, &cores, log, questions, Box::new(announce)).map_err(|error| Failure::new(error.to_string()))
+    process::run(config, &cores, log, queries, Box::new(announce)).map_err(|error| Failure::new(error.to_string()))
 }

@@ -21,7 +21,7 @@ fn busy(sys: &GlommioSys<()>, turns: u32) -> Rc<Cell<u32>> {
     let (its_sys, its_left, end) = (sys.clone(), Rc::clone(&left), sys.now().plus_ms(1_000));
     sys.spawn("busy", async move {
         while its_left.get() > 0 && its_sys.now() < end {
-            its_sys.breathe().await;
+            its_sys.yield_now().await;
             its_left.set(its_left.get().saturating_sub(1));
         }
     });
@@ -97,7 +97,7 @@ fn a_job_that_waits_for_the_device_holds_no_quick_one() {
         // Jobs for the device run beside each other.
         gate.is_waited_at_by(&sys, 2).await;
         for _ in 0..50 {
-            sys.work(|| ()).await;
+            sys.spawn_blocking(|| ()).await;
         }
         gate.open.store(true, Ordering::SeqCst);
         for job in slow {
@@ -105,9 +105,9 @@ fn a_job_that_waits_for_the_device_holds_no_quick_one() {
         }
         // With the thread for quick jobs held, others run on the device's.
         let gate = Arc::new(Gate::default());
-        let held = sys.work(gate.pass());
+        let held = sys.spawn_blocking(gate.pass());
         gate.is_waited_at_by(&sys, 1).await;
-        sys.work(|| ()).await;
+        sys.spawn_blocking(|| ()).await;
         gate.open.store(true, Ordering::SeqCst);
         assert!(held.await, "a quick job waited for another");
     });

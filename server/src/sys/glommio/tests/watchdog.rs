@@ -70,10 +70,10 @@ fn tasks_that_hold_the_shard_are_counted_by_name() {
                 ends.set(true);
             });
             while !ended.get() {
-                hears.breathe().await;
+                hears.yield_now().await;
             }
             // A count is taken when the poll has ended.
-            sys.breathe().await;
+            sys.yield_now().await;
         }
         let (counted, max_ns) = count("long");
         assert_eq!(counted - before, 2, "{:?}", sys.activity());
@@ -131,7 +131,7 @@ fn an_executor_that_parked_although_tasks_could_run_is_woken() {
             let hasty = glommio::spawn_local_into(hasty, queue).unwrap();
             let start = Instant::now();
             while sys.kicks() < KICKS && start.elapsed() < WOKEN_MAX / 2 {
-                sys.breathe().await;
+                sys.yield_now().await;
             }
             ends.set(true);
             hasty.await;

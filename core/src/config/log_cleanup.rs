@@ -4,7 +4,7 @@ use super::broker::BrokerConfig;
 
 /// Care of logs, as the broker's settings have it.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct LogCare {
+pub struct LogCleanupConfig {
     /// Milliseconds after a start before the first look (`log.initial.task.delay.ms`).
     pub initial_delay_ms: u64,
     /// Milliseconds between looks for segments that are too old, or too many (`log.retention.check.interval.ms`).
@@ -24,11 +24,11 @@ pub struct LogCare {
 impl BrokerConfig {
     /// How logs are cared for, by the settings of now.
     #[must_use]
-    pub fn log_care(&self) -> LogCare {
+    pub fn log_cleanup(&self) -> LogCleanupConfig {
         let text = |name| self.value(name).unwrap_or_default();
         let ms = |name| text(name).parse().unwrap_or(0);
         let share = |name| text(name).parse().unwrap_or(f64::MAX);
-        LogCare {
+        LogCleanupConfig {
             initial_delay_ms: ms("log.initial.task.delay.ms"),
             retention_interval_ms: ms("log.retention.check.interval.ms").max(1),
             cleans: text("log.cleaner.enable") == "true",

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use corelane_core::base::{Offset, ShardId, Timestamp};
-use corelane_core::limits::{QUESTIONS_MAX, TELEMETRY_PUSHES_MAX};
+use corelane_core::limits::{METRICS_QUERIES_MAX, TELEMETRY_PUSHES_MAX};
 use corelane_core::record::Codec;
 use corelane_core::telemetry::TelemetryClient;
 
@@ -19,7 +19,7 @@ use super::report::ShardReport;
 pub type Reply<T> = Box<dyn FnOnce(T) + Send>;
 
 /// What a shard is asked.
-pub enum Question {
+pub enum MetricsQuery {
     /// How it is.
     Health(Reply<Health>),
     /// What it has counted, and where its partitions and groups stand.
@@ -55,7 +55,7 @@ pub struct Health {
 
 /// Asks the shards of one node.
 #[derive(Clone, Debug)]
-pub struct Asker(Vec<SyncSender<Question>>);
+pub struct MetricsClient(Vec<SyncSender<MetricsQuery>>);
 
 /// Metrics that a client has sent.
 #[derive(Debug)]
@@ -74,21 +74,21 @@ pub struct ClientPush {
 
 /// Where the shards of one node find what they are asked, and leave what clients have pushed.
 #[derive(Debug)]
-pub struct Questions {
-    asked: Vec<Mutex<Option<Receiver<Question>>>>,
+pub struct MetricsInbox {
+    asked: Vec<Mutex<Option<Receiver<MetricsQuery>>>>,
     pushes: SyncSender<ClientPush>,
 }
 
 /// Both ends for a node with so many shards, and where the pushes of clients arrive.
 #[must_use]
-pub fn questions(shards: usize) -> (Asker, Receiver<ClientPush>, Arc<Questions>) {
-    let (askers, questions) = (0..shards).map(|_| sync_channel(QUESTIONS_MAX)).unzip::<_, _, Vec<_>, Vec<_>>();
+pub fn queries(shards: usize) -> (MetricsClient, Receiver<ClientPush>, Arc<MetricsInbox>) {
+    let (askers, queries) = (0..shards).map(|_| sync_channel(METRICS_QUERIES_MAX)).unzip::<_, _, Vec<_>, Vec<_>>();
     let (pushes, pushed) = sync_channel(TELEMETRY_PUSHES_MAX);
-    let asked = questions.into_iter().map(|one| Mutex::new(Some(one))).collect();
-    (Asker(askers), pushed, Arc::new(Questions { asked, pushes }))
+    let asked = queries.into_iter().map(|one| Mutex::new(Some(one))).collect();
+    (MetricsClient(askers), pushed, Arc::new(MetricsInbox { asked, pushes }))
 }
 
-impl Asker {
+impl MetricsClient {
     /// How many shards there are.
     #[must_use]
     pub fn shards(&self) -> usize {
@@ -97,19 +97,19 @@ impl Asker {
 
     /// Asks a shard. False if it takes no more questions: it has ended, or stands still.
     #[must_use]
-    pub fn ask(&self, shard: usize, question: Question) -> bool {
-        self.0.get(shard).is_some_and(|questions| questions.try_send(question).is_ok())
+    pub fn send(&self, shard: usize, query: MetricsQuery) -> bool {
+        self.0.get(shard).is_some_and(|queries| queries.try_send(query).is_ok())
     }
 }
 
-impl Questions {
+impl MetricsInbox {
     /// Hands on what a client has pushed. False if too much waits already.
     pub(crate) fn push(&self, push: ClientPush) -> bool {
         self.pushes.try_send(push).is_ok()
     }
 
     /// What a shard is asked; it takes this once.
-    pub(crate) fn take(&self, shard: ShardId) -> Option<Receiver<Question>> {
+    pub(crate) fn take(&self, shard: ShardId) -> Option<Receiver<MetricsQuery>> {
         self.asked.get(usize::from(shard.0))?.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
