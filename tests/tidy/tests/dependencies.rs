@@ -51,6 +51,7 @@ const CORE_MAY_USE: &[&str] = &[
     "simd-adler32",
     "siphasher",
     "snap",
+    "thiserror",
     "twox-hash",
     "typenum",
     "untrusted",
