@@ -19,7 +19,7 @@ from harness.paths import REPOSITORY
 from harness.topics import create_topic
 from harness.web import avro
 
-PICTURES = REPOSITORY / "docs" / "console"
+PICTURES = REPOSITORY / "docs" / "operate" / "console"
 COLOURS = 256
 
 

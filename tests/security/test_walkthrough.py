@@ -11,7 +11,8 @@ from harness.waiting import until
 
 
 def test_from_nothing_to_tls_users_and_acls(tmp_path):
-    section = (REPOSITORY / "docs" / "security.md").read_text().split("\n## ")[1].replace("9093", str(free_port()))
+    page = (REPOSITORY / "docs" / "operate" / "security.md").read_text()
+    section = page.split("\n## ")[1].replace("9093", str(free_port()))
     start, administer, use, denied = map(textwrap.dedent, re.findall(r"(?m)(?:^    .*\n)+", section))
     place = {"cwd": tmp_path, "env": os.environ | {"PATH": f"{Corelane.binary.parent}:{os.environ['PATH']}"}}
 
