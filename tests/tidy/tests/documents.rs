@@ -1,4 +1,4 @@
-//! The documents say what the code does, where that can be told by a machine.
+//! Checks the documents against the code, and their links against the tree.
 //!
 //! `CORELANE_REWRITE_DOCS=1 cargo test -p corelane-tidy` writes the tables that are made from the code.
 
@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::ops::Range;
+use std::path::Path;
 
 use corelane_core::config::{Allowed, BROKER, ConfigType, Definition, Dynamic, Effect, TOPIC};
 use corelane_server::SERVED;
@@ -15,7 +16,7 @@ const CONFIGURATION: &str = "docs/reference/configuration.md";
 const COMPATIBILITY: &str = "docs/reference/compatibility.md";
 const END: &str = "<!-- end -->";
 
-/// Where in a document the part that a mark begins is.
+/// The range between the line of `mark` and the next end marker.
 fn part(document: &str, mark: &str) -> Range<usize> {
     let at = document.find(mark).unwrap_or_else(|| panic!("{mark} is missing"));
     let length =
@@ -63,7 +64,7 @@ fn acting_of_brokers() -> String {
     text
 }
 
-/// Those that act on a broker of a cluster and not on a single node.
+/// The settings that act on a broker of a cluster and not on a single node.
 fn acting_in_clusters() -> String {
     let mut text = "| name | default | values |\n| --- | --- | --- |\n".to_owned();
     for row in BROKER.iter().filter(|row| row.effect_in_cluster == Some(Effect::Acts) && !row.internal) {
@@ -80,7 +81,7 @@ fn acting_of_topics() -> String {
     text
 }
 
-/// Those that do nothing, by the reason. `effect` says what a row does where the table is about, if it has a place there.
+/// The settings without effect, grouped by reason. `effect` returns `None` for a setting that the table leaves out.
 fn idle(effect: fn(&Definition) -> Option<Effect>) -> String {
     let reason = |row: &Definition| match effect(row) {
         Some(Effect::Idle(reason)) => Some(reason),
@@ -154,14 +155,78 @@ fn the_table_of_apis_is_what_is_served() {
     assert_eq!(told, served, "{COMPATIBILITY} and server/src/api/mod.rs differ");
 }
 
+/// The anchor that GitHub gives to the first heading with this text.
+fn slug(heading: &str) -> String {
+    // Only the text of a link counts, not its target.
+    let mut pieces = heading.split("](");
+    let mut text = pieces.next().unwrap_or_default().to_owned();
+    text.extend(pieces.map(|piece| piece.split_once(')').map_or(piece, |(_target, rest)| rest)));
+    text.retain(|c| c.is_alphabetic() || c.is_ascii_digit() || " -_".contains(c));
+    text.to_lowercase().replace(' ', "-")
+}
+
+/// The anchors of a document's headings. GitHub numbers repeated ones from `-1` on.
+fn anchors(document: &str) -> BTreeSet<String> {
+    let mut found = BTreeSet::new();
+    let mut in_code_block = false;
+    for line in document.lines() {
+        let after_hashes = line.trim_start_matches('#');
+        if line.trim_start().starts_with("```") {
+            in_code_block = !in_code_block;
+        } else if !in_code_block && line.starts_with('#') && after_hashes.starts_with(' ') {
+            let first = slug(after_hashes.trim());
+            let mut anchor = first.clone();
+            let mut repeats = 0;
+            while !found.insert(anchor) {
+                repeats += 1;
+                anchor = format!("{first}-{repeats}");
+            }
+        }
+    }
+    found
+}
+
+/// Whether the target of a link in the document at `path` exists. Anchors are checked in Markdown files only.
+fn target_exists(path: &Path, link: &str) -> bool {
+    let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+    let mut target = if file.is_empty() { path.to_owned() } else { path.with_file_name("").join(file) };
+    if !anchor.is_empty() && target.is_dir() {
+        target.push("README.md");
+    }
+    if anchor.is_empty() || target.extension().is_none_or(|extension| extension != "md") {
+        return target.exists();
+    }
+    fs::read_to_string(target).is_ok_and(|document| anchors(&document).contains(anchor))
+}
+
+#[test]
+fn slugs_follow_the_rules_of_github() {
+    for (heading, expected) in [
+        ("Refused logs", "refused-logs"),
+        ("`corelane.io.engine`", "corelaneioengine"),
+        ("Where io_uring is blocked", "where-io_uring-is-blocked"),
+        ("Under the names of Kafka's tools", "under-the-names-of-kafkas-tools"),
+        ("0.1.0, unreleased", "010-unreleased"),
+        ("Core-direct & TLS", "core-direct--tls"),
+        ("Größe in µs", "größe-in-µs"),
+        ("See [the guide](guide.md) first", "see-the-guide-first"),
+    ] {
+        assert_eq!(slug(heading), expected);
+    }
+}
+
+#[test]
+fn anchors_number_repeats_and_skip_code() {
+    let document = "# Limits\n## Limits\n```sh\n# fenced\n```\n    # indented\n#word\n### Limits\n";
+    assert_eq!(Vec::from_iter(anchors(document)), ["limits", "limits-1", "limits-2"]);
+}
+
 #[test]
 fn links_lead_somewhere() {
     let mut broken = Vec::new();
     for (path, text) in files(&["md"]) {
-        let directory = root().join(&path).parent().expect("a file is in a folder").to_owned();
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            let file = link.split('#').next().unwrap_or_default();
-            if !link.contains("://") && !file.is_empty() && !directory.join(file).exists() {
+            if !link.contains("://") && !target_exists(&root().join(&path), link) {
                 broken.push(format!("{path}: {link}"));
             }
         }
