@@ -243,7 +243,9 @@ fn files_that_the_documents_name_are_there() {
                 .iter()
                 .any(|p| name.starts_with(p));
             let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || "/_-.".contains(c));
-            if is_path && is_plain && !name.contains("NN") && !root().join(name).exists() {
+            // A clean clone has no `tests/.work` until `tests/run` creates it.
+            let is_in_git = !name.contains("NN") && !name.starts_with("tests/.work");
+            if is_path && is_plain && is_in_git && !root().join(name).exists() {
                 missing.push(format!("{path}: {name}"));
             }
         }
