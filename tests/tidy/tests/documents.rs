@@ -12,7 +12,7 @@ use corelane_core::config::{Allowed, BROKER, ConfigType, Definition, Dynamic, Ef
 use corelane_server::SERVED;
 use corelane_tidy::{files, root};
 
-const CONFIGURATION: &str = "docs/reference/configuration.md";
+const SETTINGS: &str = "docs/reference/settings.md";
 const COMPATIBILITY: &str = "docs/reference/compatibility.md";
 const END: &str = "<!-- end -->";
 
@@ -113,7 +113,7 @@ fn default_only(table: &[Definition]) -> String {
 
 #[test]
 fn the_tables_of_settings_are_those_of_the_code() {
-    let path = root().join(CONFIGURATION);
+    let path = root().join(SETTINGS);
     let mut document = fs::read_to_string(&path).unwrap();
     for (mark, table) in [
         ("<!-- broker settings that act", acting_of_brokers()),
@@ -129,7 +129,7 @@ fn the_tables_of_settings_are_those_of_the_code() {
             document.replace_range(part, &table);
             fs::write(&path, &document).unwrap();
         } else {
-            assert_eq!(document[part], table, "{CONFIGURATION} is out of date; CORELANE_REWRITE_DOCS=1 writes it anew");
+            assert_eq!(document[part], table, "{SETTINGS} is out of date; CORELANE_REWRITE_DOCS=1 writes it anew");
         }
     }
 }
