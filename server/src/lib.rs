@@ -1,18 +1,26 @@
 //! What the broker does: performs, on shards, sockets and files, what `corelane_core` decides.
 
 mod api;
+mod catalog;
 mod cluster;
 mod connection;
+mod controller;
 mod coordination;
+pub mod counters;
 mod error_hints;
+mod inter_node;
 pub mod logging;
 mod metadata;
 pub mod metrics;
 pub mod node;
+mod outbox;
 mod pattern_jobs;
 mod quota;
 mod replication;
+mod request;
 mod security;
+mod services;
+pub mod settings;
 pub mod shard;
 mod shared_set;
 mod storage;
@@ -20,6 +28,7 @@ mod subscription;
 pub mod sys;
 mod task_sync;
 pub mod tls;
+mod transport;
 
+pub use crate::settings::token_keys::TokenKeys;
 pub use api::SERVED;
-pub use security::token_keys::TokenKeys;

@@ -213,7 +213,7 @@ MISTAKES = {
                 "        if self.partitions.get(&partition).is_some_and(is_known) {\n",
             ),
             Edit(
-                "server/src/shard/role_changes.rs",
+                "server/src/services/role_changes.rs",
                 "            self.following.unfollow(key);\n            // A coordinator",
                 "            if !corelane_core::planted(14) {\n"
                 "                self.following.unfollow(key);\n"

@@ -12,7 +12,7 @@ use corelane_core::security::acl::Operation;
 use corelane_core::typed_request::TypedRequest;
 
 use super::Request;
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
 use crate::security::Access;
 use crate::shard::calls::{CreateInternalTopic, Group, GroupCall};
 use crate::shard::topology::CONTROLLER_SHARD;

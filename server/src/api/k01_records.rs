@@ -12,7 +12,7 @@ use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::legacy::Format;
 
 use super::k01_down_conversion::{convert, error_code};
-use crate::connection::memory_budget::ResponseMemory;
+use crate::request::memory_budget::ResponseMemory;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::read::{Range, ReadResult};
 use crate::subscription::table::Taken;

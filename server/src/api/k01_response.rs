@@ -13,8 +13,8 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use super::k01_records::ReadPartition;
 use super::metadata_fields::{Broker, leading_brokers, wants_leader};
 use super::{HandlerResult, Request, ServeError};
-use crate::connection::memory_budget::ResponseMemory;
 use crate::connection::responses::{Piece, Response};
+use crate::request::memory_budget::ResponseMemory;
 use crate::shard::{Shard, ShardSys};
 use crate::subscription::table::{Taken, is_same_topic};
 

@@ -6,8 +6,8 @@ use corelane_core::record::{Codec, CompressionRule};
 use corelane_core::security::acl::Operation;
 
 use super::Request;
-use crate::connection::listener_view::ListenerView;
 use crate::security::Access;
+use crate::shard::listener_view::ListenerView;
 use crate::shard::{Shard, ShardCatalog, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::read::ReadResult;

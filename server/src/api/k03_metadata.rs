@@ -15,11 +15,11 @@ use corelane_core::security::acl::{Operation, ResourceType};
 
 use super::metadata_fields::{Broker, PartitionFields, brokers};
 use super::{HandlerResult, Request};
-use crate::connection::listener_view::ListenerView;
-use crate::metadata::catalog::{Catalog, Topic};
+use crate::catalog::{Catalog, Topic};
 use crate::quota::changes;
 use crate::security::Access;
 use crate::shard::calls::AutoCreateTopics;
+use crate::shard::listener_view::ListenerView;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;

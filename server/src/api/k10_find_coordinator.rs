@@ -12,8 +12,8 @@ use corelane_core::security::acl::Operation;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::{HandlerResult, Request, coordinator};
-use crate::connection::listener_view::Endpoint;
 use crate::security::{Access, words};
+use crate::shard::listener_view::Endpoint;
 use crate::shard::{Shard, ShardSys};
 
 const GROUP: i8 = 0;

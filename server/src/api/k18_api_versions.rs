@@ -14,7 +14,7 @@ use corelane_core::telemetry::ClientSoftware;
 use super::forwarded::is_forwarded;
 use super::telemetry::is_telemetry;
 use super::{HandlerResult, Request, SERVED, served};
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
 use crate::shard::{Shard, ShardSys};
 
 /// First version whose clients accept a feature with the minimum 0 (KAFKA-17492).

@@ -16,7 +16,7 @@ use corelane_core::security::acl::Operation;
 
 use super::by_owner::for_each_partition;
 use super::{HandlerResult, Request};
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
 use crate::security::Access;
 use crate::shard::calls::{DeleteRecords, WriteCheckpoints};
 use crate::shard::topology::CONTROLLER_SHARD;

@@ -20,7 +20,7 @@ use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, AddPartitions
 use corelane_core::security::acl::Operation;
 
 use super::{HandlerResult, Request, coordinator, transactions};
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
 use crate::security::Access;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::each_of;

@@ -12,10 +12,10 @@ use corelane_core::protocol::messages::{DescribeQuorumRequest, DescribeQuorumRes
 use corelane_core::security::acl::Operation;
 
 use super::{HandlerResult, Request};
-use crate::connection::listener_view::Endpoint;
+use crate::controller::controller_endpoint;
 use crate::metadata::METADATA_PARTITION;
-use crate::metadata::controller::controller_endpoint;
 use crate::security::{Access, words};
+use crate::shard::listener_view::Endpoint;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 

@@ -12,7 +12,7 @@ use corelane_core::security::acl::Operation;
 
 use super::by_owner::for_each_partition;
 use super::{HandlerResult, Request, quoted, without_repeats};
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
 use crate::security::{Access, words};
 use crate::shard::calls::Producers;
 use crate::shard::{Shard, ShardSys};

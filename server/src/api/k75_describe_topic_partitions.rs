@@ -17,9 +17,9 @@ use corelane_core::security::acl::{Operation, ResourceType};
 use super::k03_metadata::TOPIC_OPERATIONS;
 use super::metadata_fields::PartitionFields;
 use super::{HandlerResult, Request};
-use crate::connection::listener_view::ListenerView;
-use crate::metadata::catalog::{Catalog, Topic};
+use crate::catalog::{Catalog, Topic};
 use crate::security::Access;
+use crate::shard::listener_view::ListenerView;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 

@@ -6,7 +6,7 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
 
 use super::Request;
-use crate::connection::listener_view::{Endpoint, ListenerView};
+use crate::shard::listener_view::{Endpoint, ListenerView};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 

@@ -19,8 +19,8 @@ use corelane_core::limits::{
 };
 use corelane_core::protocol::{ErrorCode, KafkaString, Request};
 
-use super::access::NodeAccess;
-use super::channel::{Channel, within};
+use crate::inter_node::access::NodeAccess;
+use crate::inter_node::channel::{Channel, within};
 use crate::sys::Sys;
 use crate::task_sync::{Either, Mutex, Signal, first_of};
 

@@ -10,10 +10,10 @@ use corelane_core::limits::{CONTROLLER_ANSWER_MS_MAX, METADATA_WARNINGS_MAX};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatResponse};
 
-use super::access::NodeAccess;
 use super::controllers::{ControllerChannel, QuorumLeader};
 use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
+use crate::inter_node::access::NodeAccess;
 use crate::storage::files::log_directories::LogDirectories;
 use crate::sys::Sys;
 use crate::task_sync::Signal;

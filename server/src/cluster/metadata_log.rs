@@ -14,11 +14,11 @@ use corelane_core::limits::{
 use corelane_core::metadata::{Followed, MetadataFollower, MetadataRequest};
 use corelane_core::protocol::{ApiKey, KafkaString};
 
-use super::access::{NodeAccess, RIGHTS};
-use super::channel::{Channel, within};
 use super::controllers::ActiveController;
 use super::membership::Cluster;
 use super::metadata_store::MetadataStore;
+use crate::inter_node::access::{NodeAccess, RIGHTS};
+use crate::inter_node::channel::{Channel, within};
 use crate::shard::{Shard, ShardSys};
 
 /// Where a connection leads to.

@@ -14,9 +14,7 @@
 //! nothing was lost, and may elect the broker alone on the strength of it. So the epoch is written last of all at a stop, and
 //! removed before anything is changed at a start.
 
-pub(crate) mod access;
 mod assignments;
-pub(crate) mod channel;
 pub(crate) mod controllers;
 pub(crate) mod forwarding;
 mod heartbeats;
@@ -24,8 +22,6 @@ mod isr_changes;
 pub(crate) mod membership;
 mod metadata_log;
 pub(crate) mod metadata_store;
-pub(crate) mod peer_queue;
-pub(crate) mod peers;
 mod topic_creation;
 
 use std::rc::Rc;
@@ -39,10 +35,10 @@ use corelane_core::protocol::messages::BrokerRegistrationRequest;
 use corelane_core::protocol::messages::broker_registration_request::{Feature, Listener};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
-use self::access::{RIGHTS, lacks_right};
 use self::membership::{Cluster, DesiredState};
 use self::metadata_store::MetadataStore;
 use crate::error_hints::{StartError, WithRemedy};
+use crate::inter_node::access::{RIGHTS, lacks_right};
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 

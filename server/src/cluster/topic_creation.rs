@@ -16,7 +16,7 @@ use corelane_core::protocol::messages::{CreateTopicsRequest, CreateTopicsRespons
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 
 use super::membership::Cluster;
-use crate::metadata::controller::internal_topics;
+use crate::metadata::internal_topics;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, Slot, first_of};
 

@@ -6,9 +6,9 @@
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use super::memory_budget::requests::RequestMemory;
 use super::responses::{RequestNumber, Response, ResponseQueue};
 use crate::api::Serving;
+use crate::request::memory_budget::requests::RequestMemory;
 use crate::shard::{Shard, ShardSys};
 
 /// Polls a handler without asking for a wake-up. If it is pending, the caller must poll it again or spawn it.

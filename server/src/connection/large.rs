@@ -12,8 +12,8 @@ use corelane_core::limits::{
     QUICK_PROOF_MS,
 };
 
-use crate::connection::memory_budget::requests::{RequestBudget, RequestMemory};
 use crate::connection::responses::ResponseQueue;
+use crate::request::memory_budget::requests::{RequestBudget, RequestMemory};
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 

@@ -23,14 +23,14 @@ use corelane_core::security::sasl::{Exchange, Hash, Mechanism, PlainUsers, Scram
 use corelane_core::security::tokens::TokenLogin;
 
 use super::large::{self, LargeRequest, wait_for_memory};
-use super::memory_budget::requests::RequestMemory;
 use super::responses::{Piece, Response, ResponseQueue};
-use super::transport::Transport;
 use super::{End, Peer};
 use crate::api::{self, Request, ServeError, k17_sasl_handshake, k36_sasl_authenticate};
+use crate::request::memory_budget::requests::RequestMemory;
 use crate::shard::calls::RenewTokenKeys;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardCatalog, ShardSys};
+use crate::transport::Transport;
 
 /// The time since a client has logged in by SASL.
 #[derive(Clone, Copy, Debug)]

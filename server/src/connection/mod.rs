@@ -4,15 +4,13 @@
 
 mod in_progress;
 mod large;
-pub(crate) mod listener_view;
 pub(crate) mod liveness;
 mod login;
-pub(crate) mod memory_budget;
 pub(crate) mod placement;
 mod read_ahead;
 mod requests;
 pub(crate) mod responses;
-pub(crate) mod transport;
+pub(crate) mod table;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,11 +29,11 @@ use self::login::{Login, LoginSession};
 use self::placement::{Handover, ShardAffinity};
 use self::requests::RequestReader;
 use self::responses::ResponseQueue;
-use self::transport::Transport;
 use crate::shard::calls::{Mail, Origin};
+use crate::shard::notices::SubscriptionId;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
-use crate::subscription::messages::SubscriptionId;
+use crate::transport::Transport;
 
 /// The reason why this shard no longer serves a connection.
 enum End<S: ShardSys> {

@@ -25,9 +25,9 @@ use corelane_core::security::Principal;
 use corelane_core::telemetry::ClientSoftware;
 
 use super::login::LoginSession;
-use super::transport::Released;
 use crate::shard::calls::Origin;
 use crate::subscription::table::SessionKey;
+use crate::transport::Released;
 
 /// A connection on its way to the shard that is to serve it.
 pub struct Handover<Socket> {

@@ -18,17 +18,17 @@ use corelane_core::protocol::wire::{Frame, next_frame};
 use super::in_progress::{InProgress, poll_once};
 use super::large::{LargeRequest, Step, wait_for_memory};
 use super::login::Login;
-use super::memory_budget::requests::RequestMemory;
 use super::placement::Handover;
 use super::read_ahead::ReadAhead;
 use super::responses::{Response, ResponseQueue};
-use super::transport::{Released, Transport};
 use super::{End, Peer};
 use crate::api::{self, Postponed, Request};
-use crate::metrics::latency::Stage;
+use crate::counters::latency::Stage;
 use crate::quota;
+use crate::request::memory_budget::requests::RequestMemory;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
+use crate::transport::{Released, Transport};
 
 /// Reads the requests of one connection.
 pub(super) struct RequestReader<'a, S: ShardSys> {

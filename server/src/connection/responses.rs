@@ -19,12 +19,12 @@ use corelane_core::protocol::ApiKey;
 
 use crate::api::Postponed;
 use crate::connection::liveness::Liveness;
-use crate::connection::memory_budget::ResponseMemory;
-use crate::connection::transport::Transport;
-use crate::metrics::latency::{Stage, Stages};
-use crate::metrics::requests::Requests;
+use crate::counters::latency::{Stage, Stages};
+use crate::counters::requests::Requests;
+use crate::request::memory_budget::ResponseMemory;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::Signal;
+use crate::transport::Transport;
 
 /// A part of a response.
 pub(crate) enum Piece<F> {

@@ -18,7 +18,7 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::Batch;
 
 use super::{Coordinator, Machine, Stage, Step};
-use crate::metadata::catalog::Topic;
+use crate::catalog::Topic;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, Slot, first_of};
 

@@ -18,6 +18,7 @@
 
 mod groups;
 mod other_brokers;
+pub(crate) mod producer_ids;
 pub(crate) mod relocation;
 mod transactions;
 
@@ -38,7 +39,7 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::record::{Batch, ValidBatch};
 use corelane_core::typed_request::TypedRequest;
 
-use crate::metadata::catalog::Topic;
+use crate::catalog::Topic;
 use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::storage::append::Incoming;

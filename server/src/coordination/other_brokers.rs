@@ -26,8 +26,8 @@ use corelane_core::transaction::{Mark, TRANSACTION_TOPIC_NAME, TopicPartition, T
 
 use super::Coordinator;
 use super::transactions::marked;
-use crate::cluster::peer_queue::Replicas;
-use crate::cluster::peers::{Answer, Merge, Peers, Route};
+use crate::inter_node::peer_queue::Replicas;
+use crate::inter_node::peers::{Answer, Merge, Peers, Route};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 

@@ -35,12 +35,12 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::record::{Batch, EndMarker, ValidBatch};
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
-use crate::node::run_file::RunFile;
 use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::shard::calls::{Append, CreateInternalTopic, Read, WriteMarkers};
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::storage::append::{Acks, AppendItem, Incoming, MarkerItem};
+use crate::storage::files::run_file::RunFile;
 use crate::storage::read::ReadItem;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::OpenMode;

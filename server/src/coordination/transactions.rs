@@ -17,8 +17,8 @@ use corelane_core::transaction::{
 };
 
 use super::{Coordinator, Machine, Step};
-use crate::cluster::peer_queue::Replicas;
-use crate::metadata::catalog::Topic;
+use crate::catalog::Topic;
+use crate::inter_node::peer_queue::Replicas;
 use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::shard::calls::{Transaction, TransactionCall, WriteMarkers};

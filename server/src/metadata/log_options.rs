@@ -10,7 +10,7 @@ use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::protocol::ErrorCode;
 
 use super::METADATA_PARTITION;
-use super::catalog::{StartFacts, log_settings};
+use crate::catalog::{StartFacts, log_settings};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::recovery::open::OpenOptions;

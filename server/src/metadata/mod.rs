@@ -1,9 +1,8 @@
 //! The cluster's metadata on this node: where it is decided, what every shard knows of it, and its snapshots.
 
-pub(crate) mod catalog;
-pub(crate) mod controller;
+pub(crate) mod first_publication;
+pub(crate) mod internal_topics;
 pub(crate) mod log_options;
-pub(crate) mod places;
 pub(crate) mod snapshots;
 
 use corelane_core::base::PartitionIndex;

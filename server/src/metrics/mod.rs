@@ -3,13 +3,8 @@
 //! Each shard counts in plain cells. The admin plane, a thread outside of the node, asks each shard by [`queries`] and
 //! gets a copy.
 
-pub(crate) mod answers;
-pub(crate) mod latency;
-pub(crate) mod log_stats;
 pub mod queries;
 pub mod report;
-pub mod requests;
-pub mod traffic;
 
 pub use corelane_core::replication::PartitionKey;
 pub use hdrhistogram::Histogram;

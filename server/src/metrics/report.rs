@@ -6,9 +6,9 @@ use corelane_core::base::{Offset, TopicId};
 use corelane_core::group::GroupProgress;
 use hdrhistogram::Histogram;
 
-use super::requests::{RequestCount, RequestTimes};
-use super::traffic::TrafficCounts;
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
+use crate::counters::requests::{RequestCount, RequestTimes};
+use crate::counters::traffic::TrafficCounts;
 pub use crate::replication::roles::IsrChanges;
 use crate::storage::PartitionKey;
 use crate::sys::{Activity, DiskSpace};

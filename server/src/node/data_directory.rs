@@ -12,13 +12,13 @@ use corelane_core::log::{CleanShutdown, MetaProperties, PreviousRun, is_reserved
 use corelane_core::metadata::{BrokerEpoch, METADATA_TOPIC_NAME, QuorumState};
 
 use crate::error_hints::{StartError, WithRemedy};
-use crate::node::run_file::RunFile;
-use crate::node::settings::Settings;
+use crate::settings::Settings;
 use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::storage::files::checkpoints::{Availability, Checkpoints};
 use crate::storage::files::directory::remove_tree;
 use crate::storage::files::log_directories::LogDirectory;
+use crate::storage::files::run_file::RunFile;
 
 const LOCK: &str = ".lock";
 const META_PROPERTIES: &str = "meta.properties";

@@ -16,11 +16,12 @@
 //! | clean file written, directory synced | | a clean stop |
 
 mod data_directory;
-pub(crate) mod first_publication;
 mod listeners;
+pub(crate) mod log_stats;
+pub(crate) mod mail;
+pub(crate) mod metrics_queries;
 pub mod process;
-pub(crate) mod run_file;
-pub mod settings;
+pub(crate) mod serve;
 
 use std::future::Future;
 use std::io;
@@ -37,27 +38,26 @@ use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, RE
 use corelane_core::log::CleanShutdown;
 use corelane_core::metadata::TokenChange;
 
+use self::metrics_queries::answer_queries;
+use crate::catalog::StartFacts;
 use crate::cluster;
 use crate::cluster::membership::Cluster;
 use crate::cluster::metadata_store::MetadataStore;
+use crate::controller::Controller;
 use crate::coordination::relocation;
 pub use crate::error_hints::StartError;
-use crate::metadata::catalog::StartFacts;
-use crate::metadata::controller::Controller;
-use crate::metrics::answers::answer_queries;
 use crate::metrics::queries::Phase;
 use crate::node::data_directory::{
     CLEAN_SHUTDOWN, claim, claim_further, failed, forget_clean_stop, note_recovered, remove_deleted,
 };
 use crate::node::listeners::{Door, OpenListener, accept, listen};
-use crate::node::settings::Settings;
 use crate::replication::leading;
 use crate::security::key_renewal;
+use crate::services::housekeeping;
+use crate::settings::Settings;
 use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::shard::calls::{ChangeToken, CloseLogs, LogStats, Mail, StopServing};
-use crate::shard::housekeeping;
-use crate::shard::mail;
 use crate::shard::partitions::OpenFailure;
 use crate::storage::PartitionLog;
 use crate::storage::files::checkpoints::CheckpointOffsets;

@@ -10,13 +10,13 @@ use corelane_core::base::ShardId;
 use corelane_core::config::{AppendEngine, BrokerConfig, IoEngine, Listener};
 use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX, SHARD_ANSWER_MEMORY_BYTES_MIN};
 
-use crate::cluster::access::ClusterAccess;
+use crate::inter_node::access::ClusterAccess;
 use crate::logging::Logging;
 use crate::logging::loggers;
 use crate::metrics::queries::MetricsInbox;
-use crate::node::settings::Settings;
 use crate::node::{self, Ready, StartError};
-use crate::security::token_keys::TokenKeys;
+use crate::settings::Settings;
+use crate::settings::token_keys::TokenKeys;
 use crate::shard::ShardSys;
 use crate::sys::linux::download::download;
 use crate::sys::linux::{ShardOptions, StopSignal, let_stop_signals_end_the_process, raise_open_files};

@@ -14,7 +14,7 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::quota::{AddressLimit, Admission, CONNECTION_CREATION_RATE, EntityName, QuotaEntity};
 
 use super::state::Connections;
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
 use crate::shard::calls::Origin;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};

@@ -8,7 +8,6 @@
 
 pub(crate) mod changes;
 mod connections;
-mod meter;
 pub(crate) mod state;
 mod throttle_time;
 
@@ -18,10 +17,10 @@ use corelane_core::base::ShardId;
 use corelane_core::protocol::{ApiKey, KafkaString};
 use corelane_core::quota::{ClientLimit, Granted, Permits, QuotaKind};
 
-pub(crate) use self::meter::Meter;
 use crate::api::{self, Request, Serving};
 use crate::connection::responses::Response;
 use crate::logging::Printable;
+pub(crate) use crate::request::meter::Meter;
 use crate::shard::calls::{Charge, Permit, Serve};
 use crate::shard::{Shard, ShardSys};
 

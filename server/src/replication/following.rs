@@ -18,8 +18,8 @@ use corelane_core::replication::{Fetcher, FetcherSettings, FollowerTask, Replica
 
 use super::roles::Leader;
 use super::steps::{self, state_of};
-use crate::cluster::channel::{Channel, within};
-use crate::cluster::peers::Address;
+use crate::inter_node::channel::{Channel, within};
+use crate::inter_node::peers::Address;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{Either, first_of};

@@ -17,7 +17,7 @@ use corelane_core::replication::{
 };
 
 use super::roles::Leader;
-use crate::cluster::access::{RIGHTS, lacks_right};
+use crate::inter_node::access::{RIGHTS, lacks_right};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionLog, State};
 use crate::task_sync::first_of;

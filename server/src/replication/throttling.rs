@@ -9,7 +9,7 @@ use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::config::ReplicaList;
 
 use super::roles::Leader;
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 

@@ -16,7 +16,7 @@ use corelane_core::config::KeyLocation;
 use corelane_core::limits::{KEY_FILE_LOOK_MS, KEY_RENEWAL_MS_MIN};
 use corelane_core::security::oauth::KeySet;
 
-use super::token_keys::asked;
+use crate::settings::token_keys::asked;
 use crate::shard::calls::{RenewTokenKeys, Serve, TakeTokenKeys};
 use crate::shard::{Shard, ShardSys};
 

@@ -5,7 +5,6 @@
 
 pub(crate) mod key_renewal;
 pub(crate) mod known_clients;
-pub(crate) mod token_keys;
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

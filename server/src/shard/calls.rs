@@ -5,7 +5,7 @@
 //! the order in which they were posted, and begin calls in that order. This keeps the batches of a connection in order.
 //!
 //! Bounds: a ring holds `limits::mailbox_messages` each way. A shard reads a request from a socket only while every ring has room.
-//! Messages that still find none wait in the [outbox](super::outbox).
+//! Messages that still find none wait in the [outbox](crate::outbox).
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -37,11 +37,12 @@ use corelane_core::security::oauth::KeySet;
 use corelane_core::transaction::{self, ListFilter};
 use corelane_core::typed_request::TypedRequest;
 
-use super::outbox::Outbox;
+use super::notices::{Notice, Subscribe, SubscriptionId};
 use super::{Shard, ShardSys};
-use crate::connection::memory_budget::requests::RequestPool;
+use crate::catalog::Catalog;
 use crate::connection::placement::Handover;
-use crate::metadata::catalog::Catalog;
+use crate::outbox::Outbox;
+use crate::request::memory_budget::requests::RequestPool;
 use crate::storage::PartitionKey;
 use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
 use crate::storage::cleanup::retention::DeleteRecordsItem;
@@ -49,7 +50,6 @@ use crate::storage::files::checkpoints::{CheckpointOffsets, LogName};
 use crate::storage::read::segment_times::SegmentsItem;
 use crate::storage::read::{EpochEndItem, EpochEndResult, ListItem, ListResult, ReadItem, ReadResult};
 use crate::storage::transactions::producers::ActiveProducer;
-use crate::subscription::messages::{Notice, Subscribe, SubscriptionId};
 use crate::task_sync::Slot;
 
 /// Names a call among those of the shard that made it.
@@ -147,7 +147,7 @@ macro_rules! calls {
         impl Call {
             /// Answers it here, and posts the reply to shard `from`. Each call has a future of its own, so one that waits takes
             /// the memory that it needs, not what the largest one would.
-            pub(super) fn answer<S: ShardSys>(self, shard: Rc<Shard<S>>, from: ShardId, ticket: Ticket) -> Answering {
+            pub(crate) fn answer<S: ShardSys>(self, shard: Rc<Shard<S>>, from: ShardId, ticket: Ticket) -> Answering {
                 match self {
                     $(Self::$name(call) => Box::pin(async move {
                         let reply = Reply::$name(call.serve(&shard, from).await);

@@ -1,18 +1,9 @@
 //! One shard: what it owns, and how it answers what other shards ask of it.
 
 pub mod calls;
-mod checkpoint_writer;
-pub(crate) mod connections;
-pub(crate) mod housekeeping;
-mod log_deletion;
-pub(crate) mod mail;
-mod metadata_updates;
-mod outbox;
+pub(crate) mod listener_view;
+pub(crate) mod notices;
 pub(crate) mod partitions;
-pub(crate) mod producer_ids;
-mod role_changes;
-mod serve;
-mod slow_logs;
 pub(crate) mod topology;
 
 use std::cell::{Cell, RefCell};
@@ -28,32 +19,32 @@ use corelane_core::telemetry::TelemetryClients;
 use corelane_core::transaction::TransactionCoordinator;
 
 use self::calls::{GetCheckpointOffsets, Mail, Origin, PendingCalls, Serve};
-use self::checkpoint_writer::CheckpointWriter;
-use self::connections::Connections;
-use self::outbox::Outbox;
+use self::listener_view::ListenerView;
 use self::partitions::Partitions;
-use self::producer_ids::ProducerIds;
 use self::topology::{CONTROLLER_SHARD, owner_of};
+use crate::catalog::{Catalog, StartFacts};
 use crate::cluster::membership::Cluster;
-use crate::cluster::peers::Peers;
 use crate::connection;
-use crate::connection::listener_view::ListenerView;
-use crate::connection::memory_budget::ResponseBudget;
-use crate::connection::memory_budget::requests::RequestBudget;
 use crate::connection::placement::Handover;
+use crate::connection::table::Connections;
+use crate::controller::Controller;
 use crate::coordination::Coordinators;
-use crate::metadata::catalog::{Catalog, StartFacts};
-use crate::metadata::controller::Controller;
-use crate::metrics::latency::Stages;
+use crate::coordination::producer_ids::ProducerIds;
+use crate::counters::latency::Stages;
+use crate::counters::requests::Requests;
+use crate::counters::traffic::ShardTraffic;
+use crate::inter_node::peers::Peers;
 use crate::metrics::queries::Phase;
-use crate::metrics::requests::Requests;
-use crate::metrics::traffic::ShardTraffic;
-use crate::node::settings::Settings;
+use crate::outbox::Outbox;
 use crate::pattern_jobs::PatternJobs;
 use crate::quota::state::Quotas;
 use crate::replication::roles::{Following, Leading};
+use crate::request::memory_budget::ResponseBudget;
+use crate::request::memory_budget::requests::RequestBudget;
 use crate::security::known_clients::KnownClients;
-use crate::security::token_keys::{KeyRenewals, TokenKeys};
+use crate::services::checkpoint_writer::CheckpointWriter;
+use crate::settings::Settings;
+use crate::settings::token_keys::{KeyRenewals, TokenKeys};
 use crate::storage::PartitionKey;
 use crate::storage::append::write_batching::WriteBatcher;
 use crate::storage::files::checkpoints;
@@ -286,7 +277,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Ends every connection once what it asked for is answered.
-    pub(super) async fn stop_serving(&self) {
+    pub(crate) async fn stop_serving(&self) {
         self.stopping.set(true);
         // Long polls give up at once, and so do those who wait for the rest of their group.
         self.subscriptions.wake_all();

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use corelane_core::protocol::ErrorCode;
 
 use super::ShardSys;
+use crate::catalog::{Catalog, StartFacts};
 use crate::coordination::relocation;
-use crate::metadata::catalog::{Catalog, StartFacts};
 use crate::storage::append::{AppendError, AppendItem, AppendResult};
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::{PartitionKey, PartitionLog};
@@ -44,9 +44,9 @@ pub(crate) struct Partitions<S: ShardSys> {
     /// Partitions whose logs could not be opened.
     unopened: RefCell<BTreeMap<PartitionKey, UnopenedLog>>,
     /// Logs that are taking over a role in the cluster.
-    pub(super) role_changes: InProgress<PartitionKey>,
+    pub(crate) role_changes: InProgress<PartitionKey>,
     /// Deleted logs whose directories are not renamed yet.
-    pub(super) deletions: InProgress<PartitionKey>,
+    pub(crate) deletions: InProgress<PartitionKey>,
     /// Logs that are still to be opened for the state of the metadata that is being taken over.
     pub(crate) unopened_logs: Cell<usize>,
 }
@@ -83,14 +83,14 @@ impl<S: ShardSys> Partitions<S> {
     }
 
     /// Adds a log that was opened; whether an earlier try had failed.
-    pub(super) fn opened(&self, log: Rc<PartitionLog<S>>) -> bool {
+    pub(crate) fn opened(&self, log: Rc<PartitionLog<S>>) -> bool {
         let key = log.key;
         self.logs.borrow_mut().insert(key, log);
         self.unopened.borrow_mut().remove(&key).is_some()
     }
 
     /// Notes that a log could not be opened; whether this is the first failure.
-    pub(super) fn not_opened(&self, key: PartitionKey, log: UnopenedLog) -> bool {
+    pub(crate) fn not_opened(&self, key: PartitionKey, log: UnopenedLog) -> bool {
         self.unopened.borrow_mut().insert(key, log).is_none()
     }
 
@@ -100,7 +100,7 @@ impl<S: ShardSys> Partitions<S> {
     }
 
     /// Why the log of a partition could not be opened, if that was tried.
-    pub(super) fn open_failure(&self, key: PartitionKey) -> Option<OpenFailure> {
+    pub(crate) fn open_failure(&self, key: PartitionKey) -> Option<OpenFailure> {
         self.unopened.borrow().get(&key).map(|log| log.cause)
     }
 
@@ -110,14 +110,14 @@ impl<S: ShardSys> Partitions<S> {
     }
 
     /// Forgets a partition, and returns its log or why it is not open.
-    pub(super) fn remove(&self, key: PartitionKey) -> Option<Result<Rc<PartitionLog<S>>, UnopenedLog>> {
+    pub(crate) fn remove(&self, key: PartitionKey) -> Option<Result<Rc<PartitionLog<S>>, UnopenedLog>> {
         let unopened = self.unopened.borrow_mut().remove(&key);
         self.logs.borrow_mut().remove(&key).map(Ok).or(unopened.map(Err))
     }
 
     /// Where the logs stand. A log that could not be opened stands where it did at the start: a mark that is not written down
     /// is lost.
-    pub(super) fn checkpoint_offsets(&self, catalog: &Catalog) -> Vec<CheckpointOffsets> {
+    pub(crate) fn checkpoint_offsets(&self, catalog: &Catalog) -> Vec<CheckpointOffsets> {
         let start = &catalog.start;
         let unopened = self.unopened.borrow();
         let unopened = unopened.iter().filter_map(|(key, log)| {
@@ -137,7 +137,7 @@ impl<S: ShardSys> Partitions<S> {
     /// Appends batches; one result for each. Batches take their places in the queues of their partitions at the first poll.
     ///
     /// A batch that is not acknowledged when `timeout` ends gets REQUEST_TIMED_OUT. As in Kafka, it may still be appended.
-    pub(super) async fn append(
+    pub(crate) async fn append(
         &self,
         items: Vec<AppendItem>,
         are_coordinators_in_place: bool,

@@ -5,13 +5,13 @@
 
 use corelane_core::base::ShardId;
 
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
 use crate::storage::PartitionKey;
 
 /// Where metadata is decided.
 pub(crate) const CONTROLLER_SHARD: ShardId = ShardId(0);
 
-/// The shard that owns a partition. Partitions with neighbouring [places](crate::metadata::places) lie on neighbouring shards,
+/// The shard that owns a partition. Partitions with neighbouring [places](crate::catalog::places) lie on neighbouring shards,
 /// so that the load of a topic spreads evenly whatever its id is.
 pub(crate) fn owner_of(catalog: &Catalog, partition: PartitionKey, shards: u16) -> ShardId {
     if shards <= 1 {

@@ -88,8 +88,8 @@ use self::transactions::index::TransactionIndexes;
 use self::transactions::markers_in_progress::MarkersInProgress;
 use self::transactions::producers::ProducerSnapshots;
 use self::transactions::verification::PendingVerifications;
-use crate::metrics::latency::Stages;
-use crate::metrics::traffic::TopicTraffic;
+use crate::counters::latency::Stages;
+use crate::counters::traffic::TopicTraffic;
 use crate::sys::Sys;
 use crate::task_sync::Mutex;
 

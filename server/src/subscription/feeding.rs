@@ -11,9 +11,9 @@ use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::NOTICES_PER_FETCH_MAX;
 use corelane_core::replication::FollowerFetch;
 
-use super::messages::{Change, Finding, Found, Notice, Reader, RowId, Subscribe, SubscriptionId};
 use super::state::{EntryState, Feed, FeedEntry};
 use crate::shard::calls::Mail;
+use crate::shard::notices::{Change, Finding, Found, Notice, Reader, RowId, Subscribe, SubscriptionId};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::read::watches::{Interest, WatchId};
 use crate::storage::read::{self, ReadItem, ReadResult};

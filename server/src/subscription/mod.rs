@@ -25,7 +25,6 @@
 //! was acknowledged by then, even if the acknowledgement was quicker than the notice.
 
 mod feeding;
-pub(crate) mod messages;
 pub(crate) mod reading;
 pub(crate) mod state;
 pub(crate) mod table;

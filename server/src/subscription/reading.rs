@@ -6,11 +6,11 @@ use std::sync::Arc;
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::limits::{SUBSCRIPTION_FREE_ROWS_MAX, SUBSCRIPTION_IDLE_MS, SUBSCRIPTION_ROWS_MAX};
 
-use super::messages::{Change, Reader, Subscribe, SubscriptionId};
 use super::state::Subscription;
 use super::table::Router;
 use crate::connection::Peer;
 use crate::shard::calls::Mail;
+use crate::shard::notices::{Change, Reader, Subscribe, SubscriptionId};
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use corelane_core::base::ShardId;
 use corelane_core::fetch_session::{SessionVersion, Wanted};
 
-use super::messages::{Board, Notice, Reader, SubscriptionId};
 use super::table::Table;
+use crate::shard::notices::{Board, Notice, Reader, SubscriptionId};
 use crate::storage::PartitionKey;
 use crate::storage::read::watches::LogView;
 use crate::task_sync::Signal;

@@ -10,7 +10,7 @@ use corelane_core::base::{ShardId, TopicId};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::protocol::ErrorCode;
 
-use super::messages::{Change, Finding, Found, RowId};
+use crate::shard::notices::{Change, Finding, Found, RowId};
 use crate::storage::PartitionKey;
 use crate::storage::read::{self, ReadResult};
 

@@ -7,8 +7,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use corelane_server::node::settings::Settings;
 use corelane_server::node::{self, StartError};
+use corelane_server::settings::Settings;
 
 use crate::signal::Signal;
 use crate::sys::SimulatedSys;

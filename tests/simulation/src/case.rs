@@ -15,7 +15,7 @@ use corelane_core::config::{BrokerConfig, LogLevel, LogLevels, Setting};
 use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX};
 use corelane_server::TokenKeys;
 use corelane_server::logging::Logging;
-use corelane_server::node::settings::{ClusterAccess, Settings};
+use corelane_server::settings::{ClusterAccess, Settings};
 use corelane_server::sys::Sys as _;
 use corelane_server::tls::TlsListeners;
 

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use corelane_core::limits::METRICS_TOPICS_MAX;
-use corelane_server::metrics::traffic::TrafficCounts;
+use corelane_server::counters::traffic::TrafficCounts;
 
 use super::names::{self as n, Metric};
 use super::page::Page;

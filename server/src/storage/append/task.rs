@@ -18,7 +18,7 @@ use super::direct_io::DirectWriteError;
 use super::pending::PendingAppend;
 use super::queue::QueuedBatch;
 use super::{AppendError, Appended, Incoming};
-use crate::metrics::latency::Stage;
+use crate::counters::latency::Stage;
 use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
 

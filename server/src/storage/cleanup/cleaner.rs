@@ -3,7 +3,7 @@
 //!
 //! | step | on disk | after a crash | readers |
 //! | --- | --- | --- | --- |
-//! | the recovery point is written to its checkpoint ([`housekeeping`](crate::shard::housekeeping)) | as before | no start looks for gaps below it | as before |
+//! | the recovery point is written to its checkpoint ([`housekeeping`](crate::services::housekeeping)) | as before | no start looks for gaps below it | as before |
 //! | the copy is written and synced | `.cleaned` beside the segments | useless, removed | as before |
 //! | it is complete | `.swap`, the directory synced | takes the place of its group, whatever is left of that | as before |
 //! | the other segments of the group are renamed | `.deleted`, the directory synced | the same | they wait |

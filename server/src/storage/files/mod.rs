@@ -6,5 +6,6 @@ pub(crate) mod leader_epoch_file;
 pub(crate) mod log_directories;
 pub(crate) mod log_files;
 pub(crate) mod open_files;
+pub(crate) mod run_file;
 pub(crate) mod segment_lock;
 pub(crate) mod segments;

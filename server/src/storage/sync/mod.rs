@@ -15,7 +15,7 @@ use corelane_core::protocol::ErrorCode;
 use super::append::AppendError;
 use super::cleanup::truncation::Cut;
 use super::{PartitionLog, State};
-use crate::metrics::latency::Stage;
+use crate::counters::latency::Stage;
 use crate::sys::Sys;
 use crate::task_sync::Signal;
 

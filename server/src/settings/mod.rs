@@ -1,15 +1,17 @@
 //! What a node was started with.
 
+pub(crate) mod token_keys;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use corelane_core::config::BrokerConfig;
 
-pub use crate::cluster::access::ClusterAccess;
+use self::token_keys::TokenKeys;
+pub use crate::inter_node::access::ClusterAccess;
 use crate::logging::Logging;
 use crate::metrics::queries::MetricsInbox;
-use crate::security::token_keys::TokenKeys;
 use crate::tls::TlsListeners;
 
 /// Settings of one node, the same on every shard.

@@ -15,8 +15,8 @@ use corelane_core::protocol::records::DelegationTokenRecord;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Acl;
 
-use super::internal_topics;
 use crate::cluster::membership::Cluster;
+use crate::metadata::internal_topics;
 use crate::shard::calls::{
     AllocateProducerIds, AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken,
     Changed, CreateAcls, CreateInternalTopic, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics,

@@ -9,9 +9,11 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::security::client::Credentials;
 use corelane_tls::{ClientSide, TlsConnector, TlsError};
 
-use crate::connection::transport::encrypted::Encrypted;
 use crate::sys::Sys;
 use crate::tls::with_stores;
+use crate::transport::encrypted::Encrypted;
+
+const LOGGER: &str = "corelane_server::cluster::access";
 
 /// What to do about an error that says that this node's user lacks a right.
 pub(crate) const RIGHTS: &str = "allow this node's user ClusterAction on the cluster, and Describe on all topics: \
@@ -63,7 +65,7 @@ impl ClusterAccess {
 pub(crate) struct NodeAccess {
     tls: Option<TlsConnector>,
     /// As whom this node logs in.
-    pub(super) credentials: Option<Arc<Credentials>>,
+    pub(crate) credentials: Option<Arc<Credentials>>,
 }
 
 impl NodeAccess {
@@ -71,17 +73,19 @@ impl NodeAccess {
         let Some(connector) = &mut self.tls else { return };
         match with_stores(sys, security, TlsConnector::open).await {
             Ok(renewed) => *connector = renewed,
-            Err(error) => tracing::error!(why = %error.message, "connections to other nodes keep the old stores"),
+            Err(error) => {
+                tracing::error!(target: LOGGER, why = %error.message, "connections to other nodes keep the old stores")
+            }
         }
     }
 
     /// Whether a connection takes more than to be opened.
-    pub(super) fn is_secured(&self) -> bool {
+    pub(crate) fn is_secured(&self) -> bool {
         self.tls.is_some() || self.credentials.is_some()
     }
 
     /// Begins TLS on a new connection to `host`, if there is to be any.
-    pub(super) async fn begin_tls<S: Sys>(
+    pub(crate) async fn begin_tls<S: Sys>(
         &self,
         sys: &S,
         connection: &S::Connection,
@@ -123,7 +127,7 @@ impl NodeAccess {
 }
 
 /// The TLS session of a connection that this node has opened.
-pub(super) struct Secured {
+pub(crate) struct Secured {
     connector: TlsConnector,
     host: String,
     records: Encrypted<ClientSide>,
@@ -131,7 +135,7 @@ pub(super) struct Secured {
 
 impl Secured {
     /// As [`Sys::receive`].
-    pub(super) async fn receive<S: Sys>(
+    pub(crate) async fn receive<S: Sys>(
         &self,
         sys: &S,
         connection: &S::Connection,
@@ -149,7 +153,7 @@ impl Secured {
     }
 
     /// As [`Sys::send`].
-    pub(super) async fn send<S: Sys>(&self, sys: &S, connection: &S::Connection, slices: Vec<Bytes>) -> io::Result<()> {
+    pub(crate) async fn send<S: Sys>(&self, sys: &S, connection: &S::Connection, slices: Vec<Bytes>) -> io::Result<()> {
         self.records.send(sys, connection, slices).await
     }
 }

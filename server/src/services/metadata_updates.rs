@@ -11,13 +11,13 @@ use corelane_core::log::names::PartitionDirectory;
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
-use super::Shard;
-use super::partitions::{OpenFailure, UnopenedLog};
+use crate::catalog::{Catalog, Topic, broker_resource};
 use crate::error_hints::{WithRemedy, lacks_descriptors};
-use crate::metadata::catalog::{Catalog, Topic, broker_resource};
-use crate::node::first_publication;
+use crate::metadata::first_publication;
+use crate::shard::Shard;
 use crate::shard::ShardSys;
 use crate::shard::calls::{DeleteLogs, LowerCheckpoints, Publish};
+use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::{CONTROLLER_SHARD, owner_of};
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::recovery::open::{self, OpenOptions};
@@ -25,6 +25,8 @@ use crate::storage::recovery::refusal::{self, is_refusal, log_refusal};
 use crate::storage::transactions::verification::VerifyWithCoordinator;
 use crate::storage::{OnProgress, PartitionKey, PartitionLog};
 use crate::task_sync::all_of;
+
+const LOGGER: &str = "corelane_server::shard::metadata_updates";
 
 impl<S: ShardSys> Shard<S> {
     /// Hands an image to every shard, with what is different in it, and waits until all have taken it over.
@@ -62,14 +64,14 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Deletes the logs that are gone in a new state of the metadata, ahead of [`apply`](Self::apply).
-    pub(super) async fn delete_ahead(self: &Rc<Self>, catalog: &Catalog, delta: &MetadataDelta) {
+    pub(crate) async fn delete_ahead(self: &Rc<Self>, catalog: &Catalog, delta: &MetadataDelta) {
         let _guard = self.publishing.lock().await;
         self.delete_logs(&self.catalog(), self.gone_and_new(catalog, delta).0).await;
     }
 
     /// Takes over a new state of the metadata: opens or makes the partitions that are now here, drops those that are
     /// gone, and only then shows it to requests. Looks at nothing but what `delta` says is different.
-    pub(super) async fn apply(self: &Rc<Self>, catalog: Arc<Catalog>, delta: &Arc<MetadataDelta>) {
+    pub(crate) async fn apply(self: &Rc<Self>, catalog: Arc<Catalog>, delta: &Arc<MetadataDelta>) {
         let _guard = self.publishing.lock().await;
         let before = self.catalog();
         // First what goes, so that a topic made anew under an old name finds the name free.
@@ -192,7 +194,7 @@ impl<S: ShardSys> Shard<S> {
         for log in logs {
             let had_failed = self.partitions.opened(Rc::clone(&log));
             if had_failed {
-                tracing::warn!(partition = %log.name, "log opened after all");
+                tracing::warn!(target: LOGGER, partition = %log.name, "log opened after all");
             }
         }
     }
@@ -281,7 +283,7 @@ impl<S: ShardSys> Shard<S> {
             self.catalog().start.refused_logs.add(key);
         } else if is_first {
             let error = WithRemedy(error);
-            tracing::error!(partition = %name, %error, "log could not be opened");
+            tracing::error!(target: LOGGER, partition = %name, %error, "log could not be opened");
         }
     }
 
@@ -321,7 +323,7 @@ impl<S: ShardSys> Shard<S> {
         }
     }
 
-    pub(super) async fn close_logs(&self) -> Result<Vec<CheckpointOffsets>, String> {
+    pub(crate) async fn close_logs(&self) -> Result<Vec<CheckpointOffsets>, String> {
         // Behind a log that is just being opened.
         let _guard = self.publishing.lock().await;
         self.partitions.role_changes.all_ended().await;

@@ -15,10 +15,10 @@ const PERCENT_NS: f64 = 1e7;
 
 /// One request of a client on a broker that has quotas.
 pub(crate) struct Meter {
-    pub(super) user: KafkaString,
-    pub(super) client_id: KafkaString,
+    pub(crate) user: KafkaString,
+    pub(crate) client_id: KafkaString,
     /// The whole request, but for the size in front of it.
-    pub(super) request_bytes: usize,
+    pub(crate) request_bytes: usize,
     /// Time that this shard has spent on it, without the present turn.
     spent_ns: Cell<u64>,
     /// When the present turn began.
@@ -28,7 +28,7 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    pub(super) fn new(request: &Request) -> Self {
+    pub(crate) fn new(request: &Request) -> Self {
         Self {
             user: request.peer.principal().name.clone(),
             client_id: request.client_id.clone().unwrap_or_default(),
@@ -40,7 +40,7 @@ impl Meter {
     }
 
     /// Runs a handler to its end, and measures the time in which it keeps the shard from other work.
-    pub(super) async fn time<S: Sys, F: Future + ?Sized>(&self, sys: &S, mut handler: Pin<&mut F>) -> F::Output {
+    pub(crate) async fn time<S: Sys, F: Future + ?Sized>(&self, sys: &S, mut handler: Pin<&mut F>) -> F::Output {
         poll_fn(|context| {
             self.turn_began.set(sys.now());
             let polled = handler.as_mut().poll(context);
@@ -52,16 +52,16 @@ impl Meter {
     }
 
     /// The time spent until now, as Kafka counts it: 100 is a second of one thread.
-    pub(super) fn percent(&self, now: Monotonic) -> f64 {
+    pub(crate) fn percent(&self, now: Monotonic) -> f64 {
         (self.spent_ns.get() + now.since_ns(self.turn_began.get())) as f64 / PERCENT_NS
     }
 
     /// The client has to wait at least so long.
-    pub(super) fn owes(&self, wait_ms: u64) {
+    pub(crate) fn owes(&self, wait_ms: u64) {
         self.owed_ms.set(self.owed_ms.get().max(wait_ms));
     }
 
-    pub(super) fn owed_ms(&self) -> u64 {
+    pub(crate) fn owed_ms(&self) -> u64 {
         self.owed_ms.get()
     }
 }

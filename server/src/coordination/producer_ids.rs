@@ -10,10 +10,12 @@ use corelane_core::base::{Monotonic, ProducerId};
 use corelane_core::limits::{CONTROLLER_WAIT_MS_MAX, PRODUCER_IDS_LOW};
 use corelane_core::metadata::ProducerIdBlock;
 
-use super::calls::AllocateProducerIds;
-use super::topology::CONTROLLER_SHARD;
-use super::{Shard, ShardSys};
+use crate::shard::calls::AllocateProducerIds;
+use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, Signal, first_of};
+
+const LOGGER: &str = "corelane_server::shard::producer_ids";
 
 /// The blocks of producer ids that belong to one shard.
 #[derive(Default)]
@@ -80,7 +82,7 @@ async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>) {
     let ids = &shard.producer_ids;
     match shard.call(CONTROLLER_SHARD, AllocateProducerIds).await {
         Ok(block) => *ids.next.borrow_mut() = block,
-        Err(error) => tracing::warn!(%error, "no block of producer ids"),
+        Err(error) => tracing::warn!(target: LOGGER, %error, "no block of producer ids"),
     }
     ids.fetching_since.set(None);
     ids.fetched.raise();

@@ -10,11 +10,13 @@ use std::path::Path;
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
 use corelane_core::metadata::METADATA_TOPIC_NAME;
 
-use super::data_directory::forget_clean_stop;
+use crate::catalog::Catalog;
 use crate::error_hints::{StartError, WithRemedy};
-use crate::metadata::catalog::Catalog;
+use crate::node::data_directory::forget_clean_stop;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
+
+const LOGGER: &str = "corelane_server::node::first_publication";
 
 /// Returns when logs may be opened. If they must not, the start fails and this never returns.
 pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog) {
@@ -30,7 +32,7 @@ pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: 
         // A stray that stays does no harm: a new topic of its name finds the other topic id in it.
         if let Err(error) = put_strays_aside(&shard.sys, catalog, root).await {
             let error = WithRemedy(&error);
-            tracing::warn!(directory = %root.display(), %error, "directories of unknown partitions could not be put aside");
+            tracing::warn!(target: LOGGER, directory = %root.display(), %error, "directories of unknown partitions could not be put aside");
         }
     }
 }
@@ -50,7 +52,7 @@ async fn put_strays_aside<S: ShardSys>(sys: &S, catalog: &Catalog, root: &Path) 
         let unique = format!("{:016x}{:016x}", sys.random(), sys.random());
         let aside = PartitionDirectory { stage: DirectoryStage::Stray(unique), ..directory }.name();
         tracing::warn!(
-            directory = entry.name,
+            target: LOGGER, directory = entry.name,
             aside,
             "the metadata does not know this partition; its directory is put aside"
         );

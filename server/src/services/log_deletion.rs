@@ -7,12 +7,14 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use super::partitions::{OpenFailure, UnopenedLog};
 use super::slow_logs::while_progressing;
-use super::{Shard, ShardSys};
-use crate::metadata::catalog::Catalog;
+use crate::catalog::Catalog;
+use crate::shard::partitions::{OpenFailure, UnopenedLog};
+use crate::shard::{Shard, ShardSys};
 use crate::storage::files::directory::{remove_tree, retire_refused};
 use crate::storage::{PartitionKey, PartitionLog};
+
+const LOGGER: &str = "corelane_server::shard::log_deletion";
 
 /// A log that has left its shard, and whose directory is still to be renamed.
 struct Deletion<S: ShardSys> {
@@ -28,7 +30,7 @@ enum Files<S: ShardSys> {
 
 impl<S: ShardSys> Shard<S> {
     /// Deletes the logs of partitions that `before` still has.
-    pub(super) async fn delete_logs(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
+    pub(crate) async fn delete_logs(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
         // Order: all leave before anything waits, so that none gets into the checkpoints after its successor was opened.
         let gone = keys.into_iter().filter_map(|key| self.begin_deletion(before, key)).collect();
         let this = Rc::clone(self);
@@ -75,7 +77,7 @@ impl<S: ShardSys> Shard<S> {
         let sys = self.sys.clone();
         self.sys.spawn("delete log", async move {
             if let Err(error) = async { remove_tree(&sys, renamed?).await }.await {
-                tracing::error!(partition = %name, %error, "files of a deleted topic could not be removed");
+                tracing::error!(target: LOGGER, partition = %name, %error, "files of a deleted topic could not be removed");
             }
         });
     }

@@ -1,7 +1,7 @@
 //! Logs what a shard has done so far, for an operator who sends SIGUSR1.
 
+use crate::counters::latency::StageTimes;
 use crate::logging::loggers::ON_DEMAND;
-use crate::metrics::latency::StageTimes;
 use crate::shard::{Shard, ShardSys};
 use crate::sys::{Activity, SlowTask};
 

@@ -22,9 +22,9 @@ use std::sync::Arc;
 
 use corelane_core::base::Offset;
 
-use super::calls::LowerCheckpoints;
-use super::topology::CONTROLLER_SHARD;
-use super::{Shard, ShardSys};
+use crate::shard::calls::LowerCheckpoints;
+use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{self, CheckpointOffsets, LogName, LowerEntries};
 use crate::task_sync::{GroupCommit, Mutex};
 
@@ -41,7 +41,7 @@ pub(crate) struct CheckpointWriter {
 
 impl CheckpointWriter {
     /// Notes offsets that the files have, or are about to get.
-    pub(super) fn note(&self, offsets: impl Iterator<Item = (LogName, Offset)>) {
+    pub(crate) fn note(&self, offsets: impl Iterator<Item = (LogName, Offset)>) {
         let mut highest = self.highest.borrow_mut();
         for (name, offset) in offsets.filter(|(_, offset)| *offset > Offset(0)) {
             highest.entry(name).and_modify(|known| *known = offset.max(*known)).or_insert(offset);
@@ -79,7 +79,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// The way in which a log of this shard has shard 0 lower its entries.
-    pub(super) fn lower_entries(self: &Rc<Self>) -> LowerEntries {
+    pub(crate) fn lower_entries(self: &Rc<Self>) -> LowerEntries {
         let weak = Rc::downgrade(self);
         Rc::new(move |name, end| {
             let shard = weak.upgrade();
@@ -91,7 +91,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Lowers the entries that lie beyond the ends of these logs. Touches no file if there are none.
-    pub(super) async fn lower_checkpoints(&self, mut ends: Vec<(LogName, Offset)>) -> io::Result<()> {
+    pub(crate) async fn lower_checkpoints(&self, mut ends: Vec<(LogName, Offset)>) -> io::Result<()> {
         let writer = &self.checkpoint_writer;
         let _guard = writer.mutex.lock().await;
         ends.retain(|(name, end)| writer.may_be_beyond(name, *end));

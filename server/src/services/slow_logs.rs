@@ -10,7 +10,7 @@ use crate::task_sync::{Either, all_of, first_of};
 
 /// Does `work` for each item, in order and several at a time. Returns when all have ended, or when none has for
 /// [`SLOW_LOG_WAIT_MS_MAX`]. The rest then goes on as a task.
-pub(super) async fn while_progressing<S: Sys, T: 'static, F: Future<Output = ()> + 'static>(
+pub(crate) async fn while_progressing<S: Sys, T: 'static, F: Future<Output = ()> + 'static>(
     sys: &S,
     name: &'static str,
     items: Vec<T>,

@@ -47,25 +47,25 @@ impl Board {
         Self { reader, announced, requests: AtomicU64::new(0), requested_at: AtomicU64::new(0) }
     }
 
-    pub(super) fn set_announced(&self, owner: ShardId, count: u64) {
+    pub(crate) fn set_announced(&self, owner: ShardId, count: u64) {
         self.announced[usize::from(owner.0)].store(count, Ordering::Release);
     }
 
     /// The counters of all shards, in their order.
-    pub(super) fn announced(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn announced(&self) -> impl Iterator<Item = u64> {
         self.announced.iter().map(|count| count.load(Ordering::Acquire))
     }
 
-    pub(super) fn begin_request(&self, now: Monotonic) {
+    pub(crate) fn begin_request(&self, now: Monotonic) {
         self.requests.store(self.requests() + 1, Ordering::Relaxed);
         self.requested_at.store(now.0, Ordering::Relaxed);
     }
 
-    pub(super) fn requests(&self) -> u64 {
+    pub(crate) fn requests(&self) -> u64 {
         self.requests.load(Ordering::Relaxed)
     }
 
-    pub(super) fn requested_at(&self) -> Monotonic {
+    pub(crate) fn requested_at(&self) -> Monotonic {
         Monotonic(self.requested_at.load(Ordering::Relaxed))
     }
 }

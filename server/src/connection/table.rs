@@ -13,11 +13,13 @@ use std::rc::Rc;
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::limits::{CONNECTIONS_MAX, FRAME_LOOK_MS};
 
-use super::ShardSys;
 use crate::connection::placement::Placement;
 use crate::connection::responses::ResponseQueue;
-use crate::node::settings::Settings;
+use crate::settings::Settings;
+use crate::shard::ShardSys;
 use crate::task_sync::{Signal, all_of};
+
+const LOGGER: &str = "corelane_server::shard::connections";
 
 /// Names a connection among those of its shard.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +47,7 @@ pub(crate) struct Connections<S: ShardSys> {
 }
 
 impl<S: ShardSys> Connections<S> {
-    pub(super) fn new(sys: &S, settings: &Settings) -> Self {
+    pub(crate) fn new(sys: &S, settings: &Settings) -> Self {
         Self {
             counts: RefCell::new(vec![0; sys.shards().into()]),
             placement: Placement::new(sys.shard(), sys.shards(), settings.config.connections_move, sys.now()),
@@ -110,7 +112,7 @@ impl<S: ShardSys> Connections<S> {
 
     /// On shard 0: counts a connection for `to` that `from` has served, and gives the shard that really gets it: `from` again, if
     /// the other has as many as it may.
-    pub(super) fn moved(&self, from: ShardId, to: ShardId) -> ShardId {
+    pub(crate) fn moved(&self, from: ShardId, to: ShardId) -> ShardId {
         let mut counts = self.counts.borrow_mut();
         let to = if counts[usize::from(to.0)] < CONNECTIONS_MAX { to } else { from };
         counts[usize::from(from.0)] -= 1;
@@ -119,7 +121,7 @@ impl<S: ShardSys> Connections<S> {
     }
 
     /// Ends every connection once its requests are answered.
-    pub(super) async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         let serving: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().cloned().collect();
         let ended = serving.iter().map(|responses| async {
             responses.all_sent().await;
@@ -141,7 +143,7 @@ impl<S: ShardSys> Connections<S> {
     }
 
     /// Closes the connections that have been idle for too long.
-    pub(super) fn close_idle(&self, now: Monotonic) {
+    pub(crate) fn close_idle(&self, now: Monotonic) {
         loop {
             let number = {
                 let mut next = self.next_looks.borrow_mut();
@@ -156,7 +158,7 @@ impl<S: ShardSys> Connections<S> {
             let is_busy = !responses.is_idle() || liveness.waits_for_memory();
             let active_at = if is_busy { now } else { liveness.active_at() };
             if self.idle_ms_max.is_some_and(|ms| active_at.plus_ms(ms) <= now) {
-                tracing::debug!("connection closed: nothing has happened on it for connections.max.idle.ms");
+                tracing::debug!(target: LOGGER, "connection closed: nothing has happened on it for connections.max.idle.ms");
                 responses.close();
             } else {
                 self.look_later(number, &responses, active_at);
@@ -165,7 +167,7 @@ impl<S: ShardSys> Connections<S> {
     }
 
     /// Closes the connections whose requests arrive too slowly to hold the memory that others wait for.
-    pub(super) fn close_slow(&self, now: Monotonic) {
+    pub(crate) fn close_slow(&self, now: Monotonic) {
         if now < self.slow_look_at.get() {
             return;
         }
@@ -173,7 +175,7 @@ impl<S: ShardSys> Connections<S> {
         let is_slow = |responses: &&Rc<ResponseQueue<S>>| responses.liveness.is_too_slow(now);
         let slow: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().filter(is_slow).cloned().collect();
         for responses in slow {
-            tracing::info!("connection closed: a large request came too slowly while others waited for its memory");
+            tracing::info!(target: LOGGER, "connection closed: a large request came too slowly while others waited for its memory");
             responses.close();
         }
     }

@@ -14,7 +14,7 @@ use corelane_core::limits::{PEER_ANSWER_MS_MAX, PEER_BATCH_MAX, PEER_CONNECTIONS
 pub(crate) type Replicas = Vec<NodeId>;
 
 /// The requests for one broker that are not sent yet.
-pub(super) struct PeerQueue<T> {
+pub(crate) struct PeerQueue<T> {
     lanes: BTreeMap<Replicas, Lane<T>>,
     /// Batches in flight, of all lanes.
     in_flight: usize,
@@ -33,14 +33,14 @@ impl<T> Default for PeerQueue<T> {
 }
 
 impl<T> PeerQueue<T> {
-    pub(super) fn push(&mut self, replicas: Replicas, now: Monotonic, request: T) {
+    pub(crate) fn push(&mut self, replicas: Replicas, now: Monotonic, request: T) {
         let lane = self.lanes.entry(replicas).or_insert_with(|| Lane { waiting: VecDeque::new(), in_flight: 0 });
         lane.waiting.push_back((now, request));
     }
 
     /// Takes out a batch that may be sent now; [`finished`](Self::finished) must follow. `joins` adds a request to the batch or
     /// leaves it for a later one. It must take the first.
-    pub(super) fn next_batch(&mut self, mut joins: impl FnMut(&T) -> bool) -> Option<(Replicas, Vec<T>)> {
+    pub(crate) fn next_batch(&mut self, mut joins: impl FnMut(&T) -> bool) -> Option<(Replicas, Vec<T>)> {
         // Half of the connections are kept for lanes that have none, so that slow lanes cannot take them all.
         let lane_max = match self.in_flight {
             count if count < PEER_CONNECTIONS_MAX / 2 => PEER_LANE_REQUESTS_MAX,
@@ -64,13 +64,13 @@ impl<T> PeerQueue<T> {
     }
 
     /// A batch was answered, or has failed.
-    pub(super) fn finished(&mut self, replicas: &Replicas) {
+    pub(crate) fn finished(&mut self, replicas: &Replicas) {
         self.lanes.get_mut(replicas).expect("a lane stays while it has a batch in flight").in_flight -= 1;
         self.in_flight -= 1;
     }
 
     /// Takes out the requests that have waited for [`PEER_ANSWER_MS_MAX`], and forgets unused lanes.
-    pub(super) fn take_overdue(&mut self, now: Monotonic) -> Vec<T> {
+    pub(crate) fn take_overdue(&mut self, now: Monotonic) -> Vec<T> {
         let mut overdue = Vec::new();
         self.lanes.retain(|_, lane| {
             let count = lane.waiting.partition_point(|(since, _)| since.plus_ms(PEER_ANSWER_MS_MAX) <= now);

@@ -3,6 +3,8 @@
 //! Made once on shard 0 whenever the image changes, and handed to every shard as it is. What did not change is shared with
 //! the catalog before, so that neither making nor dropping one takes longer the more topics there are.
 
+pub(crate) mod places;
+
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,9 +21,9 @@ use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::replication::Throttles;
 
-use super::places::Places;
-use crate::cluster::access::ClusterAccess;
-use crate::node::settings::Settings;
+use self::places::Places;
+use crate::inter_node::access::ClusterAccess;
+use crate::settings::Settings;
 use crate::shared_set::SharedSet;
 use crate::storage::PartitionKey;
 use crate::storage::cleanup::permits::CleaningPermits;

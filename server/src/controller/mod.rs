@@ -21,7 +21,6 @@
 //! ([`Change::FREES_SPACE`]); the others are refused before anything of them is written.
 
 mod decisions;
-pub(crate) mod internal_topics;
 
 use std::cell::RefCell;
 use std::io;

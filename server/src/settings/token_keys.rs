@@ -51,7 +51,7 @@ impl TokenKeys {
     }
 
     /// Replaces those of a listener.
-    pub(super) fn set(&mut self, listener: usize, keys: Arc<KeySet>) {
+    pub(crate) fn set(&mut self, listener: usize, keys: Arc<KeySet>) {
         if let Some(place) = self.0.get_mut(listener) {
             *place = Some(keys);
         }
@@ -61,13 +61,13 @@ impl TokenKeys {
 /// When somebody last asked for new keys because a token names an unknown one.
 #[derive(Default)]
 pub(crate) struct KeyRenewals {
-    pub(super) last: Cell<Option<Monotonic>>,
+    pub(crate) last: Cell<Option<Monotonic>>,
     /// The last failure that was logged, so that it stands there once.
-    pub(super) told: RefCell<Option<String>>,
+    pub(crate) told: RefCell<Option<String>>,
 }
 
 /// The document with the keys, as it is to be fetched.
-pub(super) fn asked(source: &KeySource, url: &str) -> Download {
+pub(crate) fn asked(source: &KeySource, url: &str) -> Download {
     Download {
         url: url.to_owned(),
         trust_store: source.trust_store.clone(),

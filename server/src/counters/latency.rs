@@ -62,7 +62,7 @@ impl Default for Stages {
 }
 
 /// For times in nanoseconds.
-pub(super) fn new_histogram() -> Histogram<u64> {
+pub(crate) fn new_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(TIME_NS_MIN, TIME_NS_MAX, DIGITS).expect("bounds and digits are in range")
 }
 

@@ -59,7 +59,7 @@ pub(crate) fn of_cluster<'a>(config: &'a BrokerConfig, name: &str) -> Option<Sha
 }
 
 /// Gives an internal topic what the request does not say.
-pub(super) fn complete<'a>(config: &'a BrokerConfig, mut topic: NewTopic<'a>) -> NewTopic<'a> {
+pub(crate) fn complete<'a>(config: &'a BrokerConfig, mut topic: NewTopic<'a>) -> NewTopic<'a> {
     let Some((partitions, mut configs)) = internal(config, topic.name) else { return topic };
     if topic.partition_count == -1 && topic.assignments.is_empty() {
         topic.partition_count = partitions;
@@ -72,7 +72,7 @@ pub(super) fn complete<'a>(config: &'a BrokerConfig, mut topic: NewTopic<'a>) ->
 /// Mends an internal topic that an earlier release made like an ordinary one, because a client had named it before there was
 /// a group or a transaction: retention would delete the state in it. Its records are moved to their partitions afterwards
 /// ([`crate::coordination::relocation`]).
-pub(super) fn mend(
+pub(crate) fn mend(
     config: &BrokerConfig,
     image: &MetadataImage,
     topic: &Topic,

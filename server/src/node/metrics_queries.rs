@@ -9,8 +9,8 @@ use corelane_core::limits::{METRICS_POLL_MS, TASK_BUDGET_US};
 use corelane_core::record::header::{HEADER_BYTES, MAGIC};
 use corelane_core::record::{BatchHeader, TimestampType};
 
-use super::queries::{Health, MetricsQuery};
-use super::report::{DirectoryReport, ShardReport};
+use crate::metrics::queries::{Health, MetricsQuery};
+use crate::metrics::report::{DirectoryReport, ShardReport};
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;

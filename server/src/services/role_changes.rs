@@ -20,14 +20,16 @@ use corelane_core::partition::Leadership;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use super::slow_logs::while_progressing;
-use super::topology::owner_of;
-use super::{Shard, ShardSys};
-use crate::metadata::catalog::{Catalog, Topic};
+use crate::catalog::{Catalog, Topic};
+use crate::shard::topology::owner_of;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionKey, PartitionLog};
+
+const LOGGER: &str = "corelane_server::shard::role_changes";
 
 impl<S: ShardSys> Shard<S> {
     /// The partitions here whose place in the cluster has changed, those that this node leads first.
-    pub(super) fn changed_roles(
+    pub(crate) fn changed_roles(
         &self,
         before: &Catalog,
         catalog: &Catalog,
@@ -56,7 +58,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Has these logs take the roles that the shard's catalog gives them. Slow ones do so after this has returned.
-    pub(super) async fn change_roles(self: &Rc<Self>, keys: &[PartitionKey]) {
+    pub(crate) async fn change_roles(self: &Rc<Self>, keys: &[PartitionKey]) {
         let (catalog, mut logs) = (self.catalog(), Vec::new());
         for log in keys.iter().filter_map(|key| self.partitions.get(*key)) {
             // Order: no former leader takes records while another log waits for its disk.
@@ -147,7 +149,7 @@ impl<S: ShardSys> Shard<S> {
         if let Err(error) = written
             && !was_delayed
         {
-            tracing::error!(partition = %log.name, %error, "the new leadership could not be taken over");
+            tracing::error!(target: LOGGER, partition = %log.name, %error, "the new leadership could not be taken over");
         }
     }
 
@@ -165,7 +167,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Stops to lead, follow and coordinate a partition.
-    pub(super) fn give_up_roles(&self, log: &PartitionLog<S>) {
+    pub(crate) fn give_up_roles(&self, log: &PartitionLog<S>) {
         self.stop_coordinating(log);
         self.following.unfollow(log.key);
         self.leading.resign(log.key);
@@ -173,7 +175,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// Has a partition coordinate if it is of an internal topic.
-    pub(super) fn start_coordinator(self: &Rc<Self>, key: PartitionKey, topic: &Arc<Topic>) {
+    pub(crate) fn start_coordinator(self: &Rc<Self>, key: PartitionKey, topic: &Arc<Topic>) {
         // One that could not be opened is tried again.
         let Some(log) = self.partitions.get(key) else { return };
         match &*topic.image.name {

@@ -17,6 +17,8 @@ use rustls::ServerConfig;
 use crate::sys::{Sys, lands_in_place};
 use crate::task_sync::{Either, first_of};
 
+const LOGGER: &str = "corelane_server::connection::transport::encrypted";
+
 /// First byte of a record with handshake messages. Each TLS client begins with one.
 const HANDSHAKE_RECORD: u8 = 22;
 
@@ -85,7 +87,7 @@ impl<E: Engine> Encrypted<E> {
                     return (Ok(buffer.len() - len), buffer);
                 }
                 if let Err(error) = decrypted {
-                    tracing::info!(why = %error, "connection closed: TLS");
+                    tracing::info!(target: LOGGER, why = %error, "connection closed: TLS");
                     return (Err(error.into()), buffer);
                 }
                 if session.has_ended() {

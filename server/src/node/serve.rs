@@ -11,12 +11,12 @@ use corelane_core::protocol::messages::ListGroupsResponse;
 use corelane_core::protocol::messages::list_transactions_response::TransactionState;
 use corelane_core::transaction;
 
-use super::calls::{
+use crate::shard::calls::{
     Append, CloseLogs, DeleteLogs, DeleteRecords, EpochEnds, GetCheckpointOffsets, Group, GroupCall, List, ListGroups,
     ListTransactions, LogStats, LowerCheckpoints, Producers, Publish, Read, Segments, Serve, StopServing, Transaction,
     TransactionCall, WriteCheckpoints, WriteMarkers,
 };
-use super::{Shard, ShardSys};
+use crate::shard::{Shard, ShardSys};
 use crate::storage::append::AppendResult;
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::files::checkpoints::CheckpointOffsets;

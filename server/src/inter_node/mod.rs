@@ -1,0 +1,6 @@
+//! Connections to other brokers and to controllers.
+
+pub(crate) mod access;
+pub(crate) mod channel;
+pub(crate) mod peer_queue;
+pub(crate) mod peers;

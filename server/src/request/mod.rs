@@ -1,0 +1,4 @@
+//! x
+
+pub(crate) mod memory_budget;
+pub(crate) mod meter;
