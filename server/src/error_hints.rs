@@ -1,7 +1,7 @@
 //! What an operator can do about an error of the data directory, said wherever such an error is.
 
-use std::fmt;
-use std::io;
+use std::path::Path;
+use std::{fmt, io};
 
 /// Why a node could not start: what is wrong, and how to mend it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,4 +40,9 @@ impl fmt::Display for WithRemedy<'_> {
         };
         write!(f, "{error}{remedy}")
     }
+}
+
+/// A failure of the start that names a path.
+pub(crate) fn failed(path: &Path, what: &str, error: &io::Error) -> StartError {
+    StartError(format!("{} {what}: {}", path.display(), WithRemedy(error)))
 }

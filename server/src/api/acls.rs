@@ -4,9 +4,10 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
 use corelane_core::security::acl::Operation;
 
-use super::Request;
-use crate::security::{Access, words};
-use crate::shard::{Shard, ShardSys};
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// Error code and message of a refused request.
 pub(super) type Refused = (ErrorCode, Option<KafkaString>);
@@ -16,12 +17,12 @@ pub(super) type Refused = (ErrorCode, Option<KafkaString>);
 /// # Errors
 /// It may not, or there is no authorizer; `without` is then Kafka's message. MirrorMaker copies no ACLs when it gets this error.
 pub(super) fn check<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     request: &Request,
     operation: Operation,
     without: &'static str,
 ) -> Result<(), Refused> {
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     if !access.has_authorizer() {
         return Err((ErrorCode::SECURITY_DISABLED, Some(KafkaString::from_static(without))));
     }

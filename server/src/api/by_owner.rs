@@ -6,8 +6,9 @@ use std::future::Future;
 use corelane_core::base::{PartitionIndex, ShardId};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
-use super::Request;
-use crate::shard::{Shard, ShardSys};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::storage::PartitionKey;
 use crate::task_sync::all_of;
 
@@ -21,15 +22,15 @@ pub(super) type PartitionResults<R> = Vec<(i32, Result<R, ErrorCode>)>;
 /// `question` makes the question to the owner from that; the key of a partition that does not exist is an error. `ask`
 /// puts the questions to one owner, which has one result for each.
 pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Output = Vec<R>>>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     request: &Request,
     may_ask: impl Fn(&str) -> Result<(), ErrorCode>,
     topics: impl IntoIterator<Item = (&'a KafkaString, impl IntoIterator<Item = (i32, P)>)>,
     question: impl Fn(Result<PartitionKey, ErrorCode>, P) -> Result<Q, ErrorCode>,
     ask: impl Fn(ShardId, Vec<Q>) -> F,
 ) -> Vec<(&'a KafkaString, PartitionResults<R>)> {
-    let catalog = shard.catalog();
-    let view = shard.view(request.origin);
+    let catalog = services.shard.catalog();
+    let view = services.shard.view(request.origin);
     let mut questions = ByOwner::new();
     let mut results: Vec<(&KafkaString, PartitionResults<R>)> = Vec::new();
     for (name, partitions) in topics {

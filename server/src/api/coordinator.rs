@@ -11,12 +11,12 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::security::acl::Operation;
 use corelane_core::typed_request::TypedRequest;
 
-use super::Request;
 use crate::catalog::Catalog;
-use crate::security::Access;
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::{CreateInternalTopic, Group, GroupCall};
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// The operations on a group, a bit for each code (KIP-430): read, delete, describe, and describe and alter of its
@@ -34,49 +34,49 @@ pub(super) fn has_consumer_protocol(catalog: &Catalog) -> bool {
 }
 
 /// The client, as a coordinator needs to know it.
-pub(super) fn context<S: ShardSys>(shard: &Shard<S>, request: &Request) -> RequestContext {
+pub(super) fn context<S: ShardSys>(services: &Services<S>, request: &Request) -> RequestContext {
     RequestContext {
         version: request.version,
         client_id: request.client_id.clone().unwrap_or_default(),
         client_host: format!("/{}", request.origin.peer).into(),
         principal: request.peer.principal(),
         address: request.origin.peer,
-        random: shard.random_bits(),
+        random: services.shard.random_bits(),
         matches: PatternMatches::default(),
     }
 }
 
 /// The partition that a group maps to, and the shard that coordinates it. There is none until a client first asks for
 /// the coordinator of any group.
-pub(super) fn coordinator_of<S: ShardSys>(shard: &Shard<S>, group_id: &str) -> Option<(PartitionIndex, ShardId)> {
-    shard.coordinator_of(OFFSETS_TOPIC_NAME, group_id)
+pub(super) fn coordinator_of<S: ShardSys>(services: &Services<S>, group_id: &str) -> Option<(PartitionIndex, ShardId)> {
+    services.shard.coordinator_of(OFFSETS_TOPIC_NAME, group_id)
 }
 
 /// The partition of an internal topic that an id maps to, and the shard that coordinates it. Creates the topic if it
 /// does not exist. The error is the reason why it could not.
 pub(super) async fn find<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     topic: &'static str,
     id: &str,
 ) -> Result<(PartitionIndex, ShardId), String> {
-    if shard.coordinator_of(topic, id).is_none()
-        && let Err(why) = shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
+    if services.shard.coordinator_of(topic, id).is_none()
+        && let Err(why) = services.shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
     {
         return Err(why);
     }
-    shard.coordinator_of(topic, id).ok_or_else(|| format!("{topic} is not there yet"))
+    services.shard.coordinator_of(topic, id).ok_or_else(|| format!("{topic} is not there yet"))
 }
 
 /// Asks the coordinator of a group, if the client may do something with the group.
 pub(super) async fn ask_as_allowed<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     operation: Operation,
     group_id: &str,
     question: Q,
 ) -> Q::Answer {
-    match Access::of(shard, request).group(operation, group_id) {
-        Ok(()) => ask(shard, request, group_id, question).await,
+    match services.security.access(request).group(operation, group_id) {
+        Ok(()) => ask(services, request, group_id, question).await,
         Err(code) => refuse(request, question, code),
     }
 }
@@ -92,20 +92,20 @@ pub(super) fn refuse<Q: TypedRequest<GroupRequest, Answer>>(
 
 /// Asks the coordinator of a group.
 pub(super) async fn ask<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     group_id: &str,
     question: Q,
 ) -> Q::Answer {
     let asked = question.into_request();
-    let Some((partition, owner)) = coordinator_of(shard, group_id) else {
+    let Some((partition, owner)) = coordinator_of(services, group_id) else {
         return Q::response_from(asked.refuse(request.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
     };
-    if !shard.view(request.origin).reaches(owner) {
+    if !services.shard.view(request.origin).reaches(owner) {
         return Q::response_from(asked.refuse(request.version, ErrorCode::NOT_COORDINATOR));
     }
-    let call = GroupCall { partition, context: context(shard, request), request: asked };
-    Q::response_from(*shard.call(owner, Group(Box::new(call))).await)
+    let call = GroupCall { partition, context: context(services, request), request: asked };
+    Q::response_from(*services.shard.call(owner, Group(Box::new(call))).await)
 }
 
 /// Adds the topics that a handler has refused to the coordinator's answer. `join` moves the partitions of a topic that is there

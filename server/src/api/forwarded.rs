@@ -6,11 +6,13 @@ use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{Reader, Writer};
 use corelane_core::protocol::{ApiError, ApiKey, ErrorCode, Message, Request as RequestMessage};
 
-use super::{HandlerResult, Request};
-use crate::connection::responses::{Piece, Response};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::request::response::{Piece, Response};
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::Forward;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 
 /// What only a cluster offers, because its controllers do. They serve all versions.
 pub(super) const OF_CONTROLLERS: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
@@ -46,9 +48,9 @@ pub(super) fn is_checked_here(key: ApiKey) -> bool {
     matches!(key, ApiKey::CreateDelegationToken | ApiKey::RenewDelegationToken | ApiKey::ExpireDelegationToken)
 }
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let frame = request.body.whole().clone();
-    match shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await {
+    match services.shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await {
         Ok(response) => {
             let size = i32::try_from(response.len()).unwrap_or(i32::MAX).to_be_bytes();
             let pieces = [bytes::Bytes::copy_from_slice(&size), response];
@@ -70,7 +72,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 /// # Errors
 /// The controllers have not answered.
 pub(super) async fn ask<S: ShardSys, R: RequestMessage>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     body: &R,
 ) -> Result<R::Response, ApiError> {
@@ -88,7 +90,8 @@ pub(super) async fn ask<S: ShardSys, R: RequestMessage>(
     let frame = encoded.map_err(|error| failed(format!("the request could not be encoded: {error}")))?;
     // An Envelope holds the request without its size.
     let frame = bytes::Bytes::from(frame.concat()).slice(size_of::<i32>()..);
-    let answered = shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await;
+    let answered =
+        services.shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await;
     let mut reader = Reader::new(answered.map_err(|error| match error {
         ErrorCode::REQUEST_TIMED_OUT => ApiError::new(error, "no controller has answered in time"),
         error => failed(format!("the controllers refuse the request from this broker: {}", error.name())),

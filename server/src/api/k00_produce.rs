@@ -18,15 +18,17 @@ use corelane_core::record::validate::{check_produce_version, needs_opening, vali
 use corelane_core::record::{AppendRules, ProducedRecords};
 use corelane_core::security::acl::Operation;
 
+use super::HandlerResult;
 use super::by_owner::ByOwner;
 use super::metadata_fields::{Broker, leading_brokers, wants_leader};
-use super::{HandlerResult, Request};
 use crate::catalog::{Catalog, Topic};
-use crate::connection::responses::Response;
 use crate::counters::traffic::TopicTraffic;
+use crate::request::Request;
+use crate::request::response::Response;
 use crate::security::Access;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::Append;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming};
 
@@ -46,18 +48,18 @@ const VERSION_WITH_ADDING: i16 = 12;
 /// First version that names topics by id.
 const VERSION_WITH_TOPIC_IDS: i16 = 13;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ProduceRequest = request.decode()?;
     let acks = asked.acks;
     let version = request.version;
     let timeout_ms = u64::try_from(asked.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
     // As in Kafka, the timeout counts only for clients that wait for all replicas.
-    let deadline = (acks == -1).then(|| shard.sys.now().plus_ms(timeout_ms));
-    let (mut response, appends) = check_batches(shard, request, asked);
+    let deadline = (acks == -1).then(|| services.shard.sys.now().plus_ms(timeout_ms));
+    let (mut response, appends) = check_batches(services, request, asked);
     request.peer.affinity.note(appends.owners());
     // The first poll of each call puts the batches into the queues of their partitions, or into the rings to their
     // owners. This keeps the order of requests.
-    let results = appends.ask(|owner, items| shard.call(owner, Append(items, deadline))).await;
+    let results = appends.ask(|owner, items| services.append_on(owner, Append(items, deadline))).await;
     for (place, result) in results {
         if let Err(error) = &result {
             place.count_refused(error.code);
@@ -68,7 +70,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     }
     if acks != 0 {
         if request.version >= VERSION_WITH_LEADER_HINTS {
-            name_leaders(shard, request, &mut response);
+            name_leaders(services, request, &mut response);
         }
         return request.respond(&response);
     }
@@ -84,9 +86,9 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 }
 
 /// Adds the leaders of partitions that another broker leads, and the addresses of these brokers.
-fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut ProduceResponse) {
-    let catalog = shard.catalog();
-    let view = shard.view(request.origin);
+fn name_leaders<S: ShardSys>(services: &Services<S>, request: &Request, response: &mut ProduceResponse) {
+    let catalog = services.shard.catalog();
+    let view = services.shard.view(request.origin);
     let mut leaders = Vec::new();
     for topic in &mut response.responses {
         for answer in topic.partition_responses.iter_mut().filter(|answer| wants_leader(answer.error_code)) {
@@ -99,7 +101,7 @@ fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut
             }
         }
     }
-    response.node_endpoints = leading_brokers(shard, request, leaders.into_iter())
+    response.node_endpoints = leading_brokers(services, request, leaders.into_iter())
         .into_iter()
         .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
         .collect();
@@ -126,18 +128,18 @@ impl ResultPlace {
 /// Checks all batches. Gives the response with the errors that are known already, and the batches by the owners that
 /// append them.
 fn check_batches<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     asked: ProduceRequest,
 ) -> (ProduceResponse, ByOwner<ResultPlace, AppendItem>) {
-    let catalog = shard.catalog();
-    let view = shard.view(request.origin);
+    let catalog = services.shard.catalog();
+    let view = services.shard.view(request.origin);
     let mut appends = ByOwner::new();
     let ProduceRequest { acks, topic_data, transactional_id, .. } = asked;
     let mut lacks_transactional_id = false;
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let may_use_id = OnceCell::new();
-    let produce = Produce { shard, request, catalog: &catalog, access, acks, transactional_id, may_use_id };
+    let produce = Produce { services, request, catalog: &catalog, access, acks, transactional_id, may_use_id };
     let mut responses = Vec::with_capacity(topic_data.len());
     for TopicProduceData { name, topic_id, partition_data, .. } in topic_data {
         let topic = if request.version >= VERSION_WITH_TOPIC_IDS {
@@ -147,7 +149,7 @@ fn check_batches<S: ShardSys>(
             let known = || catalog.topic_by_name(&name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
             produce.access.topic(Operation::WRITE, &name).and_then(|()| known())
         };
-        let traffic = topic.ok().map(|topic| shard.traffic.of(topic.image.id));
+        let traffic = topic.ok().map(|topic| services.shard.counters.traffic.of(topic.image.id));
         if let Some(traffic) = &traffic {
             traffic.add(|it| &it.produce_requests, partition_data.len() as u64);
         }
@@ -188,7 +190,7 @@ fn check_batches<S: ShardSys>(
 
 /// The fields of a request that count for each of its batches.
 struct Produce<'a, S: ShardSys> {
-    shard: &'a Shard<S>,
+    services: &'a Services<S>,
     request: &'a Request,
     catalog: &'a Catalog,
     access: Access<'a>,
@@ -268,7 +270,7 @@ impl<S: ShardSys> Produce<'_, S> {
                 return Ok(None);
             }
             return Ok(Some(if up::is_quick(records.bytes(), rules) {
-                Incoming::Valid(validate_legacy_produce(&records, rules, self.shard.sys.wall())?)
+                Incoming::Valid(validate_legacy_produce(&records, rules, self.services.shard.sys.wall())?)
             } else {
                 Incoming::Unopened(records, Arc::clone(rules), validate_legacy_produce)
             }));
@@ -278,7 +280,7 @@ impl<S: ShardSys> Produce<'_, S> {
         {
             check_produce_version(header, version)?;
         }
-        let now = self.shard.sys.wall();
+        let now = self.services.shard.sys.wall();
         Ok(Some(if needs_opening(&records, rules, now) {
             Incoming::Unopened(records, Arc::clone(rules), validate_produce)
         } else {

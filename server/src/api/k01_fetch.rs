@@ -15,26 +15,27 @@ use corelane_core::protocol::messages::{FetchRequest, FetchResponse};
 use super::k01_records::{ReadPartition, read_found};
 use super::k01_response::{outcome, respond};
 use super::k01_routing::FetchRouter;
-use super::{HandlerResult, READ_COMMITTED, Request, k01_session, k01_traffic};
-use crate::quota;
-use crate::security::Access;
+use super::{HandlerResult, READ_COMMITTED, k01_session, k01_traffic};
+use crate::replication::throttling;
+use crate::request::Request;
+use crate::request::handover::SessionKey;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::notices::Reader;
-use crate::shard::{Shard, ShardSys};
 use crate::subscription::reading::Lease;
 use crate::subscription::state::Subscription;
-use crate::subscription::table::SessionKey;
 
 /// First version that names topics by id.
 const VERSION_WITH_TOPIC_IDS: i16 = 13;
 /// First version whose consumers may read from any replica (KIP-392).
 const VERSION_WITH_ANY_REPLICA: i16 = 11;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: FetchRequest = request.decode()?;
-    let (now, is_of_follower) = (shard.sys.now(), replica(&asked).is_some());
+    let (now, is_of_follower) = (services.shard.sys.now(), replica(&asked).is_some());
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
-    let is_privileged = is_of_follower && asked.session_epoch == 0 && Access::of(shard, request).may_follow();
-    let begun = k01_session::begin(&mut shard.sessions.borrow_mut(), &asked, by_id, is_privileged, now);
+    let is_privileged = is_of_follower && asked.session_epoch == 0 && services.security.access(request).may_follow();
+    let begun = k01_session::begin(&mut services.fetches.sessions.borrow_mut(), &asked, by_id, is_privileged, now);
     let mut fetch = match begun {
         Ok(fetch) => fetch,
         Err(code) => return request.respond(&FetchResponse { error_code: code, ..Default::default() }),
@@ -43,19 +44,19 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     asked.topics = Vec::new();
 
     let deadline = now.plus_ms(u64::try_from(asked.max_wait_ms).unwrap_or(0));
-    let quota_bytes = if is_of_follower { usize::MAX } else { quota::fetch_bytes_max(shard, request) };
+    let quota_bytes = if is_of_follower { usize::MAX } else { services.quotas.fetch_bytes_max(request) };
     let bytes_max =
-        usize::try_from(asked.max_bytes).unwrap_or(0).min(shard.settings.fetch_bytes_max()).min(quota_bytes);
+        usize::try_from(asked.max_bytes).unwrap_or(0).min(services.shard.settings.fetch_bytes_max()).min(quota_bytes);
     let bytes_min = u64::try_from(asked.min_bytes).unwrap_or(0).min(bytes_max as u64);
-    let lease = Lease::take(shard, &request.peer, reader(shard, request, &asked, bytes_max));
-    let router = || FetchRouter::new(shard, request, is_of_follower);
+    let lease = Lease::take(&services.fetches, &request.peer, reader(services, request, &asked, bytes_max));
+    let router = || FetchRouter::new(services, request, is_of_follower);
     let (mut read, reservation) = loop {
-        subscribe(shard, &lease.subscription, &fetch);
-        lease.find(router, Access::logs_each_decision(shard), bytes_min, deadline).await;
+        subscribe(services, &lease.subscription, &fetch);
+        lease.find(router, services.security.logs_each_decision(), bytes_min, deadline).await;
         request.peer.affinity.note(lease.subscription.table.borrow().owners());
         let mut read = lease.subscription.table.borrow_mut().take(fetch.is_full(), ReadPartition::new);
-        shard.sessions.borrow().sort(&fetch, &mut read, |partition| &partition.taken.key);
-        let reservation = read_found(shard, &mut read, bytes_max, request.version).await;
+        services.fetches.sessions.borrow().sort(&fetch, &mut read, |partition| &partition.taken.key);
+        let reservation = read_found(services, &mut read, bytes_max, request.version).await;
         if !skip_unconvertible(&mut fetch, &read) {
             break (read, reservation);
         }
@@ -64,22 +65,22 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let errors = read.iter().filter(|partition| !partition.taken.result.error.is_none()).count();
     let errors_max = FETCH_SESSION_ERRORS_MAX.min(lease.subscription.table.borrow().len() / 2);
     let is_worth_keeping = !has_long_name && errors <= errors_max;
-    if !is_of_follower && request.meter.is_some() && quota::holds_back(shard, request, response_bytes(&read)).await {
+    if !is_of_follower && request.meter.is_some() && services.quotas.holds_back(request, response_bytes(&read)).await {
         lease.end(is_worth_keeping);
         // As in Kafka, the session stays as it was, and none begins.
         let session_id = if fetch.is_full() { 0 } else { asked.session_id };
         return request.respond(&FetchResponse { session_id, ..Default::default() });
     }
-    count(shard, request, &read, is_of_follower);
-    let session_id = finish(shard, &lease.subscription, &fetch, &mut read);
+    count(services, request, &read, is_of_follower);
+    let session_id = finish(services, &lease.subscription, &fetch, &mut read);
     lease.end(is_worth_keeping);
     request.peer.fetch_session.set(session_id);
-    respond(shard, request, session_id, asked.isolation_level == READ_COMMITTED, read, reservation)
+    respond(services, request, session_id, asked.isolation_level == READ_COMMITTED, read, reservation)
 }
 
-fn reader<S: ShardSys>(shard: &Shard<S>, request: &Request, asked: &FetchRequest, bytes_max: usize) -> Reader {
+fn reader<S: ShardSys>(services: &Services<S>, request: &Request, asked: &FetchRequest, bytes_max: usize) -> Reader {
     let replica = replica(asked);
-    let reads_by_rack = shard.settings.config.cluster.as_ref().is_some_and(|cluster| cluster.reads_by_rack);
+    let reads_by_rack = services.shard.settings.config.cluster.as_ref().is_some_and(|cluster| cluster.reads_by_rack);
     let has_rack = reads_by_rack && replica.is_none() && !asked.rack_id.is_empty();
     Reader {
         version: request.version,
@@ -102,13 +103,17 @@ fn replica(asked: &FetchRequest) -> Option<(NodeId, Option<BrokerEpoch>)> {
 }
 
 /// Gives a subscription the partitions of a request, or of its session.
-fn subscribe<S: ShardSys>(shard: &Shard<S>, subscription: &Subscription<S::File>, fetch: &SessionFetch<SessionKey>) {
+fn subscribe<S: ShardSys>(
+    services: &Services<S>,
+    subscription: &Subscription<S::File>,
+    fetch: &SessionFetch<SessionKey>,
+) {
     let (mut table, known) = (subscription.table.borrow_mut(), subscription.session.take());
     match fetch.continues() {
         None => table.set_all(&fetch.wanted),
         version if version == known => table.change(&fetch.forgotten, &fetch.wanted),
         Some(_) => {
-            table.set_all(&shard.sessions.borrow().partitions(fetch));
+            table.set_all(&services.fetches.sessions.borrow().partitions(fetch));
             table.touch_all();
         }
     }
@@ -135,25 +140,30 @@ fn response_bytes<File>(read: &[ReadPartition<File>]) -> usize {
 }
 
 /// Counts the records of a response, for the metrics and the throttle of followers.
-fn count<S: ShardSys>(shard: &Shard<S>, request: &Request, read: &[ReadPartition<S::File>], is_of_follower: bool) {
+fn count<S: ShardSys>(
+    services: &Services<S>,
+    request: &Request,
+    read: &[ReadPartition<S::File>],
+    is_of_follower: bool,
+) {
     let with_records = read.iter().filter(|partition| !partition.records.is_empty());
     let sent = with_records.filter_map(|partition| Some((partition.taken.partition?, partition.records.len())));
     if is_of_follower {
-        shard.count_sent(sent.clone());
+        throttling::count_sent(&services.shard, sent.clone());
     }
-    k01_traffic::count(shard, sent, is_of_follower, request.version);
+    k01_traffic::count(services, sent, is_of_follower, request.version);
 }
 
 /// Updates the session by a response, and drops the partitions that the response need not mention. Gives the session's id.
 fn finish<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     subscription: &Subscription<S::File>,
     fetch: &SessionFetch<SessionKey>,
     read: &mut Vec<ReadPartition<S::File>>,
 ) -> i32 {
     let told = read.iter().map(|partition| (&partition.taken.key, outcome(partition)));
-    let random_id = i32::try_from(shard.sys.random() >> 33).unwrap_or(1);
-    let finished = shard.sessions.borrow_mut().finish(fetch, told, shard.sys.now(), random_id);
+    let random_id = i32::try_from(services.shard.sys.random() >> 33).unwrap_or(1);
+    let finished = services.fetches.sessions.borrow_mut().finish(fetch, told, services.shard.sys.now(), random_id);
     subscription.session.set(finished.version.filter(|_| !subscription.table.borrow().has_repetitions()));
     let mut mentioned = finished.mentioned.into_iter();
     read.retain(|_| mentioned.next() == Some(true));

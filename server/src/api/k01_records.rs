@@ -4,7 +4,6 @@ use std::io;
 
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, Offset};
-use corelane_core::config::FetchPath;
 use corelane_core::log::read_plan::{ReadLimits, Walked};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::stand_in;
@@ -13,7 +12,8 @@ use corelane_core::record::legacy::Format;
 
 use super::k01_down_conversion::{convert, error_code};
 use crate::request::memory_budget::ResponseMemory;
-use crate::shard::{Shard, ShardSys};
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::storage::read::{Range, ReadResult};
 use crate::subscription::table::Taken;
 
@@ -40,7 +40,7 @@ impl<File> ReadPartition<File> {
 
 /// Reads as many of the found records as the response may hold.
 pub(super) async fn read_found<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     partitions: &mut [ReadPartition<S::File>],
     bytes_max: usize,
     version: i16,
@@ -54,21 +54,20 @@ pub(super) async fn read_found<S: ShardSys>(
     let needed = usize::try_from(needed).unwrap_or(usize::MAX);
     // Responses stay in memory until slow clients read them. Once they use up the budget, further ones are sent from
     // their files: that takes no memory, though it costs more time for small ones.
-    let mut reservation = shard.response_budget.reserve_up_to(needed);
+    let mut reservation = services.fetches.response_budget.reserve_up_to(needed);
     let options = ReadOptions {
-        file_bytes_min: match shard.settings.config.fetch_path {
+        file_bytes_min: match format {
             // Records are converted in memory.
-            _ if format.is_some() => u64::MAX,
-            _ if reservation.bytes() < needed => 0,
-            FetchPath::Sendfile => 0,
-            FetchPath::Auto | FetchPath::Copy => FILE_BYTES_MIN,
+            Some(_) => u64::MAX,
+            None if reservation.bytes() < needed => 0,
+            None => FILE_BYTES_MIN,
         },
         may_copy: reservation.bytes() == needed,
         format,
         // Without a limit on the whole response, the first batch of each partition is sent whatever its size.
         each_is_first: version < VERSION_WITH_BYTES_MAX,
     };
-    read_partitions(shard, &mut found, bytes_max, options).await;
+    read_partitions(services, &mut found, bytes_max, options).await;
     reservation.settle(found.iter().filter(|partition| partition.file.is_none()).map(|p| p.records.len()).sum());
     reservation
 }
@@ -100,7 +99,7 @@ fn from_file<File>(range: &Range<File>, limit: usize, is_first: bool, options: R
 /// Reads whole batches of each partition, up to the limits. The first partition with records gets at least one batch,
 /// whatever its size, so that a consumer always makes progress.
 async fn read_partitions<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     found: &mut [&mut ReadPartition<S::File>],
     bytes_max: usize,
     options: ReadOptions,
@@ -114,9 +113,9 @@ async fn read_partitions<S: ShardSys>(
         if let Some((stand_in, bytes)) = from_file(&range, limit, is_first, options) {
             (partition.records, partition.file) = (stand_in, Some((range.file, range.position, bytes)));
         } else if (limit > 0 && options.may_copy) || is_first {
-            match (copy(shard, &range, limit, is_first).await, options.format) {
+            match (copy(services, &range, limit, is_first).await, options.format) {
                 (Ok(bytes), None) => partition.records = bytes,
-                (Ok(bytes), Some(format)) => convert_into(shard, partition, bytes, format, limit).await,
+                (Ok(bytes), Some(format)) => convert_into(services, partition, bytes, format, limit).await,
                 (Err(error), _) => {
                     tracing::error!(%error, "records could not be read");
                     partition.taken.result = ReadResult::failed(ErrorCode::KAFKA_STORAGE_ERROR);
@@ -132,14 +131,14 @@ async fn read_partitions<S: ShardSys>(
 
 /// Gives a partition its records in the message format of an old client.
 async fn convert_into<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     partition: &mut ReadPartition<S::File>,
     batches: Bytes,
     format: Format,
     limit: usize,
 ) {
     let limit = limit.max(batches.len());
-    match convert(&shard.sys, batches, format, partition.taken.wanted.offset, limit).await {
+    match convert(&services.shard.sys, batches, format, partition.taken.wanted.offset, limit).await {
         Ok(converted) if converted.messages.is_empty() => partition.skip_to = converted.next,
         Ok(converted) => partition.records = converted.messages.into(),
         Err(error) => {
@@ -151,14 +150,14 @@ async fn convert_into<S: ShardSys>(
 
 /// Reads the whole batches of a range that fit `limit`. If `is_first`, the first batch is read whatever its size.
 async fn copy<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     range: &Range<S::File>,
     limit: usize,
     is_first: bool,
 ) -> io::Result<Bytes> {
     let available = usize::try_from(range.bytes).unwrap_or(usize::MAX);
     let wanted = limit.max(HEADER_BYTES).min(available);
-    let chunk = shard.sys.read_at(&range.file, range.position, wanted).await?;
+    let chunk = services.shard.sys.read_at(&range.file, range.position, wanted).await?;
     let limits = ReadLimits {
         start: range.position,
         bytes_max: limit as u64,
@@ -174,5 +173,5 @@ async fn copy<S: ShardSys>(
         return Ok(chunk.slice(..whole));
     }
     // The first batch alone is larger than the limit.
-    shard.sys.read_at(&range.file, range.position, whole.min(available)).await
+    services.shard.sys.read_at(&range.file, range.position, whole.min(available)).await
 }

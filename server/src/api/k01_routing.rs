@@ -5,13 +5,15 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::record::{Codec, CompressionRule};
 use corelane_core::security::acl::Operation;
 
-use super::Request;
+use crate::request::Request;
+use crate::request::handover::SessionKey;
 use crate::security::Access;
+use crate::services::Services;
 use crate::shard::listener_view::ListenerView;
-use crate::shard::{Shard, ShardCatalog, ShardSys};
+use crate::shard::{ShardCatalog, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::read::ReadResult;
-use crate::subscription::table::{Router, SessionKey};
+use crate::subscription::table::Router;
 
 /// First version whose clients know zstd (KIP-110).
 const VERSION_WITH_ZSTD: i16 = 10;
@@ -27,12 +29,12 @@ pub(super) struct FetchRouter<'a, S: ShardSys> {
 }
 
 impl<'a, S: ShardSys> FetchRouter<'a, S> {
-    pub(super) fn new(shard: &'a Shard<S>, request: &Request, is_of_follower: bool) -> Self {
-        let access = Access::of(shard, request);
+    pub(super) fn new(services: &'a Services<S>, request: &Request, is_of_follower: bool) -> Self {
+        let access = services.security.access(request);
         let may_follow = is_of_follower.then(|| access.cluster(Operation::CLUSTER_ACTION).is_ok());
         Self {
-            catalog: shard.catalog(),
-            view: shard.view(request.origin),
+            catalog: services.shard.catalog(),
+            view: services.shard.view(request.origin),
             access,
             version: request.version,
             may_follow,

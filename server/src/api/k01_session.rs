@@ -11,8 +11,8 @@ use corelane_core::limits::TOPIC_NAME_BYTES_MAX;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::FetchRequest;
 
+use crate::request::handover::SessionKey;
 use crate::storage::PartitionKey;
-use crate::subscription::table::SessionKey;
 
 /// The session epoch of a fetch that wants no session.
 const SESSIONLESS: i32 = -1;

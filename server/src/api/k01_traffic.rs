@@ -1,22 +1,23 @@
 //! Counts what responses to fetches carry, for metrics.
 
-use crate::shard::{Shard, ShardSys};
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::storage::PartitionKey;
 
 /// Counts a Fetch, and the bytes of each partition that has records in its response.
 pub(super) fn count<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     sent: impl Iterator<Item = (PartitionKey, usize)>,
     is_of_follower: bool,
     version: i16,
 ) {
     if is_of_follower {
-        shard.requests.is_of_follower(version);
+        services.shard.counters.requests.is_of_follower(version);
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     // A topic that was deleted meanwhile gets no counters again.
     for (partition, bytes) in sent.filter(|(partition, _)| catalog.topic_by_id(partition.topic).is_some()) {
-        let traffic = shard.traffic.of(partition.topic);
+        let traffic = services.shard.counters.traffic.of(partition.topic);
         if is_of_follower {
             traffic.add(|it| &it.replication_bytes_out, bytes as u64);
         } else {

@@ -20,10 +20,11 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
 use super::by_owner::for_each_partition;
-use super::{HandlerResult, READ_COMMITTED, Request};
-use crate::security::Access;
+use super::{HandlerResult, READ_COMMITTED};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::{List, Segments};
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::read::segment_times::SegmentsItem;
 use crate::storage::read::{ListItem, ListResult, ListTarget};
@@ -33,10 +34,10 @@ const VERSION_WITH_EPOCHS: i16 = 4;
 /// First version whose clients know OFFSET_NOT_AVAILABLE (KIP-207).
 const VERSION_WITH_NOT_AVAILABLE: i16 = 5;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ListOffsetsRequest = request.decode()?;
     if request.version == 0 {
-        return serve_by_segments(shard, request, &asked).await;
+        return serve_by_segments(services, request, &asked).await;
     }
     let committed_only = asked.isolation_level == READ_COMMITTED;
     let question = |key: Result<PartitionKey, ErrorCode>, (partition, is_repeated): (&ListOffsetsPartition, bool)| {
@@ -55,10 +56,10 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let partitions = partitions.into_iter();
         (name, partitions.map(|(partition, is_repeated)| (partition.partition_index, (partition, is_repeated))))
     });
-    let ask = |owner, items| shard.call(owner, List(items));
-    let access = Access::of(shard, request);
+    let ask = |owner, items| services.shard.call(owner, List(items));
+    let access = services.security.access(request);
     let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
-    let found = for_each_partition(shard, request, may_see, named, question, ask).await;
+    let found = for_each_partition(services, request, may_see, named, question, ask).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter();
         let partitions = partitions.map(|(index, result)| partition_response(request.version, index, result));
@@ -106,7 +107,7 @@ fn each_once(topics: &[ListOffsetsTopic]) -> Vec<(&KafkaString, Vec<(&ListOffset
 
 /// Version 0: offsets at which segments begin, by the time at which each was last written to.
 async fn serve_by_segments<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     asked: &ListOffsetsRequest,
 ) -> HandlerResult<S> {
@@ -124,10 +125,10 @@ async fn serve_by_segments<S: ShardSys>(
         .topics
         .iter()
         .map(|topic| (&topic.name, topic.partitions.iter().map(|partition| (partition.partition_index, partition))));
-    let ask = |owner, items| shard.call(owner, Segments(items));
-    let access = Access::of(shard, request);
+    let ask = |owner, items| services.shard.call(owner, Segments(items));
+    let access = services.security.access(request);
     let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
-    let found = for_each_partition(shard, request, may_see, named, question, ask).await;
+    let found = for_each_partition(services, request, may_see, named, question, ask).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(partition_index, offsets)| {
             let (offsets, error) = match offsets.flatten() {

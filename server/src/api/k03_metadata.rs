@@ -13,15 +13,17 @@ use corelane_core::protocol::messages::metadata_response::{
 use corelane_core::protocol::messages::{MetadataRequest, MetadataResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
 
+use super::HandlerResult;
 use super::metadata_fields::{Broker, PartitionFields, brokers};
-use super::{HandlerResult, Request};
 use crate::catalog::{Catalog, Topic};
 use crate::quota::changes;
+use crate::request::Request;
 use crate::security::Access;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::AutoCreateTopics;
 use crate::shard::listener_view::ListenerView;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// First version in which an empty list of topics means none. Before, it means all.
@@ -35,7 +37,7 @@ const NO_OPERATIONS: i32 = i32::MIN;
 /// The operations on a topic, a bit for each code (KIP-430).
 pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: MetadataRequest = request.decode()?;
     let wanted = match &asked.topics {
         None => None,
@@ -47,16 +49,16 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     {
         return request.respond(&refused(wanted));
     }
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let mut uncreatable = BTreeSet::new();
     if let Some(wanted) = wanted.filter(|wanted| !wanted.iter().any(has_id))
-        && may_create(shard, request, &asked)
+        && may_create(services, request, &asked)
     {
-        uncreatable = create_missing(shard, request, &access, wanted).await;
+        uncreatable = create_missing(services, request, &access, wanted).await;
     }
 
-    let catalog = shard.catalog();
-    let view = shard.view(request.origin);
+    let catalog = services.shard.catalog();
+    let view = services.shard.view(request.origin);
     let mut topics: Vec<MetadataResponseTopic> = match wanted {
         None => {
             let visible = catalog.topics().filter(|topic| access.lists(ResourceType::TOPIC, &topic.image.name));
@@ -74,10 +76,10 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         topic.topic_authorized_operations = allowed.unwrap_or(NO_OPERATIONS);
     }
     request.respond(&MetadataResponse {
-        brokers: brokers(shard, request)
+        brokers: brokers(services, request)
             .map(|Broker { id: node_id, host, port, rack }| MetadataResponseBroker { node_id, host, port, rack })
             .collect(),
-        cluster_id: Some(shard.cluster_id().to_string().into()),
+        cluster_id: Some(services.shard.cluster_id().to_string().into()),
         controller_id: view.this_broker(),
         topics,
         cluster_authorized_operations: if asked.include_cluster_authorized_operations
@@ -122,9 +124,9 @@ fn refused(wanted: &[MetadataRequestTopic]) -> MetadataResponse {
     MetadataResponse { topics: refused.collect(), ..Default::default() }
 }
 
-fn may_create<S: ShardSys>(shard: &Shard<S>, request: &Request, asked: &MetadataRequest) -> bool {
+fn may_create<S: ShardSys>(services: &Services<S>, request: &Request, asked: &MetadataRequest) -> bool {
     let allowed = request.version < VERSION_WITH_AUTO_CREATE_FLAG || asked.allow_auto_topic_creation;
-    allowed && shard.settings.config.auto_create_topics
+    allowed && services.shard.settings.config.auto_create_topics
 }
 
 /// Creates the named topics that do not exist, before the response. Kafka responds that they are unknown and creates
@@ -133,12 +135,12 @@ fn may_create<S: ShardSys>(shard: &Shard<S>, request: &Request, asked: &Metadata
 ///
 /// Returns the names of those that the client may see, if they existed, but not create.
 async fn create_missing<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     access: &Access<'_>,
     wanted: &[MetadataRequestTopic],
 ) -> BTreeSet<String> {
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let names = wanted.iter().filter_map(|topic| topic.name.as_ref());
     let missing = names.filter(|name| catalog.topic_by_name(name).is_none());
     // Its absence is no secret to a client that may describe it.
@@ -151,11 +153,11 @@ async fn create_missing<S: ShardSys>(
     let may_create = |name: &String| may_create_all || access.topic(Operation::CREATE, name).is_ok();
     let (missing, uncreatable): (BTreeSet<String>, _) = missing.into_iter().partition(may_create);
     if !missing.is_empty() {
-        match shard.call(CONTROLLER_SHARD, AutoCreateTopics(missing.into_iter().collect())).await {
+        match services.shard.call(CONTROLLER_SHARD, AutoCreateTopics(missing.into_iter().collect())).await {
             Ok(answers) => {
                 let created = answers.iter().filter_map(|(_, outcome)| outcome.as_ref().ok());
                 let partitions = created.map(|topic| usize::try_from(topic.partition_count).unwrap_or(0)).sum();
-                changes::count(shard, request, partitions).await;
+                changes::count(&services.quotas, request, partitions).await;
             }
             Err(error) => tracing::warn!(%error, "topics could not be created"),
         }

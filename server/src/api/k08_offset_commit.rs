@@ -10,21 +10,22 @@ use corelane_core::protocol::messages::offset_commit_response::{
 use corelane_core::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, coordinator};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// First version that names topics by id.
 const VERSION_WITH_TOPIC_IDS: i16 = 10;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: OffsetCommitRequest = request.decode()?;
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     if let Err(code) = access.group(Operation::READ, &asked.group_id) {
         return request.respond(&coordinator::refuse(request, asked, code));
     }
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let mut unknown = Vec::new();
     for topic in &mut asked.topics {
         let known = if by_id { catalog.topic_by_id(topic.topic_id) } else { catalog.topic_by_name(&topic.name) };
@@ -64,7 +65,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         OffsetCommitResponse::default()
     } else {
         let group_id = asked.group_id.clone();
-        coordinator::ask(shard, request, &group_id, asked).await
+        coordinator::ask(services, request, &group_id, asked).await
     };
     coordinator::add_topics(
         &mut response.topics,

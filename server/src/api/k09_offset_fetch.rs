@@ -13,49 +13,50 @@ use corelane_core::protocol::messages::offset_fetch_response::{
 };
 use corelane_core::security::acl::{Operation, ResourceType};
 
-use super::{HandlerResult, Request, coordinator};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
 /// First version that names topics by id.
 const VERSION_WITH_TOPIC_IDS: i16 = 10;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: OffsetFetchRequest = request.decode()?;
     let require_stable = asked.require_stable;
     let mut seen = BTreeSet::new();
     // Groups of which all offsets are wanted have one answer each, as `distinct` says.
     let groups = offset_fetch_groups(&asked, request.version).into_iter();
     let groups = groups.filter(|group| group.topics.is_some() || seen.insert(group.group_id.clone()));
-    let fetched = each_of(groups.map(|group| fetch(shard, request, group, require_stable))).await;
+    let fetched = each_of(groups.map(|group| fetch(services, request, group, require_stable))).await;
     request.respond(&offset_fetch_response(fetched, request.version))
 }
 
 async fn fetch<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     if let Err(code) = access.group(Operation::DESCRIBE, &group.group_id) {
         return coordinator::refuse(request, OffsetFetch { group, require_stable }, code);
     }
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
-    let mut unknown = if by_id { take_unknown(shard, &mut group) } else { Vec::new() };
+    let mut unknown = if by_id { take_unknown(services, &mut group) } else { Vec::new() };
     let is_denied = |topic: &mut OffsetFetchRequestTopics| access.topic(Operation::DESCRIBE, &topic.name).is_err();
     let denied = group.topics.iter_mut().flat_map(|topics| topics.extract_if(.., is_denied));
     unknown.extend(denied.map(|topic| without_offsets(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED)));
     let all = group.topics.is_none();
     let group_id = group.group_id.clone();
-    let mut found = coordinator::ask(shard, request, &group_id, OffsetFetch { group, require_stable }).await;
+    let mut found = coordinator::ask(services, request, &group_id, OffsetFetch { group, require_stable }).await;
     if all {
         found.topics.retain(|topic| access.lists(ResourceType::TOPIC, &topic.name));
     }
     if by_id && all {
         // A topic without an id has been deleted.
-        let catalog = shard.catalog();
+        let catalog = services.shard.catalog();
         for topic in &mut found.topics {
             topic.topic_id = catalog.topic_by_name(&topic.name).map_or(Uuid::ZERO, |known| known.image.id);
         }
@@ -69,8 +70,11 @@ async fn fetch<S: ShardSys>(
 
 /// Adds the names of topics that are named by id. Removes those that do not exist, and gives their part of the
 /// response.
-fn take_unknown<S: ShardSys>(shard: &Shard<S>, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
-    let catalog = shard.catalog();
+fn take_unknown<S: ShardSys>(
+    services: &Services<S>,
+    group: &mut OffsetFetchRequestGroup,
+) -> Vec<OffsetFetchResponseTopics> {
+    let catalog = services.shard.catalog();
     let mut unknown = Vec::new();
     let Some(topics) = &mut group.topics else { return unknown };
     topics.retain_mut(|topic| match catalog.topic_by_id(topic.topic_id) {

@@ -11,10 +11,12 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
-use super::{HandlerResult, Request, coordinator};
-use crate::security::{Access, words};
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::listener_view::Endpoint;
-use crate::shard::{Shard, ShardSys};
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -22,16 +24,16 @@ const SHARE: i8 = 2;
 /// First version that may ask for several coordinators.
 const VERSION_WITH_KEYS: i16 = 4;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: FindCoordinatorRequest = request.decode()?;
     let mut found = Vec::new();
     if request.version >= VERSION_WITH_KEYS {
         for key in asked.coordinator_keys {
-            found.push(find(shard, request, asked.key_type, key).await);
+            found.push(find(services, request, asked.key_type, key).await);
         }
         return request.respond(&FindCoordinatorResponse { coordinators: found, ..Default::default() });
     }
-    let one = find(shard, request, asked.key_type, asked.key).await;
+    let one = find(services, request, asked.key_type, asked.key).await;
     let is_found = one.error_code.is_none();
     request.respond(&FindCoordinatorResponse {
         error_code: one.error_code,
@@ -44,8 +46,13 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     })
 }
 
-async fn find<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request, key_type: i8, key: KafkaString) -> Coordinator {
-    match locate(shard, request, key_type, &key).await {
+async fn find<S: ShardSys>(
+    services: &Rc<Services<S>>,
+    request: &Request,
+    key_type: i8,
+    key: KafkaString,
+) -> Coordinator {
+    match locate(services, request, key_type, &key).await {
         Ok(Endpoint { id, host, port, .. }) => {
             Coordinator { key, node_id: id, host: host.into(), port: i32::from(port), ..Default::default() }
         }
@@ -61,12 +68,12 @@ async fn find<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request, key_type: i8
 }
 
 async fn locate<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     key_type: i8,
     key: &str,
 ) -> Result<Endpoint, (ErrorCode, String)> {
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let allowed = match key_type {
         GROUP => access.group(Operation::DESCRIBE, key),
         TRANSACTION => access.transactional_id(Operation::DESCRIBE, key),
@@ -82,8 +89,8 @@ async fn locate<S: ShardSys>(
         other => return Err((ErrorCode::INVALID_REQUEST, format!("{other} is no kind of coordinator"))),
     };
     let unavailable = |why: String| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
-    let (index, owner) = coordinator::find(shard, topic, key).await.map_err(unavailable)?;
-    let endpoint = shard.view(request.origin).coordinator(topic, index, owner);
+    let (index, owner) = coordinator::find(services, topic, key).await.map_err(unavailable)?;
+    let endpoint = services.shard.view(request.origin).coordinator(topic, index, owner);
     endpoint
         .ok_or_else(|| unavailable("no broker coordinates it now, or this listener has no address to tell".to_owned()))
 }

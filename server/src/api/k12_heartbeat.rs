@@ -5,11 +5,13 @@ use std::rc::Rc;
 use corelane_core::protocol::messages::HeartbeatRequest;
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, coordinator};
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: HeartbeatRequest = request.decode()?;
     let group_id = asked.group_id.clone();
-    request.respond(&coordinator::ask_as_allowed(shard, request, Operation::READ, &group_id, asked).await)
+    request.respond(&coordinator::ask_as_allowed(services, request, Operation::READ, &group_id, asked).await)
 }

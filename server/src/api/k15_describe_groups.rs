@@ -6,23 +6,24 @@ use corelane_core::group::DescribeGroup;
 use corelane_core::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
 
-use super::{HandlerResult, Request, answered, coordinator};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, answered, coordinator};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
 /// First version that may ask for the allowed operations.
 const VERSION_WITH_OPERATIONS: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeGroupsRequest = request.decode()?;
     let described = answered(asked.groups).map(async |group_id| {
         let question = DescribeGroup(group_id.clone());
-        coordinator::ask_as_allowed(shard, request, Operation::DESCRIBE, &group_id, question).await
+        coordinator::ask_as_allowed(services, request, Operation::DESCRIBE, &group_id, question).await
     });
     let mut groups = each_of(described).await;
     if request.version >= VERSION_WITH_OPERATIONS && asked.include_authorized_operations {
-        let access = Access::of(shard, request);
+        let access = services.security.access(request);
         for group in groups.iter_mut().filter(|group| group.error_code.is_none()) {
             group.authorized_operations =
                 access.operations(ResourceType::GROUP, &group.group_id, coordinator::GROUP_OPERATIONS);

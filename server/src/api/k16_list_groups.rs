@@ -6,20 +6,21 @@ use corelane_core::group::short_list_filter;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
 
-use super::{HandlerResult, Request, coordinator};
-use crate::security::Access;
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::ListGroups;
-use crate::shard::{Shard, ShardSys};
 use crate::task_sync::all_of;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: ListGroupsRequest = request.decode()?;
     for filter in [&mut asked.states_filter, &mut asked.types_filter] {
         *filter = short_list_filter(filter);
     }
-    let view = shard.view(request.origin);
-    let context = || Box::new(coordinator::context(shard, request));
-    let lists = view.shards().map(|to| shard.call(to, ListGroups(context(), asked.clone())));
+    let view = services.shard.view(request.origin);
+    let context = || Box::new(coordinator::context(services, request));
+    let lists = view.shards().map(|to| services.shard.call(to, ListGroups(context(), asked.clone())));
     let mut response = ListGroupsResponse::default();
     for list in all_of(lists.collect()).await.into_iter().flatten() {
         if response.error_code.is_none() {
@@ -27,7 +28,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         }
         response.groups.extend(list.groups);
     }
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     if !access.has_cluster(Operation::DESCRIBE) {
         response.groups.retain(|group| access.lists(ResourceType::GROUP, &group.group_id));
     }

@@ -9,11 +9,13 @@ use std::rc::Rc;
 use corelane_core::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
-use super::{HandlerResult, Request, ServeError};
-use crate::connection::responses::Response;
-use crate::shard::{Shard, ShardSys};
+use super::HandlerResult;
+use crate::request::response::Response;
+use crate::request::{Request, ServeError};
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(_shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(_shard: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     mechanism(request)?;
     answer(request, ErrorCode::ILLEGAL_SASL_STATE, std::iter::empty())
 }

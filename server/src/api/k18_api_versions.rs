@@ -13,15 +13,17 @@ use corelane_core::telemetry::ClientSoftware;
 
 use super::forwarded::is_forwarded;
 use super::telemetry::is_telemetry;
-use super::{HandlerResult, Request, SERVED, served};
+use super::{HandlerResult, SERVED, served};
 use crate::catalog::Catalog;
-use crate::shard::{Shard, ShardSys};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// First version whose clients accept a feature with the minimum 0 (KAFKA-17492).
 const VERSION_WITH_ZERO_MINIMUMS: i16 = 4;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
-    if !request.is_served() {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+    if !super::is_served(request) {
         // Every client can read version 0. The response has the range to choose from.
         let response = ApiVersionsResponse {
             error_code: ErrorCode::UNSUPPORTED_VERSION,
@@ -37,21 +39,21 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         return request.respond(&ApiVersionsResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() });
     }
     let (name, version) = (&asked.client_software_name, &asked.client_software_version);
-    let has_telemetry = shard.settings.telemetry().is_some();
+    let has_telemetry = services.metrics.telemetry().is_some();
     if has_telemetry && request.version >= 3 && name.len().max(version.len()) <= SOFTWARE_NAME_BYTES_MAX {
         request
             .peer
             .set_software(ClientSoftware { name: KafkaString::copied(name), version: KafkaString::copied(version) });
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let shown = |min_level: i16| request.version >= VERSION_WITH_ZERO_MINIMUMS || min_level > 0;
-    let known = if shard.is_in_cluster() { cluster_features() } else { supported_features() };
+    let known = if services.shard.is_in_cluster() { cluster_features() } else { supported_features() };
     let supported = known.iter().filter(|feature| shown(feature.min_supported_version));
     let image = &catalog.image;
     let finalized = image.features.iter().map(|(name, level)| (name.as_str(), *level));
     let finalized = finalized.chain([(KRAFT_VERSION, image.kraft_version)]);
     request.respond(&ApiVersionsResponse {
-        api_keys: served(shard.is_in_cluster())
+        api_keys: served(services.shard.is_in_cluster())
             .filter(|(key, _)| has_telemetry || !is_telemetry(*key))
             .filter_map(|api| passed_on(&catalog, &api))
             .collect(),

@@ -4,10 +4,10 @@
 //! that says so. The topic stays, because other clients may have written to it already, and the broker tries again to
 //! open the logs.
 
-use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::config::{TopicOverrides, describe_topic};
 use corelane_core::metadata::{CreatedTopic, METADATA_TOPIC_NAME};
 use corelane_core::protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -15,12 +15,14 @@ use corelane_core::protocol::messages::{CreateTopicsRequest, CreateTopicsRespons
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
+use super::HandlerResult;
 use crate::quota::changes;
+use crate::request::Request;
 use crate::security::{Access, repeated};
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::{CreateTopics, Producers};
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
@@ -28,22 +30,22 @@ const VERSION_WITH_QUOTA: i16 = 6;
 /// First version whose response describes the new topic.
 const VERSION_WITH_DETAILS: i16 = 5;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: CreateTopicsRequest = request.decode()?;
-    let view = shard.view(request.origin);
+    let view = services.shard.view(request.origin);
     for assignment in asked.topics.iter_mut().flat_map(|topic| &mut topic.assignments) {
         assignment.broker_ids.iter_mut().for_each(|id| *id = view.node(*id));
     }
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let mut refusals = take_denied(&access, &mut asked);
-    refusals.extend(take_over_quota(shard, request, &mut asked).await);
-    let mut topics = match shard.call(CONTROLLER_SHARD, CreateTopics(asked.clone())).await {
+    refusals.extend(take_over_quota(services, request, &mut asked).await);
+    let mut topics = match services.shard.call(CONTROLLER_SHARD, CreateTopics(asked.clone())).await {
         Ok(answers) => {
             let by_name: BTreeMap<&str, _> = asked.topics.iter().map(|topic| (&*topic.name, topic)).collect();
             let mut topics = Vec::with_capacity(answers.len());
             for (name, outcome) in answers {
                 let unopened = match &outcome {
-                    Ok(created) if !asked.validate_only => unopened_logs(shard, created.id).await,
+                    Ok(created) if !asked.validate_only => unopened_logs(services, created.id).await,
                     _ => 0,
                 };
                 topics.push(match outcome {
@@ -88,7 +90,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
                             error_message: None,
                             num_partitions: created.partition_count,
                             replication_factor: created.replication_factor,
-                            configs: (request.version >= VERSION_WITH_DETAILS).then(|| configs(shard, &overrides)),
+                            configs: (request.version >= VERSION_WITH_DETAILS).then(|| configs(services, &overrides)),
                             ..Default::default()
                         }
                     }
@@ -129,34 +131,34 @@ fn take_denied(access: &Access<'_>, asked: &mut CreateTopicsRequest) -> Vec<Crea
 /// Takes out the topics that are too much for the client's quota, and gives their part of the response. Topics that cannot be
 /// made do not count.
 async fn take_over_quota<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     asked: &mut CreateTopicsRequest,
 ) -> Vec<CreatableTopicResult> {
-    if !changes::are_limited(shard, request) {
+    if !changes::are_limited(&services.quotas, request) {
         return Vec::new();
     }
     let tried = CreateTopicsRequest { validate_only: true, ..asked.clone() };
-    let Ok(answers) = shard.call(CONTROLLER_SHARD, CreateTopics(tried)).await else { return Vec::new() };
+    let Ok(answers) = services.shard.call(CONTROLLER_SHARD, CreateTopics(tried)).await else { return Vec::new() };
     let partitions = |created: CreatedTopic| usize::try_from(created.partition_count).unwrap_or(0);
     let possible = answers.into_iter().filter_map(|(name, outcome)| Some((name, partitions(outcome.ok()?)))).collect();
-    let too_much = changes::refused(shard, request, VERSION_WITH_QUOTA, possible).await;
+    let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, possible).await;
     asked.topics.retain(|topic| !too_much.contains(&*topic.name));
     too_much.into_iter().map(|name| refused(name, &changes::refusal())).collect()
 }
 
 /// The number of partitions of a topic whose logs are not open.
-async fn unopened_logs<S: ShardSys>(shard: &Rc<Shard<S>>, topic: TopicId) -> usize {
+async fn unopened_logs<S: ShardSys>(services: &Rc<Services<S>>, topic: TopicId) -> usize {
     let mut by_owner: BTreeMap<ShardId, Vec<PartitionKey>> = BTreeMap::new();
-    if let Some(topic) = shard.catalog().topic_by_id(topic) {
+    if let Some(topic) = services.shard.catalog().topic_by_id(topic) {
         for index in (0..).take(topic.image.partition_count()).map(PartitionIndex) {
             let key = PartitionKey { topic: topic.image.id, index };
-            by_owner.entry(shard.owner_of(key)).or_default().push(key);
+            by_owner.entry(services.shard.owner_of(key)).or_default().push(key);
         }
     }
     let mut unopened = 0;
     for (owner, keys) in by_owner {
-        let logs = shard.call(owner, Producers(keys)).await;
+        let logs = services.shard.call(owner, Producers(keys)).await;
         unopened += logs.iter().filter(|log| log.is_none()).count();
     }
     unopened
@@ -174,8 +176,8 @@ fn refused(name: String, refusal: &ApiError) -> CreatableTopicResult {
     }
 }
 
-fn configs<S: ShardSys>(shard: &Rc<Shard<S>>, overrides: &TopicOverrides) -> Vec<CreatableTopicConfigs> {
-    let rows = describe_topic(&shard.catalog().broker, overrides, None);
+fn configs<S: ShardSys>(services: &Rc<Services<S>>, overrides: &TopicOverrides) -> Vec<CreatableTopicConfigs> {
+    let rows = describe_topic(&services.shard.catalog().broker, overrides, None);
     let configs = rows.into_iter().map(|row| CreatableTopicConfigs {
         name: row.name.into(),
         value: row.value.map(Into::into),

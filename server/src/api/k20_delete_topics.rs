@@ -8,12 +8,14 @@ use corelane_core::protocol::messages::delete_topics_response::DeletableTopicRes
 use corelane_core::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
+use super::HandlerResult;
 use crate::quota::changes;
-use crate::security::{Access, repeated};
+use crate::request::Request;
+use crate::security::repeated;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::DeleteTopics;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 
 /// First version that can name a topic by id.
 const VERSION_WITH_IDS: i16 = 6;
@@ -22,7 +24,7 @@ const VERSION_WITH_QUOTA: i16 = 5;
 /// First version whose clients know TOPIC_DELETION_DISABLED.
 const VERSION_WITH_DISABLED: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DeleteTopicsRequest = request.decode()?;
     let mut unwanted: Vec<(Option<String>, Uuid)> = if request.version >= VERSION_WITH_IDS {
         asked.topics.iter().map(|topic| (topic.name.as_ref().map(ToString::to_string), topic.topic_id)).collect()
@@ -30,9 +32,9 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         asked.topic_names.iter().map(|name| (Some(name.to_string()), Uuid::ZERO)).collect()
     };
     let mut refusals = Vec::new();
-    if shard.settings.config.delete_topics {
-        refusals = take_denied(shard, request, &mut unwanted);
-        refusals.extend(take_over_quota(shard, request, &mut unwanted).await);
+    if services.shard.settings.config.delete_topics {
+        refusals = take_denied(services, request, &mut unwanted);
+        refusals.extend(take_over_quota(services, request, &mut unwanted).await);
     }
     let failed = |code: ErrorCode, why: &str| {
         let results = unwanted.iter().map(|(name, id)| DeletableTopicResult {
@@ -43,12 +45,12 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         });
         results.collect::<Vec<_>>()
     };
-    let mut responses: Vec<DeletableTopicResult> = if !shard.settings.config.delete_topics {
+    let mut responses: Vec<DeletableTopicResult> = if !services.shard.settings.config.delete_topics {
         let disabled = request.version >= VERSION_WITH_DISABLED;
         let code = if disabled { ErrorCode::TOPIC_DELETION_DISABLED } else { ErrorCode::INVALID_REQUEST };
         failed(code, "delete.topic.enable is false on this broker")
     } else {
-        match shard.call(CONTROLLER_SHARD, DeleteTopics(unwanted.clone())).await {
+        match services.shard.call(CONTROLLER_SHARD, DeleteTopics(unwanted.clone())).await {
             Ok(deletions) => deletions
                 .into_iter()
                 .map(|deletion| DeletableTopicResult {
@@ -68,15 +70,15 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 /// Takes out the topics that the client may not delete, and gives their part of the response. A client that may not even
 /// describe a topic does not learn the name that belongs to an id.
 fn take_denied<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     request: &Request,
     unwanted: &mut Vec<(Option<String>, Uuid)>,
 ) -> Vec<DeletableTopicResult> {
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     if !access.has_authorizer() || access.has_cluster(Operation::DELETE) {
         return Vec::new();
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     // A topic that is named twice, or in two ways, gets its own error.
     let repeated = repeated(unwanted.iter().cloned());
     let denied = unwanted.extract_if(.., |topic| {
@@ -101,20 +103,20 @@ fn take_denied<S: ShardSys>(
 
 /// Takes out the topics whose deletion is too much for the client's quota, and gives their part of the response.
 async fn take_over_quota<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     unwanted: &mut Vec<(Option<String>, Uuid)>,
 ) -> Vec<DeletableTopicResult> {
-    if !changes::are_limited(shard, request) {
+    if !changes::are_limited(&services.quotas, request) {
         return Vec::new();
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let partitions = |(name, id): &(Option<String>, Uuid)| {
         let topic = name.as_ref().map_or_else(|| catalog.topic_by_id(*id), |name| catalog.topic_by_name(name));
         topic.map(|topic| topic.image.partition_count())
     };
     let known = unwanted.iter().filter_map(|topic| Some((topic.clone(), partitions(topic)?)));
-    let too_much = changes::refused(shard, request, VERSION_WITH_QUOTA, known.collect()).await;
+    let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, known.collect()).await;
     unwanted.retain(|topic| !too_much.contains(topic));
     let refusal = changes::refusal();
     let refused = too_much.into_iter().map(|(name, topic_id)| DeletableTopicResult {

@@ -14,23 +14,24 @@ use corelane_core::protocol::messages::delete_records_response::{
 use corelane_core::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 use corelane_core::security::acl::Operation;
 
+use super::HandlerResult;
 use super::by_owner::for_each_partition;
-use super::{HandlerResult, Request};
 use crate::catalog::Catalog;
-use crate::security::Access;
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::{DeleteRecords, WriteCheckpoints};
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::cleanup::retention::DeleteRecordsItem;
 
 /// The offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DeleteRecordsRequest = request.decode()?;
-    let catalog = shard.catalog();
-    let deadline = shard.sys.now().plus_ms(u64::try_from(asked.timeout_ms).unwrap_or(0));
+    let catalog = services.shard.catalog();
+    let deadline = services.shard.sys.now().plus_ms(u64::try_from(asked.timeout_ms).unwrap_or(0));
     let named = asked.topics.iter().map(|topic| {
         let may_delete = may_delete(&catalog, &topic.name);
         let partitions = topic.partitions.iter();
@@ -41,13 +42,13 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let before = (offset != HIGH_WATERMARK).then_some(Offset(offset));
         Ok(DeleteRecordsItem { partition: key?, before, deadline })
     };
-    let ask = |owner, items| shard.call(owner, DeleteRecords(items));
-    let access = Access::of(shard, request);
+    let ask = |owner, items| services.shard.call(owner, DeleteRecords(items));
+    let access = services.security.access(request);
     let is_allowed = |topic: &str| access.topic(Operation::DELETE, topic);
-    let found = for_each_partition(shard, request, is_allowed, named, question, ask).await;
+    let found = for_each_partition(services, request, is_allowed, named, question, ask).await;
     let is_any_deleted =
         found.iter().flat_map(|(_, partitions)| partitions).any(|(_, start)| matches!(start, Ok(Ok(_))));
-    let written = if is_any_deleted { write_checkpoints(shard).await } else { Ok(()) };
+    let written = if is_any_deleted { write_checkpoints(services).await } else { Ok(()) };
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(partition_index, start)| {
             let start = start.flatten().and_then(|start| written.map(|()| start));
@@ -78,15 +79,15 @@ fn may_delete(catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
 }
 
 /// Writes down where the logs begin. On a full disk this is tried again, because the deletion is about to free room.
-async fn write_checkpoints<S: ShardSys>(shard: &Rc<Shard<S>>) -> Result<(), ErrorCode> {
+async fn write_checkpoints<S: ShardSys>(services: &Rc<Services<S>>) -> Result<(), ErrorCode> {
     let mut tries = 0;
     loop {
-        let Err(error) = shard.call(CONTROLLER_SHARD, WriteCheckpoints).await else { return Ok(()) };
+        let Err(error) = services.shard.call(CONTROLLER_SHARD, WriteCheckpoints).await else { return Ok(()) };
         tries += 1;
-        if tries == DELETE_RECORDS_TRIES_MAX || shard.stopping.get() {
+        if tries == DELETE_RECORDS_TRIES_MAX || services.shard.stopping.get() {
             tracing::error!(%error, "where the logs begin could not be written down");
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
-        shard.sys.sleep_until(shard.sys.now().plus_ms(DELETE_RECORDS_RETRY_MS)).await;
+        services.shard.sys.sleep_until(services.shard.sys.now().plus_ms(DELETE_RECORDS_RETRY_MS)).await;
     }
 }

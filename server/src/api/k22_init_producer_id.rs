@@ -11,17 +11,18 @@ use corelane_core::protocol::messages::{InitProducerIdRequest, InitProducerIdRes
 use corelane_core::security::acl::Operation;
 use corelane_core::transaction::{InitProducerId, ProducerIdAndEpoch};
 
-use super::{HandlerResult, Request, transactions};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, transactions};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// First version whose clients know PRODUCER_FENCED.
 const VERSION_WITH_FENCE: i16 = 4;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: InitProducerIdRequest = request.decode()?;
     let known = (asked.producer_id, asked.producer_epoch);
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let allowed = match &asked.transactional_id {
         Some(id) => access.transactional_id(Operation::WRITE, id),
         None if access.has_cluster(Operation::IDEMPOTENT_WRITE) || access.writes_anywhere() => Ok(()),
@@ -39,9 +40,9 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
                 keep_prepared: asked.keep_prepared_txn,
                 expected: (known != (-1, -1)).then(|| transactions::producer(known.0, known.1)),
             };
-            transactions::ask(shard, request, id, initialization).await
+            transactions::ask(services, request, id, initialization).await
         }
-        (Ok(()), None) => match shard.producer_ids.next(shard).await {
+        (Ok(()), None) => match services.coordination.producer_ids.next().await {
             Some(id) => Ok(transactions::producer(id.0, 0)),
             None => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
         },

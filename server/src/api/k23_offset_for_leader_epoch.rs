@@ -9,15 +9,16 @@ use corelane_core::protocol::messages::offset_for_leader_epoch_response::{EpochE
 use corelane_core::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 use corelane_core::security::acl::Operation;
 
+use super::HandlerResult;
 use super::by_owner::for_each_partition;
-use super::{HandlerResult, Request};
-use crate::security::Access;
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::EpochEnds;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::read::{EpochEndItem, EpochEndResult};
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: OffsetForLeaderEpochRequest = request.decode()?;
     let question = |key: Result<PartitionKey, ErrorCode>, partition: &OffsetForLeaderPartition| {
         Ok(EpochEndItem {
@@ -30,11 +31,11 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         .topics
         .iter()
         .map(|topic| (&topic.topic, topic.partitions.iter().map(|partition| (partition.partition, partition))));
-    let ask = |owner, items| shard.call(owner, EpochEnds(items));
-    let access = Access::of(shard, request);
+    let ask = |owner, items| services.shard.call(owner, EpochEnds(items));
+    let access = services.security.access(request);
     let is_broker = access.has_cluster(Operation::CLUSTER_ACTION);
     let may_see = |topic: &str| if is_broker { Ok(()) } else { access.topic(Operation::DESCRIBE, topic) };
-    let found = for_each_partition(shard, request, may_see, named, question, ask).await;
+    let found = for_each_partition(services, request, may_see, named, question, ask).await;
     let topics = found.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(partition, result)| {
             let EpochEndResult { error, epoch, end } =

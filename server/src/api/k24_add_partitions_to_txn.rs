@@ -19,10 +19,11 @@ use corelane_core::protocol::messages::add_partitions_to_txn_response::{
 use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, coordinator, transactions};
+use super::{HandlerResult, coordinator, transactions};
 use crate::catalog::Catalog;
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
 /// First version whose clients know PRODUCER_FENCED.
@@ -30,14 +31,14 @@ const VERSION_WITH_FENCE: i16 = 2;
 /// First version that only brokers send.
 const VERSION_OF_BROKERS: i16 = 4;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: AddPartitionsToTxnRequest = request.decode()?;
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     if request.version >= VERSION_OF_BROKERS {
         if let Err(error_code) = access.cluster(Operation::CLUSTER_ACTION) {
             return request.respond(&AddPartitionsToTxnResponse { error_code, ..Default::default() });
         }
-        let answered = asked.transactions.into_iter().map(|transaction| answer_leader(shard, transaction));
+        let answered = asked.transactions.into_iter().map(|transaction| answer_leader(services, transaction));
         let results_by_transaction = each_of(answered).await;
         return request.respond(&AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() });
     }
@@ -49,14 +50,14 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     // As in Kafka, internal topics take part in transactions on behalf of their coordinators only.
     let is_denied = |name: &str| is_internal_topic(name) || access.topic(Operation::WRITE, name).is_err();
     let denied: BTreeSet<&str> = topics.iter().map(|topic| &*topic.name).filter(|name| is_denied(name)).collect();
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     // Either all partitions are added, or none.
     let added = if denied.is_empty() && has_all(&catalog, topics) {
         let producer = transactions::producer(asked.v3_and_below_producer_id, asked.v3_and_below_producer_epoch);
         let partitions: BTreeSet<_> =
             named(topics).map(|(topic, index)| transactions::partition(topic, index)).collect();
         let id = asked.v3_and_below_transactional_id.clone();
-        let code = transactions::add(shard, request, id, producer, partitions).await;
+        let code = transactions::add(services, request, id, producer, partitions).await;
         transactions::known_fence(code, request.version, VERSION_WITH_FENCE)
     } else {
         ErrorCode::OPERATION_NOT_ATTEMPTED
@@ -78,10 +79,10 @@ const MISSING: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
 
 /// Answers the leader of partitions about one of its producers.
 async fn answer_leader<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     asked: AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     // Each claim hashes the transactional id, so a partition that is named again is claimed once.
     let is_complete = has_all(&catalog, &asked.topics);
     let claimed: BTreeSet<(&str, i32)> = named(&asked.topics).filter(|_| is_complete).collect();
@@ -92,7 +93,12 @@ async fn answer_leader<S: ShardSys>(
             epoch: ProducerEpoch(asked.producer_epoch),
             adds: !asked.verify_only,
         };
-        async move { ((topic, index), shard.verify_here(verification, transactions::partition(topic, index)).await) }
+        async move {
+            (
+                (topic, index),
+                services.coordination.verify_here(verification, transactions::partition(topic, index)).await,
+            )
+        }
     });
     let answers: BTreeMap<_, _> = each_of(claims).await.into_iter().collect();
     let codes = named(&asked.topics).map(|(topic, index)| match answers.get(&(topic, index)) {

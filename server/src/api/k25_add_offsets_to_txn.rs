@@ -8,26 +8,27 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, coordinator, transactions};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, coordinator, transactions};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// First version whose clients know PRODUCER_FENCED.
 const VERSION_WITH_FENCE: i16 = 2;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: AddOffsetsToTxnRequest = request.decode()?;
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let allowed = access.transactional_id(Operation::WRITE, &asked.transactional_id);
     if let Err(error_code) = allowed.and_then(|()| access.group(Operation::READ, &asked.group_id)) {
         return request.respond(&AddOffsetsToTxnResponse { error_code, ..Default::default() });
     }
     // Clients look for the coordinator of the group only after this, so `__consumer_offsets` may not exist yet.
-    let code = match coordinator::find(shard, OFFSETS_TOPIC_NAME, &asked.group_id).await {
+    let code = match coordinator::find(services, OFFSETS_TOPIC_NAME, &asked.group_id).await {
         Ok((index, _)) => {
             let producer = transactions::producer(asked.producer_id, asked.producer_epoch);
             let partition = transactions::partition(OFFSETS_TOPIC_NAME, index.0);
-            transactions::add(shard, request, asked.transactional_id, producer, BTreeSet::from([partition])).await
+            transactions::add(services, request, asked.transactional_id, producer, BTreeSet::from([partition])).await
         }
         Err(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
     };

@@ -7,16 +7,17 @@ use corelane_core::protocol::messages::{EndTxnRequest, EndTxnResponse};
 use corelane_core::security::acl::Operation;
 use corelane_core::transaction::{EndTxn, TransactionVersion};
 
-use super::{HandlerResult, Request, transactions};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, transactions};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// First version whose clients know PRODUCER_FENCED.
 const VERSION_WITH_FENCE: i16 = 2;
 /// First version whose response has the producer id and epoch for the next transaction (KIP-890).
 const VERSION_WITH_IDENTITY: i16 = 5;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: EndTxnRequest = request.decode()?;
     let raises_epoch = request.version >= VERSION_WITH_IDENTITY;
     let end = EndTxn {
@@ -25,8 +26,8 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         commit: asked.committed,
         version: if raises_epoch { TransactionVersion::V2 } else { TransactionVersion::V0 },
     };
-    let answer = match Access::of(shard, request).transactional_id(Operation::WRITE, &asked.transactional_id) {
-        Ok(()) => transactions::ask(shard, request, &asked.transactional_id, end).await,
+    let answer = match services.security.access(request).transactional_id(Operation::WRITE, &asked.transactional_id) {
+        Ok(()) => transactions::ask(services, request, &asked.transactional_id, end).await,
         Err(code) => Err(code),
     };
     request.respond(&match answer {

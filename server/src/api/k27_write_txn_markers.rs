@@ -15,18 +15,19 @@ use corelane_core::record::EndMarker;
 use corelane_core::security::acl::Operation;
 use corelane_core::transaction::TransactionVersion;
 
+use super::HandlerResult;
 use super::by_owner::for_each_partition;
-use super::{HandlerResult, Request};
-use crate::security::Access;
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::WriteMarkers;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::MarkerItem;
 
 /// Both Apache Kafka and Corelane begin the client id of a coordinator so.
 const BROKER_CLIENT_ID_PREFIX: &str = "broker-";
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: WriteTxnMarkersRequest = request.decode()?;
     let question = |key: Result<PartitionKey, ErrorCode>, marker: &WritableTxnMarker| {
         Ok(MarkerItem {
@@ -44,12 +45,12 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     // Replicas may take for ever. A coordinator asks again, and other markers share its request. An operator's tool does not.
     let is_coordinator = request.client_id.as_deref().is_some_and(|id| id.starts_with(BROKER_CLIENT_ID_PREFIX));
     let wait_ms = if is_coordinator { COORDINATOR_MARKER_WAIT_MS } else { MARKER_WAIT_MS_MAX };
-    let deadline = shard.is_in_cluster().then(|| shard.sys.now().plus_ms(wait_ms));
-    let ask = |owner, items| shard.call(owner, WriteMarkers(items, deadline));
-    let access = Access::of(shard, request);
+    let deadline = services.shard.is_in_cluster().then(|| services.shard.sys.now().plus_ms(wait_ms));
+    let ask = |owner, items| services.shard.call(owner, WriteMarkers(items, deadline));
+    let access = services.security.access(request);
     let allowed = if access.has_cluster(Operation::ALTER) { Ok(()) } else { access.cluster(Operation::CLUSTER_ACTION) };
     // The topics of all markers, one after the other.
-    let mut written = for_each_partition(shard, request, |_| allowed, named, question, ask).await.into_iter();
+    let mut written = for_each_partition(services, request, |_| allowed, named, question, ask).await.into_iter();
     let markers = asked.markers.iter().map(|marker| {
         let topics = written.by_ref().take(marker.topics.len()).map(|(name, partitions)| {
             let partitions = partitions.into_iter().map(|(partition_index, result)| WritableTxnMarkerPartitionResult {

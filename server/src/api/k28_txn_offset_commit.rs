@@ -10,18 +10,19 @@ use corelane_core::protocol::messages::txn_offset_commit_response::{
 use corelane_core::protocol::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, coordinator};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: TxnOffsetCommitRequest = request.decode()?;
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let allowed = access.transactional_id(Operation::WRITE, &asked.transactional_id);
     if let Err(code) = allowed.and_then(|()| access.group(Operation::READ, &asked.group_id)) {
         return request.respond(&coordinator::refuse(request, asked, code));
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let mut unknown: Vec<TxnOffsetCommitResponseTopic> = Vec::new();
     for topic in &mut asked.topics {
         let id = catalog.topic_by_name(&topic.name).map(|known| known.image.id);
@@ -45,7 +46,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         TxnOffsetCommitResponse::default()
     } else {
         let group_id = asked.group_id.clone();
-        coordinator::ask(shard, request, &group_id, asked).await
+        coordinator::ask(services, request, &group_id, asked).await
     };
     coordinator::add_topics(
         &mut response.topics,

@@ -7,14 +7,16 @@ use corelane_core::protocol::messages::describe_acls_response::{AclDescription, 
 use corelane_core::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use corelane_core::security::acl::{AclFilter, Operation, PatternType, Permission, ResourceType};
 
-use super::{HandlerResult, Request, acls};
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, acls};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeAclsRequest = request.decode()?;
     let refused =
         |(error_code, error_message)| DescribeAclsResponse { error_code, error_message, ..Default::default() };
-    let allowed = acls::check(shard, request, Operation::DESCRIBE, "No Authorizer is configured on the broker");
+    let allowed = acls::check(services, request, Operation::DESCRIBE, "No Authorizer is configured on the broker");
     if let Err(refusal) = allowed {
         return request.respond(&refused(refusal));
     }
@@ -30,7 +32,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     if let Err(refusal) = filter.check() {
         return request.respond(&refused((refusal.code, Some(refusal.message.into()))));
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
     for (_, acl) in catalog.image.acls.iter().filter(|(_, acl)| filter.selects(acl)) {
         resources.entry((acl.resource_type, &acl.resource_name, acl.pattern_type)).or_default().push(AclDescription {

@@ -7,17 +7,19 @@ use corelane_core::protocol::messages::delete_acls_response::{DeleteAclsFilterRe
 use corelane_core::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use corelane_core::security::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
 
-use super::{HandlerResult, Request, acls};
+use super::{HandlerResult, acls};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::DeleteAcls;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let DeleteAclsRequest { filters } = request.decode()?;
     let refused =
         |(error_code, error_message)| DeleteAclsFilterResult { error_code, error_message, ..Default::default() };
     let count = filters.len();
-    let filter_results = match acls::check(shard, request, Operation::ALTER, "No Authorizer is configured.") {
+    let filter_results = match acls::check(services, request, Operation::ALTER, "No Authorizer is configured.") {
         Err(refusal) => vec![refused(refusal); count],
         Ok(()) => {
             let filters = filters.into_iter().map(|filter| AclFilter {
@@ -29,7 +31,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
                 operation: Operation(filter.operation),
                 permission: Permission(filter.permission_type),
             });
-            match shard.call(CONTROLLER_SHARD, DeleteAcls(filters.collect())).await {
+            match services.shard.call(CONTROLLER_SHARD, DeleteAcls(filters.collect())).await {
                 Ok(answers) => answers
                     .into_iter()
                     .map(|answer| match answer {

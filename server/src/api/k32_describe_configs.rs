@@ -16,9 +16,11 @@ use corelane_core::protocol::messages::{DescribeConfigsRequest, DescribeConfigsR
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, without_repeats};
-use crate::security::{Access, words};
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, without_repeats};
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -28,11 +30,11 @@ const LOGGER_SOURCE: i8 = 6;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: DescribeConfigsRequest = request.decode()?;
     let mut is_answered = without_repeats();
     asked.resources.retain(|resource| is_answered((resource.resource_type, resource.resource_name.clone())));
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let results = asked.resources.iter().map(|resource| {
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         if let Err(error_code) = access.configs(Operation::DESCRIBE_CONFIGS, ConfigResourceKind(kind), name) {
@@ -45,9 +47,9 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             };
         }
         if resource.resource_type == BROKER_LOGGER {
-            return loggers(shard, request, resource);
+            return loggers(services, request, resource);
         }
-        let (error, message, rows) = match rows(shard, request, resource) {
+        let (error, message, rows) = match rows(services, request, resource) {
             Ok(rows) => (ErrorCode::NONE, Some(KafkaString::EMPTY), rows),
             Err((code, message)) => (code, Some(message.into()), Vec::new()),
         };
@@ -64,17 +66,17 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 
 /// Loggers and their levels (KIP-412).
 fn loggers<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     request: &Request,
     resource: &DescribeConfigsResource,
 ) -> DescribeConfigsResult {
     let name = &*resource.resource_name;
-    let node = shard.settings.config.node_id.to_string();
+    let node = services.shard.settings.config.node_id.to_string();
     let refusal = if name.is_empty() {
         Some("Broker id must not be empty".to_owned())
     } else if name.parse::<i32>().is_err() {
         Some(format!("Broker id must be an integer, but it is: {name}"))
-    } else if shard.view(request.origin).node_name(name) != node {
+    } else if services.shard.view(request.origin).node_name(name) != node {
         Some(format!("Unexpected broker id, expected {node} but received {name}"))
     } else {
         None
@@ -83,7 +85,7 @@ fn loggers<S: ShardSys>(
         None => true,
         Some(keys) => keys.iter().any(|key| **key == *logger),
     };
-    let levels = shard.settings.log.levels();
+    let levels = services.shard.settings.log.levels();
     let configs = levels.all().filter(|(logger, _)| refusal.is_none() && is_wanted(logger));
     let configs = configs.map(|(logger, level)| DescribeConfigsResourceResult {
         name: logger.to_owned().into(),
@@ -101,7 +103,7 @@ fn loggers<S: ShardSys>(
 }
 
 fn rows<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     request: &Request,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<ConfigRow>, (ErrorCode, String)> {
@@ -109,7 +111,7 @@ fn rows<S: ShardSys>(
     let keys: Option<Vec<&str>> =
         resource.configuration_keys.as_ref().map(|keys| keys.iter().map(|key| &**key).collect());
     let keys = keys.as_deref();
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let broker = &catalog.broker;
     match resource.resource_type {
         TOPIC => {
@@ -122,7 +124,7 @@ fn rows<S: ShardSys>(
         }
         // The default for all brokers shows only settings that were changed at run time.
         BROKER if name.is_empty() => Ok(describe_all_brokers(broker, keys)),
-        BROKER if shard.view(request.origin).node_name(name) == broker.node_id.to_string() => {
+        BROKER if services.shard.view(request.origin).node_name(name) == broker.node_id.to_string() => {
             Ok(describe_broker(broker, keys))
         }
         BROKER if name.parse::<i32>().is_err() => {

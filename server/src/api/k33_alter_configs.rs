@@ -11,38 +11,40 @@ use corelane_core::protocol::wire::KafkaString;
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, forwarded, renewal};
-use crate::security::{Access, words};
+use super::{HandlerResult, forwarded, renewal};
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::{AlterConfigs, Changed};
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: AlterConfigsRequest = request.decode()?;
-    let mut denied = denied(shard, request, asked.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
+    let mut denied = denied(services, request, asked.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
     for (resource, denied) in asked.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
         let set = resource.configs.iter().map(|config| (&*config.name, ConfigOperation::Set(config.value.as_deref())));
         let mut name = resource.resource_name.clone();
-        name_node(shard, request, resource.resource_type, &mut name);
-        *denied = renewal::refusal(shard, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
+        name_node(services, request, resource.resource_type, &mut name);
+        *denied = renewal::refusal(services, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
     }
     let mut command = asked.clone();
     let mut is_denied = denied.iter().map(Option::is_some);
     command.resources.retain(|_| !is_denied.next().unwrap_or_default());
     for resource in &mut command.resources {
-        name_node(shard, request, resource.resource_type, &mut resource.resource_name);
+        name_node(services, request, resource.resource_type, &mut resource.resource_name);
     }
     let others = command.resources.len();
     let mut of_others = match others {
         0 if !denied.is_empty() => Vec::new(),
-        _ if shard.is_in_cluster() => {
-            let answered = forwarded::ask(shard, request, &command).await.map(|response| {
+        _ if services.shard.is_in_cluster() => {
+            let answered = forwarded::ask(services, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
                 answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(shard.call(CONTROLLER_SHARD, AlterConfigs(command)).await, others),
+        _ => outcomes(services.shard.call(CONTROLLER_SHARD, AlterConfigs(command)).await, others),
     }
     .into_iter();
     let answers = asked.resources.iter().zip(denied);
@@ -50,7 +52,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         answers.filter_map(|(resource, denied)| Some((resource, denied.or_else(|| of_others.next())?))).collect();
     for (resource, (error, _)) in &answers {
         if error.is_none() && !asked.validate_only {
-            log_idle(shard, resource.resource_type, resource.configs.iter().map(|config| &*config.name));
+            log_idle(services, resource.resource_type, resource.configs.iter().map(|config| &*config.name));
         }
     }
     let responses = answers.into_iter().map(|(resource, (error_code, error_message))| AlterConfigsResourceResponse {
@@ -65,11 +67,11 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 /// For each resource the error code and message, if the client may not change its settings. This is asked before anybody
 /// looks at the new values.
 pub(super) fn denied<'a, S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     request: &Request,
     resources: impl Iterator<Item = (i8, &'a str)>,
 ) -> Vec<Option<(ErrorCode, Option<KafkaString>)>> {
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let denied = resources.map(|(kind, name)| {
         let code = access.configs(Operation::ALTER_CONFIGS, ConfigResourceKind(kind), name).err()?;
         Some((code, Some(words(code).into())))
@@ -78,23 +80,23 @@ pub(super) fn denied<'a, S: ShardSys>(
 }
 
 /// Logs accepted settings that do nothing here. The protocol has no field for a notice.
-pub(super) fn log_idle<'a, S: ShardSys>(shard: &Shard<S>, kind: i8, names: impl Iterator<Item = &'a str>) {
+pub(super) fn log_idle<'a, S: ShardSys>(services: &Services<S>, kind: i8, names: impl Iterator<Item = &'a str>) {
     let table = match ConfigResourceKind(kind) {
         ConfigResourceKind::BROKER => BROKER,
         ConfigResourceKind::TOPIC => TOPIC,
         _ => return,
     };
     for name in names {
-        if let Some(reason) = why_idle(table, name, shard.is_in_cluster()) {
+        if let Some(reason) = why_idle(table, name, services.shard.is_in_cluster()) {
             tracing::warn!(setting = name, reason, "a setting was stored that has no effect");
         }
     }
 }
 
 /// Replaces the name of a broker as the client knows it by its name in the metadata.
-pub(super) fn name_node<S: ShardSys>(shard: &Shard<S>, request: &Request, kind: i8, name: &mut KafkaString) {
+pub(super) fn name_node<S: ShardSys>(services: &Services<S>, request: &Request, kind: i8, name: &mut KafkaString) {
     if matches!(ConfigResourceKind(kind), ConfigResourceKind::BROKER | ConfigResourceKind::BROKER_LOGGER) {
-        *name = shard.view(request.origin).node_name(name).into();
+        *name = services.shard.view(request.origin).node_name(name).into();
     }
 }
 

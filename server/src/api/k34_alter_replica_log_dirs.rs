@@ -12,19 +12,21 @@ use corelane_core::protocol::messages::alter_replica_log_dirs_response::{
 use corelane_core::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::storage::PartitionKey;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: AlterReplicaLogDirsRequest = request.decode()?;
-    let allowed = Access::of(shard, request).cluster(Operation::ALTER);
-    let catalog = shard.catalog();
+    let allowed = services.security.access(request).cluster(Operation::ALTER);
+    let catalog = services.shard.catalog();
     let directories = &catalog.start.directories;
     // With one directory every replica is in it.
     let has_choice = allowed.is_ok() && directories.0.len() > 1;
-    let checkpoint_offsets = if has_choice { shard.checkpoint_offsets(shard.everybody()).await } else { Vec::new() };
+    let checkpoint_offsets =
+        if has_choice { services.shard.checkpoint_offsets(services.shard.everybody()).await } else { Vec::new() };
     let places: BTreeMap<_, _> = checkpoint_offsets
         .iter()
         .map(|checkpoint_offsets| {

@@ -13,13 +13,14 @@ use corelane_core::protocol::messages::describe_log_dirs_response::{
 use corelane_core::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeLogDirsRequest = request.decode()?;
-    if let Err(error_code) = Access::of(shard, request).cluster(Operation::DESCRIBE) {
+    if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         return request.respond(&DescribeLogDirsResponse { error_code, ..Default::default() });
     }
     let wanted: Option<BTreeSet<(&str, i32)>> = asked.topics.as_ref().map(|topics| {
@@ -28,10 +29,10 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let named = topics.flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index)));
         named.collect()
     });
-    let start = Arc::clone(&shard.catalog().start);
+    let start = Arc::clone(&services.shard.catalog().start);
     let mut topics: Vec<BTreeMap<String, Vec<DescribeLogDirsPartition>>> =
         vec![BTreeMap::new(); start.directories.0.len()];
-    for checkpoint_offsets in shard.checkpoint_offsets(shard.view(request.origin).shards()).await {
+    for checkpoint_offsets in services.shard.checkpoint_offsets(services.shard.view(request.origin).shards()).await {
         if wanted
             .as_ref()
             .is_none_or(|wanted| wanted.contains(&(checkpoint_offsets.topic.as_str(), checkpoint_offsets.index.0)))
@@ -49,17 +50,17 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let mut results = Vec::new();
     for (directory, topics) in start.directories.0.iter().zip(topics).filter(|(directory, _)| directory.has_partitions)
     {
-        results.push(describe(shard, &directory.path, topics).await);
+        results.push(describe(services, &directory.path, topics).await);
     }
     request.respond(&DescribeLogDirsResponse { results, ..Default::default() })
 }
 
 async fn describe<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     directory: &Path,
     topics: BTreeMap<String, Vec<DescribeLogDirsPartition>>,
 ) -> DescribeLogDirsResult {
-    let space = shard.sys.disk_space(directory.to_owned()).await;
+    let space = services.shard.sys.disk_space(directory.to_owned()).await;
     if let Err(error) = &space {
         tracing::warn!(%error, directory = %directory.display(), "the file system does not say what it holds");
     }

@@ -9,11 +9,13 @@ use bytes::Bytes;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
-use super::{HandlerResult, Request, ServeError};
-use crate::connection::responses::Response;
-use crate::shard::{Shard, ShardSys};
+use super::HandlerResult;
+use crate::request::response::Response;
+use crate::request::{Request, ServeError};
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(_shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(_shard: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     token(request)?;
     let message = "SaslAuthenticate request received after successful authentication";
     refusal(request, ErrorCode::ILLEGAL_SASL_STATE, message.to_owned())

@@ -9,26 +9,28 @@ use corelane_core::protocol::messages::create_partitions_response::CreatePartiti
 use corelane_core::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
+use super::HandlerResult;
 use crate::quota::changes;
+use crate::request::Request;
 use crate::security::{Access, repeated};
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::CreatePartitions;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const VERSION_WITH_QUOTA: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: CreatePartitionsRequest = request.decode()?;
-    let view = shard.view(request.origin);
+    let view = services.shard.view(request.origin);
     for assignment in asked.topics.iter_mut().filter_map(|topic| topic.assignments.as_mut()).flatten() {
         assignment.broker_ids.iter_mut().for_each(|id| *id = view.node(*id));
     }
-    let denied = take_denied(&Access::of(shard, request), &mut asked);
-    let too_much = take_over_quota(shard, request, &mut asked).await;
+    let denied = take_denied(&services.security.access(request), &mut asked);
+    let too_much = take_over_quota(services, request, &mut asked).await;
     let mut results: Vec<CreatePartitionsTopicResult> =
-        match shard.call(CONTROLLER_SHARD, CreatePartitions(asked.clone())).await {
+        match services.shard.call(CONTROLLER_SHARD, CreatePartitions(asked.clone())).await {
             Ok(answers) => answers
                 .into_iter()
                 .map(|(name, outcome)| CreatePartitionsTopicResult {
@@ -76,23 +78,23 @@ fn take_denied(access: &Access<'_>, asked: &mut CreatePartitionsRequest) -> Vec<
 /// Takes out the topics whose new partitions are too much for the client's quota, and gives their part of the response.
 /// Topics that cannot get them do not count.
 async fn take_over_quota<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     asked: &mut CreatePartitionsRequest,
 ) -> Vec<CreatePartitionsTopicResult> {
-    if !changes::are_limited(shard, request) {
+    if !changes::are_limited(&services.quotas, request) {
         return Vec::new();
     }
     let tried = CreatePartitionsRequest { validate_only: true, ..asked.clone() };
-    let Ok(answers) = shard.call(CONTROLLER_SHARD, CreatePartitions(tried)).await else { return Vec::new() };
-    let catalog = shard.catalog();
+    let Ok(answers) = services.shard.call(CONTROLLER_SHARD, CreatePartitions(tried)).await else { return Vec::new() };
+    let catalog = services.shard.catalog();
     let counts: BTreeMap<&str, i32> = asked.topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
     let possible = answers.into_iter().filter(|(_, outcome)| outcome.is_ok()).filter_map(|(name, _)| {
         let wanted = *counts.get(&*name)?;
         let before = catalog.topic_by_name(&name)?.image.partition_count();
         Some((name, usize::try_from(wanted).ok()?.saturating_sub(before)))
     });
-    let too_much = changes::refused(shard, request, VERSION_WITH_QUOTA, possible.collect()).await;
+    let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, possible.collect()).await;
     asked.topics.retain(|topic| !too_much.contains(&*topic.name));
     let refusal = changes::refusal();
     let refused = too_much.into_iter().map(|name| CreatePartitionsTopicResult {

@@ -8,14 +8,15 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
 use super::delegation_tokens::{NO_TIMESTAMP, USER, change, check_client};
-use super::{HandlerResult, Request, forwarded};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, forwarded};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// First version that may ask for a token for another principal.
 const VERSION_WITH_OWNERS: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: CreateDelegationTokenRequest = request.decode()?;
     let requester = request.peer.principal();
     // Without a named owner, the client is the owner.
@@ -24,8 +25,8 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let principal_type = named(&asked.owner_principal_type, USER.into());
     let principal_name = named(&asked.owner_principal_name, requester.name.clone());
     let owner = format!("{principal_type}:{principal_name}");
-    let created = match check(shard, request, &asked, &owner) {
-        Ok(()) if shard.is_in_cluster() => return forwarded::serve(shard, request).await,
+    let created = match check(services, request, &asked, &owner) {
+        Ok(()) if services.shard.is_in_cluster() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let renewers =
                 asked.renewers.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name).into());
@@ -35,7 +36,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
                 renewers: renewers.collect(),
                 lifetime_ms: asked.max_lifetime_ms,
             };
-            change(shard, create).await
+            change(services, create).await
         }
         Err(code) => Err(code),
     };
@@ -56,7 +57,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         ..Default::default()
     };
     match created.and_then(|token| {
-        Ok((shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?, token))
+        Ok((services.shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?, token))
     }) {
         Ok((rules, token)) => {
             answer.issue_timestamp_ms = token.issue_timestamp;
@@ -71,14 +72,14 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 
 /// What a broker asks before the controllers do.
 fn check<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     request: &Request,
     asked: &CreateDelegationTokenRequest,
     owner: &str,
 ) -> Result<(), ErrorCode> {
-    check_client(shard, request)?;
+    check_client(services, request)?;
     if *owner != request.peer.principal().to_string() {
-        Access::of(shard, request).tokens_of(Operation::CREATE_TOKENS, owner)?;
+        services.security.access(request).tokens_of(Operation::CREATE_TOKENS, owner)?;
     }
     let is_user = |kind: &str| kind == USER;
     let are_users = asked.renewers.iter().all(|renewer| is_user(&renewer.principal_type));

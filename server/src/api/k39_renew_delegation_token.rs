@@ -7,16 +7,18 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
 use super::delegation_tokens::{change, check_client, expiry};
-use super::{HandlerResult, Request, forwarded};
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, forwarded};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: RenewDelegationTokenRequest = request.decode()?;
-    let renewed = match check_client(shard, request) {
-        Ok(()) if shard.is_in_cluster() => return forwarded::serve(shard, request).await,
+    let renewed = match check_client(services, request) {
+        Ok(()) if services.shard.is_in_cluster() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let by = request.peer.principal().to_string().into();
-            change(shard, TokenChange::Renew { hmac: asked.hmac, by, period_ms: asked.renew_period_ms }).await
+            change(services, TokenChange::Renew { hmac: asked.hmac, by, period_ms: asked.renew_period_ms }).await
         }
         Err(code) => Err(code),
     };

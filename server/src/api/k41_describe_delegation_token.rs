@@ -14,15 +14,16 @@ use corelane_core::protocol::records::DelegationTokenRecord;
 use corelane_core::security::acl::{Operation, ResourceType};
 use corelane_core::security::tokens::TokenRules;
 
+use super::HandlerResult;
 use super::delegation_tokens::{check_client, parts};
-use super::{HandlerResult, Request};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeDelegationTokenRequest = request.decode()?;
-    let rules = check_client(shard, request)
-        .and_then(|()| shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED));
+    let rules = check_client(services, request)
+        .and_then(|()| services.shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED));
     let rules = match rules {
         Ok(rules) => rules,
         Err(error_code) => {
@@ -34,8 +35,8 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let names = owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name));
         names.collect::<BTreeSet<_>>()
     });
-    let access = Access::of(shard, request);
-    let catalog = shard.catalog();
+    let access = services.security.access(request);
+    let catalog = services.shard.catalog();
     let tokens = catalog.image.delegation_tokens().filter(|token| {
         let mut named = token.renewers.iter().chain([&token.owner]);
         // No list is everybody, and an empty one nobody.

@@ -7,18 +7,20 @@ use corelane_core::group::DeleteGroup;
 use corelane_core::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, coordinator};
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DeleteGroupsRequest = request.decode()?;
     // As in Kafka, a group that is named several times has one result.
     let mut seen = BTreeSet::new();
     let named = asked.groups_names.into_iter().filter(|group_id| seen.insert(group_id.clone()));
     let deleted = named.map(async |group_id| {
         let question = DeleteGroup(group_id.clone());
-        coordinator::ask_as_allowed(shard, request, Operation::DELETE, &group_id, question).await
+        coordinator::ask_as_allowed(services, request, Operation::DELETE, &group_id, question).await
     });
     let results = each_of(deleted).await;
     request.respond(&DeleteGroupsResponse { results, ..Default::default() })

@@ -9,16 +9,18 @@ use corelane_core::protocol::messages::{ElectLeadersRequest, ElectLeadersRespons
 use corelane_core::protocol::wire::KafkaString;
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, quoted};
-use crate::security::{Access, words};
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, quoted};
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// Types of election: preferred and unclean.
 const ELECTION_TYPES: std::ops::RangeInclusive<i8> = 0..=1;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ElectLeadersRequest = request.decode()?;
-    if let Err(code) = Access::of(shard, request).cluster(Operation::ALTER) {
+    if let Err(code) = services.security.access(request).cluster(Operation::ALTER) {
         let refused = refused(asked, code, words(code).into());
         // Version 0 has errors at partitions only.
         let error_code = if request.version == 0 { ErrorCode::NONE } else { code };
@@ -28,7 +30,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let message = format!("Unknown election type {}", asked.election_type);
         return request.respond(&refused(asked, ErrorCode::INVALID_REQUEST, message.into()));
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let Some(wanted) = asked.topic_partitions else {
         // If a request names no partitions, Kafka lists every topic, but only partitions with a new leader.
         let topics = catalog.topics().map(|topic| ReplicaElectionResult {

@@ -10,17 +10,19 @@ use corelane_core::protocol::messages::alter_partition_reassignments_response::{
 use corelane_core::protocol::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, quoted};
-use crate::security::{Access, words};
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, quoted};
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: AlterPartitionReassignmentsRequest = request.decode()?;
-    let denied = Access::of(shard, request).cluster(Operation::ALTER).err();
+    let denied = services.security.access(request).cluster(Operation::ALTER).err();
     let denied = denied.map(|code| (code, Some(words(code).to_owned())));
-    let catalog = shard.catalog();
-    let view = shard.view(request.origin);
-    let node = shard.settings.config.node_id.0;
+    let catalog = services.shard.catalog();
+    let view = services.shard.view(request.origin);
+    let node = services.shard.settings.config.node_id.0;
     let responses = asked.topics.into_iter().map(|wanted| {
         let topic = catalog.topic_by_name(&wanted.name);
         let partitions = wanted.partitions.into_iter().map(|partition| {

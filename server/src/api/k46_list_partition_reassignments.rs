@@ -8,13 +8,15 @@ use corelane_core::protocol::messages::list_partition_reassignments_response::{
 use corelane_core::protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
-use crate::security::{Access, words};
-use crate::shard::{Shard, ShardSys};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ListPartitionReassignmentsRequest = request.decode()?;
-    if let Err(error_code) = Access::of(shard, request).cluster(Operation::DESCRIBE) {
+    if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into());
         // As in Kafka, it names what was asked for.
         let partition = |index: &i32| OngoingPartitionReassignment { partition_index: *index, ..Default::default() };

@@ -10,17 +10,18 @@ use corelane_core::protocol::messages::offset_delete_response::{
 };
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, coordinator};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: OffsetDeleteRequest = request.decode()?;
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     if let Err(code) = access.group(Operation::DELETE, &asked.group_id) {
         return request.respond(&coordinator::refuse(request, asked, code));
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let mut unknown = Vec::new();
     for topic in &mut asked.topics {
         let id = catalog.topic_by_name(&topic.name).map(|known| known.image.id);
@@ -42,7 +43,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     }
     asked.topics.retain(|topic| !topic.partitions.is_empty());
     let group_id = asked.group_id.clone();
-    let mut response = coordinator::ask(shard, request, &group_id, asked).await;
+    let mut response = coordinator::ask(services, request, &group_id, asked).await;
     if response.error_code.is_none() {
         coordinator::add_topics(
             &mut response.topics,

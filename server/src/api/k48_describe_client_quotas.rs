@@ -9,9 +9,11 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::quota::ClientQuotas;
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
-use crate::security::{Access, words};
-use crate::shard::{Shard, ShardSys};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// Types of entities with quotas. A filter cannot combine IP addresses with the other types.
 const USER: &str = "user";
@@ -22,9 +24,9 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeClientQuotasRequest = request.decode()?;
-    let denied = Access::of(shard, request).cluster(Operation::DESCRIBE_CONFIGS).err();
+    let denied = services.security.access(request).cluster(Operation::DESCRIBE_CONFIGS).err();
     let denied = denied.map(|code| (code, words(code).to_owned()));
     let response = match denied.or_else(|| fault(&asked)) {
         Some((error, message)) => DescribeClientQuotasResponse {
@@ -34,7 +36,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             ..Default::default()
         },
         None => {
-            let entries = entries(&asked, &shard.catalog().image.quotas);
+            let entries = entries(&asked, &services.shard.catalog().image.quotas);
             DescribeClientQuotasResponse { entries: Some(entries), ..Default::default() }
         }
     };

@@ -9,22 +9,24 @@ use corelane_core::protocol::messages::{AlterClientQuotasRequest, AlterClientQuo
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
-use crate::security::{Access, words};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::AlterClientQuotas;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: AlterClientQuotasRequest = request.decode()?;
     let refuse_all = |asked: &AlterClientQuotasRequest, code, why: &str| -> Vec<AlteredQuotas> {
         asked.entries.iter().map(|entry| (entry.entity.clone(), Err(ApiError::new(code, why.to_owned())))).collect()
     };
-    let answers = match Access::of(shard, request).cluster(Operation::ALTER_CONFIGS) {
+    let answers = match services.security.access(request).cluster(Operation::ALTER_CONFIGS) {
         Err(code) => refuse_all(&asked, code, words(code)),
         Ok(()) => {
-            let mut answers = take_unresolvable(shard, &mut asked).await;
-            let altered = shard.call(CONTROLLER_SHARD, AlterClientQuotas(asked.clone())).await;
+            let mut answers = take_unresolvable(services, &mut asked).await;
+            let altered = services.shard.call(CONTROLLER_SHARD, AlterClientQuotas(asked.clone())).await;
             answers
                 .extend(altered.unwrap_or_else(|why| refuse_all(&asked, ErrorCode::KAFKA_STORAGE_ERROR, why.as_str())));
             answers
@@ -43,11 +45,14 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
 }
 
 /// Takes out the entries about hosts that nobody knows, and gives their answers.
-async fn take_unresolvable<S: ShardSys>(shard: &Shard<S>, asked: &mut AlterClientQuotasRequest) -> Vec<AlteredQuotas> {
+async fn take_unresolvable<S: ShardSys>(
+    services: &Services<S>,
+    asked: &mut AlterClientQuotasRequest,
+) -> Vec<AlteredQuotas> {
     let mut answers = Vec::new();
     for entry in std::mem::take(&mut asked.entries) {
         match named_address(&entry) {
-            Some(host) if shard.sys.resolve(host.to_string(), 0).await.is_err() => {
+            Some(host) if services.shard.sys.resolve(host.to_string(), 0).await.is_err() => {
                 let message = format!("{host} is not a valid IP or resolvable host.");
                 answers.push((entry.entity, Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))));
             }

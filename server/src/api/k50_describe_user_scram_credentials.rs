@@ -12,13 +12,15 @@ use corelane_core::protocol::messages::{DescribeUserScramCredentialsRequest, Des
 use corelane_core::protocol::wire::KafkaString;
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
-use crate::security::{Access, words};
-use crate::shard::{Shard, ShardSys};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeUserScramCredentialsRequest = request.decode()?;
-    if let Err(error_code) = Access::of(shard, request).cluster(Operation::DESCRIBE) {
+    if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into());
         return request.respond(&DescribeUserScramCredentialsResponse {
             error_code,
@@ -27,7 +29,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         });
     }
     let mut known: BTreeMap<KafkaString, Vec<CredentialInfo>> = BTreeMap::new();
-    for (name, mechanism, credential) in shard.catalog().image.scram_credentials() {
+    for (name, mechanism, credential) in services.shard.catalog().image.scram_credentials() {
         let info = CredentialInfo { mechanism, iterations: credential.iterations };
         known.entry(name.clone()).or_default().push(info);
     }

@@ -9,23 +9,25 @@ use corelane_core::protocol::messages::{AlterUserScramCredentialsRequest, AlterU
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
-use crate::security::{Access, words};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::AlterScramCredentials;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: AlterUserScramCredentialsRequest = request.decode()?;
     let deleted = asked.deletions.iter().map(|deletion| deletion.name.clone());
     let users: BTreeSet<KafkaString> = deleted.chain(asked.upsertions.iter().map(|set| set.name.clone())).collect();
-    if let Err(error_code) = Access::of(shard, request).cluster(Operation::ALTER) {
+    if let Err(error_code) = services.security.access(request).cluster(Operation::ALTER) {
         let refused =
             |user| AlterUserScramCredentialsResult { user, error_code, error_message: Some(words(error_code).into()) };
         let results = users.into_iter().map(refused).collect();
         return request.respond(&AlterUserScramCredentialsResponse { results, ..Default::default() });
     }
-    let answers = shard.call(CONTROLLER_SHARD, AlterScramCredentials(asked)).await.unwrap_or_else(|why| {
+    let answers = services.shard.call(CONTROLLER_SHARD, AlterScramCredentials(asked)).await.unwrap_or_else(|why| {
         let failed = |user| (user, Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, why.as_str())));
         users.into_iter().map(failed).collect()
     });

@@ -11,27 +11,29 @@ use corelane_core::protocol::messages::describe_quorum_response::{
 use corelane_core::protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
+use super::HandlerResult;
 use crate::controller::controller_endpoint;
 use crate::metadata::METADATA_PARTITION;
-use crate::security::{Access, words};
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::listener_view::Endpoint;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 
 /// First version whose response has directories and the endpoints of nodes.
 const VERSION_WITH_NODES: i16 = 2;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeQuorumRequest = request.decode()?;
-    if let Err(error_code) = Access::of(shard, request).cluster(Operation::DESCRIBE) {
+    if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into()).filter(|_| request.version >= VERSION_WITH_NODES);
         return request.respond(&DescribeQuorumResponse { error_code, error_message, ..Default::default() });
     }
-    let catalog = shard.catalog();
-    let node = shard.settings.config.node_id;
+    let catalog = services.shard.catalog();
+    let node = services.shard.settings.config.node_id;
     let position = catalog.image.position;
-    let now = shard.sys.wall();
+    let now = services.shard.sys.wall();
     let with_nodes = request.version >= VERSION_WITH_NODES;
     let directory = catalog.image.broker(node).and_then(|broker| broker.log_dirs.first().copied());
     let directory = directory.filter(|_| with_nodes);
@@ -66,7 +68,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     let topics: Vec<TopicData> = topics.collect();
     // The controller has no listener of its own. Its endpoint is the listener that received this request.
     let answered = topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.error_code.is_none());
-    let reached = shard.view(request.origin).endpoint(CONTROLLER_SHARD).filter(|_| with_nodes && answered);
+    let reached = services.shard.view(request.origin).endpoint(CONTROLLER_SHARD).filter(|_| with_nodes && answered);
     let nodes = reached.map(|Endpoint { host, port, .. }| {
         let name = controller_endpoint().listener.into();
         Node { node_id: node, listeners: vec![Listener { name, host: host.into(), port }] }

@@ -8,11 +8,13 @@ use corelane_core::protocol::messages::update_features_response::UpdatableFeatur
 use corelane_core::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
-use crate::security::{Access, words};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::UpdateFeatures;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 
 /// First version with a type of upgrade. Before, a flag allows downgrades.
 const VERSION_WITH_UPGRADE_TYPE: i16 = 1;
@@ -21,9 +23,9 @@ const VERSION_WITHOUT_RESULTS: i16 = 2;
 /// The message of an updated feature. Kafka does not use null here.
 const NO_ERROR: &str = "NONE";
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: UpdateFeaturesRequest = request.decode()?;
-    if let Err(error_code) = Access::of(shard, request).cluster(Operation::ALTER) {
+    if let Err(error_code) = services.security.access(request).cluster(Operation::ALTER) {
         let error_message = Some(words(error_code).into());
         return request.respond(&UpdateFeaturesResponse { error_code, error_message, ..Default::default() });
     }
@@ -37,10 +39,10 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
     });
     let updates: Vec<FeatureUpdate> = updates.collect();
     let answers = if asked.validate_only {
-        let Decision { answers, .. } = update_features(&shard.catalog().image, &updates);
+        let Decision { answers, .. } = update_features(&services.shard.catalog().image, &updates);
         answers
     } else {
-        match shard.call(CONTROLLER_SHARD, UpdateFeatures(updates)).await {
+        match services.shard.call(CONTROLLER_SHARD, UpdateFeatures(updates)).await {
             Ok(answers) => answers,
             Err(why) => {
                 return request.respond(&UpdateFeaturesResponse {

@@ -6,10 +6,11 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use corelane_core::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
+use super::HandlerResult;
 use super::metadata_fields::{Broker, brokers};
-use super::{HandlerResult, Request};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// The operations on the cluster, a bit for each code (KIP-430).
 pub(super) const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
@@ -17,7 +18,7 @@ pub(super) const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeClusterRequest = request.decode()?;
     if asked.endpoint_type != BROKERS {
         let (code, message) = match asked.endpoint_type {
@@ -34,13 +35,14 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             ..Default::default()
         });
     }
-    let fenced = if asked.include_fenced_brokers { shard.view(request.origin).fenced_brokers() } else { Vec::new() };
+    let fenced =
+        if asked.include_fenced_brokers { services.shard.view(request.origin).fenced_brokers() } else { Vec::new() };
     let fenced = fenced.into_iter().map(|endpoint| (Broker::from(endpoint), true));
-    let listed = brokers(shard, request).map(|broker| (broker, false)).chain(fenced);
+    let listed = brokers(services, request).map(|broker| (broker, false)).chain(fenced);
     request.respond(&DescribeClusterResponse {
         endpoint_type: BROKERS,
-        cluster_id: shard.cluster_id().to_owned().into(),
-        controller_id: shard.view(request.origin).this_broker(),
+        cluster_id: services.shard.cluster_id().to_owned().into(),
+        controller_id: services.shard.view(request.origin).this_broker(),
         brokers: listed
             .map(|(Broker { id, host, port, rack }, is_fenced)| DescribeClusterBroker {
                 broker_id: id,
@@ -51,7 +53,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
             })
             .collect(),
         cluster_authorized_operations: if asked.include_cluster_authorized_operations {
-            Access::of(shard, request).cluster_operations(CLUSTER_OPERATIONS)
+            services.security.access(request).cluster_operations(CLUSTER_OPERATIONS)
         } else {
             i32::MIN
         },

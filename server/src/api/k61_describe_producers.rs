@@ -11,16 +11,18 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
 use super::by_owner::for_each_partition;
-use super::{HandlerResult, Request, quoted, without_repeats};
+use super::{HandlerResult, quoted, without_repeats};
 use crate::catalog::Catalog;
-use crate::security::{Access, words};
+use crate::request::Request;
+use crate::security::words;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::Producers;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::transactions::producers::ActiveProducer;
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let mut asked: DescribeProducersRequest = request.decode()?;
     let (mut is_answered, mut numbers) = (without_repeats(), BTreeMap::new());
     for (place, topic) in asked.topics.iter_mut().enumerate() {
@@ -28,16 +30,16 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let number = *numbers.entry(topic.name.clone()).or_insert(place);
         topic.partition_indexes.retain(|index| is_answered((number, *index)));
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let named =
         asked.topics.iter().map(|topic| (&topic.name, topic.partition_indexes.iter().map(|index| (*index, ()))));
-    let ask = |owner, keys| shard.call(owner, Producers(keys));
-    let access = Access::of(shard, request);
+    let ask = |owner, keys| services.shard.call(owner, Producers(keys));
+    let access = services.security.access(request);
     let may_see = |topic: &str| match check_topic_name(topic) {
         Ok(()) => access.topic(Operation::READ, topic),
         Err(_) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
     };
-    let found = for_each_partition(shard, request, may_see, named, |key, ()| key, ask).await;
+    let found = for_each_partition(services, request, may_see, named, |key, ()| key, ask).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let is_denied = partitions.iter().any(|(_, found)| found.as_ref().err() == Some(&DENIED));
         let refusal = if is_denied { Some((DENIED, words(DENIED).to_owned())) } else { topic_refusal(&catalog, name) };

@@ -7,20 +7,21 @@ use corelane_core::protocol::messages::{DescribeTransactionsRequest, DescribeTra
 use corelane_core::security::acl::{Operation, ResourceType};
 use corelane_core::transaction::DescribeTransaction;
 
-use super::{HandlerResult, Request, answered, transactions};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, answered, transactions};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeTransactionsRequest = request.decode()?;
-    let access = &Access::of(shard, request);
+    let access = &services.security.access(request);
     let described = answered(asked.transactional_ids).map(async |transactional_id| {
         if let Err(error_code) = access.transactional_id(Operation::DESCRIBE, &transactional_id) {
             return TransactionState { error_code, transactional_id, ..Default::default() };
         }
         let question = DescribeTransaction(transactional_id.clone());
-        let mut state = transactions::ask(shard, request, &transactional_id, question).await;
+        let mut state = transactions::ask(services, request, &transactional_id, question).await;
         state.topics.retain(|topic| access.lists(ResourceType::TOPIC, &topic.topic));
         state
     });

@@ -10,25 +10,28 @@ use corelane_core::protocol::messages::{ListTransactionsRequest, ListTransaction
 use corelane_core::security::acl::ResourceType;
 use corelane_core::transaction::{ListFilter, TransactionState};
 
-use super::{HandlerResult, Request};
-use crate::security::Access;
+use super::HandlerResult;
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::calls::ListTransactions;
-use crate::shard::{Shard, ShardSys};
 use crate::task_sync::all_of;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ListTransactionsRequest = request.decode()?;
     let failed = |code: ErrorCode| ListTransactionsResponse { error_code: code, ..Default::default() };
     // A pattern needs no rights, so helper threads compile and match it.
     let pattern = match asked.transactional_id_pattern.filter(|text| !text.is_empty()) {
         None => None,
-        Some(text) => match shard.patterns.run(&shard.sys, move || pattern::of_request(&text)).await {
-            Ok(pattern) => Some(pattern),
-            Err(why) => {
-                tracing::debug!(why, "a pattern of transactional ids was refused");
-                return request.respond(&failed(ErrorCode::INVALID_REGULAR_EXPRESSION));
+        Some(text) => {
+            match services.coordination.patterns.run(&services.shard.sys, move || pattern::of_request(&text)).await {
+                Ok(pattern) => Some(pattern),
+                Err(why) => {
+                    tracing::debug!(why, "a pattern of transactional ids was refused");
+                    return request.respond(&failed(ErrorCode::INVALID_REGULAR_EXPRESSION));
+                }
             }
-        },
+        }
     };
     let (mut states, unknown_state_filters): (Vec<_>, _) =
         asked.state_filters.into_iter().partition(|name| TransactionState::of_name(name).is_some());
@@ -45,23 +48,24 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         // The filter names only unknown states, so it matches nothing.
         return request.respond(&response);
     }
-    let view = shard.view(request.origin);
-    let lists = view.shards().map(|to| shard.call(to, ListTransactions(filter.clone())));
+    let view = services.shard.view(request.origin);
+    let lists = view.shards().map(|to| services.shard.call(to, ListTransactions(filter.clone())));
     for list in all_of(lists.collect()).await {
         match list {
             Ok(list) => response.transaction_states.extend(list),
             Err(code) => return request.respond(&failed(code)),
         }
     }
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     response.transaction_states.retain(|state| access.lists(ResourceType::TRANSACTIONAL_ID, &state.transactional_id));
     if let Some(pattern) = pattern {
         let search = (pattern, std::mem::take(&mut response.transaction_states), Vec::new());
-        let searched = shard.patterns.run_steps(&shard.sys, search, |(pattern, unmatched, matching)| {
-            let some = unmatched.drain(unmatched.len().saturating_sub(PATTERN_MATCHES_AT_ONCE_MAX)..);
-            matching.extend(some.filter(|state| pattern.is_match(&state.transactional_id)));
-            unmatched.is_empty()
-        });
+        let searched =
+            services.coordination.patterns.run_steps(&services.shard.sys, search, |(pattern, unmatched, matching)| {
+                let some = unmatched.drain(unmatched.len().saturating_sub(PATTERN_MATCHES_AT_ONCE_MAX)..);
+                matching.extend(some.filter(|state| pattern.is_match(&state.transactional_id)));
+                unmatched.is_empty()
+            });
         (_, _, response.transaction_states) = searched.await;
     }
     response.transaction_states.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));

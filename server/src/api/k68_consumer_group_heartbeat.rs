@@ -6,21 +6,23 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request, coordinator};
+use super::{HandlerResult, coordinator};
+use crate::request::Request;
 use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ConsumerGroupHeartbeatRequest = request.decode()?;
-    if !coordinator::has_consumer_protocol(&shard.catalog()) {
+    if !coordinator::has_consumer_protocol(&services.shard.catalog()) {
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
         return request.respond(&ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
     }
-    if let Err(error_code) = check(&Access::of(shard, request), &asked) {
+    if let Err(error_code) = check(&services.security.access(request), &asked) {
         return request.respond(&ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
     }
     let group_id = asked.group_id.clone();
-    request.respond(&coordinator::ask(shard, request, &group_id, asked).await)
+    request.respond(&coordinator::ask(services, request, &group_id, asked).await)
 }
 
 /// Whether the client may take part in the group and see the topics that it names. The coordinator checks those of a pattern.

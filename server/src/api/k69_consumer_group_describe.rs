@@ -10,15 +10,17 @@ use corelane_core::protocol::messages::consumer_group_describe_response::Describ
 use corelane_core::protocol::messages::{ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
 
-use super::{HandlerResult, Request, answered, coordinator};
+use super::{HandlerResult, answered, coordinator};
+use crate::request::Request;
 use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ConsumerGroupDescribeRequest = request.decode()?;
-    let is_served = coordinator::has_consumer_protocol(&shard.catalog());
-    let access = &Access::of(shard, request);
+    let is_served = coordinator::has_consumer_protocol(&services.shard.catalog());
+    let access = &services.security.access(request);
     let described = answered(asked.group_ids).map(async |group_id| {
         let refused =
             |code: ErrorCode| DescribedGroup { error_code: code, group_id: group_id.clone(), ..Default::default() };
@@ -31,7 +33,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         if let Err(code) = access.group(Operation::DESCRIBE, &group_id) {
             return refused(code);
         }
-        let described = coordinator::ask(shard, request, &group_id, DescribeConsumerGroup(group_id.clone())).await;
+        let described = coordinator::ask(services, request, &group_id, DescribeConsumerGroup(group_id.clone())).await;
         if shows_all(access, &described) {
             return described;
         }

@@ -7,29 +7,31 @@ use corelane_core::protocol::messages::{GetTelemetrySubscriptionsRequest, GetTel
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::Codec;
 
-use super::{HandlerResult, Request, telemetry};
-use crate::shard::{Shard, ShardSys};
+use super::{HandlerResult, telemetry};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// The best first.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: GetTelemetrySubscriptionsRequest = request.decode()?;
     let refuse = |error_code| {
         let refusal = GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
         request.respond(&refusal)
     };
-    if shard.settings.telemetry().is_none() {
+    if services.metrics.telemetry().is_none() {
         return refuse(ErrorCode::UNSUPPORTED_VERSION);
     }
     let instance = match asked.client_instance_id {
-        Uuid::ZERO => Uuid::from_random(shard.random_bits()),
+        Uuid::ZERO => Uuid::from_random(services.shard.random_bits()),
         known => known,
     };
-    let (client, now) = (telemetry::client(request, instance), shard.sys.now());
+    let (client, now) = (telemetry::client(request, instance), services.shard.sys.now());
     let (wanted, asked) = {
-        let mut clients = shard.telemetry.borrow_mut();
-        let wanted = clients.wanted(&client, &shard.catalog().image);
+        let mut clients = services.metrics.telemetry_clients.borrow_mut();
+        let wanted = clients.wanted(&client, &services.shard.catalog().image);
         let asked = clients.asked(instance, &wanted, now);
         (wanted, asked)
     };
@@ -41,7 +43,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         subscription_id: wanted.subscription_id,
         accepted_compression_types: CODECS.iter().map(|codec| *codec as i8).collect(),
         push_interval_ms: wanted.interval_ms,
-        telemetry_max_bytes: i32::try_from(telemetry::bytes_max(shard)).unwrap_or(i32::MAX),
+        telemetry_max_bytes: i32::try_from(telemetry::bytes_max(services)).unwrap_or(i32::MAX),
         // Counters are to be shown as they are at the client.
         delta_temporality: false,
         requested_metrics: wanted.metrics.into_iter().map(KafkaString::from).collect(),

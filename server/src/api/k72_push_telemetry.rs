@@ -6,26 +6,28 @@ use corelane_core::base::Uuid;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
 
-use super::{HandlerResult, Request, telemetry};
+use super::{HandlerResult, telemetry};
 use crate::metrics::queries::ClientPush;
-use crate::shard::{Shard, ShardSys};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let push: PushTelemetryRequest = request.decode()?;
-    let error_code = take(shard, request, push).err().unwrap_or(ErrorCode::NONE);
+    let error_code = take(services, request, push).err().unwrap_or(ErrorCode::NONE);
     request.respond(&PushTelemetryResponse { error_code, ..Default::default() })
 }
 
-fn take<S: ShardSys>(shard: &Shard<S>, request: &Request, push: PushTelemetryRequest) -> Result<(), ErrorCode> {
-    let queries = shard.settings.telemetry().ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
+fn take<S: ShardSys>(services: &Services<S>, request: &Request, push: PushTelemetryRequest) -> Result<(), ErrorCode> {
+    let queries = services.metrics.telemetry().ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
     if push.client_instance_id == Uuid::ZERO {
         return Err(ErrorCode::INVALID_REQUEST);
     }
     let client = telemetry::client(request, push.client_instance_id);
-    let bytes_max = telemetry::bytes_max(shard);
-    let mut clients = shard.telemetry.borrow_mut();
-    let wanted = clients.wanted(&client, &shard.catalog().image);
-    let codec = clients.pushed(&push, &wanted, bytes_max, shard.sys.now())?;
+    let bytes_max = telemetry::bytes_max(services);
+    let mut clients = services.metrics.telemetry_clients.borrow_mut();
+    let wanted = clients.wanted(&client, &services.shard.catalog().image);
+    let codec = clients.pushed(&push, &wanted, bytes_max, services.shard.sys.now())?;
     if push.metrics.is_empty() || wanted.metrics.is_empty() {
         return Ok(());
     }

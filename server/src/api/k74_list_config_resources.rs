@@ -8,9 +8,10 @@ use corelane_core::protocol::messages::list_config_resources_response::ConfigRes
 use corelane_core::protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use corelane_core::security::acl::Operation;
 
-use super::{HandlerResult, Request};
-use crate::security::Access;
-use crate::shard::{Shard, ShardSys};
+use super::HandlerResult;
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// The kinds of resources that a request may ask for.
 const KINDS: [ConfigResourceKind; 5] = [
@@ -23,9 +24,9 @@ const KINDS: [ConfigResourceKind; 5] = [
 /// First version that may ask for other kinds than client metrics.
 const VERSION_WITH_KINDS: i16 = 1;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: ListConfigResourcesRequest = request.decode()?;
-    if let Err(error_code) = Access::of(shard, request).cluster(Operation::DESCRIBE_CONFIGS) {
+    if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE_CONFIGS) {
         return request.respond(&ListConfigResourcesResponse { error_code, ..Default::default() });
     }
     let wanted: Vec<ConfigResourceKind> = if request.version < VERSION_WITH_KINDS {
@@ -39,7 +40,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
         return request.respond(&ListConfigResourcesResponse { error_code, ..Default::default() });
     }
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     let mut config_resources = Vec::new();
     for kind in KINDS.into_iter().filter(|kind| wanted.contains(kind)) {
         let mut list = |name: &str| {
@@ -48,7 +49,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         match kind {
             ConfigResourceKind::TOPIC => catalog.topics().for_each(|topic| list(&topic.image.name)),
             ConfigResourceKind::BROKER | ConfigResourceKind::BROKER_LOGGER => {
-                list(&shard.view(request.origin).this_broker().to_string());
+                list(&services.shard.view(request.origin).this_broker().to_string());
             }
             kind => {
                 let set = catalog.image.other_configs().map(|(resource, _)| resource);

@@ -14,18 +14,19 @@ use corelane_core::protocol::messages::describe_topic_partitions_response::{
 use corelane_core::protocol::messages::{DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
 
+use super::HandlerResult;
 use super::k03_metadata::TOPIC_OPERATIONS;
 use super::metadata_fields::PartitionFields;
-use super::{HandlerResult, Request};
 use crate::catalog::{Catalog, Topic};
-use crate::security::Access;
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 use crate::shard::listener_view::ListenerView;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
-pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     let asked: DescribeTopicPartitionsRequest = request.decode()?;
-    let catalog = shard.catalog();
+    let catalog = services.shard.catalog();
     if asked.cursor.as_ref().is_some_and(|cursor| !is_usable(cursor, &asked)) {
         return request.respond(&refused(&asked));
     }
@@ -33,7 +34,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         Some(cursor) => (cursor.topic_name.to_string(), cursor.partition_index),
         None => (String::new(), 0),
     };
-    let access = Access::of(shard, request);
+    let access = services.security.access(request);
     let (names, denied): (BTreeSet<String>, BTreeSet<String>) = if asked.topics.is_empty() {
         let names = catalog.image.topics_from(&first_topic).map(|topic| topic.name.to_string());
         (names.filter(|name| access.lists(ResourceType::TOPIC, name)).collect(), BTreeSet::new())
@@ -42,7 +43,7 @@ pub(super) async fn serve<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request) 
         names.partition(|name| access.topic(Operation::DESCRIBE, name).is_ok())
     };
     let mut room = usize::try_from(asked.response_partition_limit).unwrap_or(0).clamp(1, DESCRIBE_PARTITIONS_MAX);
-    let view = shard.view(request.origin);
+    let view = services.shard.view(request.origin);
     let mut topics = Vec::new();
     let mut next_cursor = None;
     for name in names {

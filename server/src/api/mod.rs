@@ -82,22 +82,18 @@ mod telemetry;
 mod transactions;
 
 use std::collections::BTreeSet;
-use std::future::Future;
 use std::ops::RangeInclusive;
-use std::pin::Pin;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::limits::{QUOTED_NAME_BYTES_MAX, REPEATS_ANSWERED_MAX, SERVED_BYTES_FREE, SERVED_PART_BYTES};
-use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
-use corelane_core::protocol::wire::{DecodeError, DecodeErrorKind, EncodeError, KafkaString, Reader, Writer};
-use corelane_core::protocol::{ApiKey, ErrorCode, Message, Request as RequestMessage};
+use corelane_core::limits::{QUOTED_NAME_BYTES_MAX, REPEATS_ANSWERED_MAX};
+use corelane_core::protocol::ApiKey;
 
-use crate::connection::Peer;
-use crate::connection::responses::{Piece, Response};
-use crate::quota::{self, Meter};
-use crate::shard::calls::Origin;
-use crate::shard::{Shard, ShardSys};
+use crate::request::peer::Peer;
+use crate::request::response::{Response, Serving};
+use crate::request::{Request, ServeError, response_or_close};
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// Makes [`SERVED`] and [`serve`] from one table: API, module of its handler, served versions.
 ///
@@ -110,13 +106,13 @@ macro_rules! apis {
 
         /// Runs the handler of a request. Each API has a future of its own, so one that waits takes the memory that its
         /// handler needs, not what the largest handler would.
-        pub(crate) fn handle<S: ShardSys>(shard: Rc<Shard<S>>, request: Request) -> Serving<S> {
+        fn handle<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S> {
             let goes_on = forwarded::is_forwarded(request.key) && !forwarded::is_checked_here(request.key);
-            if goes_on && shard.is_in_cluster() {
-                return Box::pin(async move { response(forwarded::serve(&shard, &request).await, request) });
+            if goes_on && services.shard.is_in_cluster() {
+                return Box::pin(async move { response_or_close(forwarded::serve(&services, &request).await, request) });
             }
             match request.key {
-                $(ApiKey::$api => Box::pin(async move { response($module::serve(&shard, &request).await, request) }),)*
+                $(ApiKey::$api => Box::pin(async move { response_or_close($module::serve(&services, &request).await, request) }),)*
                 other => unreachable!("{} was refused when its header was read", other.name()),
             }
         }
@@ -189,114 +185,30 @@ apis! {
 }
 
 /// Serves one request.
-pub(crate) fn serve<S: ShardSys>(shard: Rc<Shard<S>>, request: Request) -> Serving<S> {
-    if shard.quotas.are_set() { quota::serve(shard, request) } else { handle(shard, request) }
+pub(crate) fn serve<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S> {
+    if !services.quotas.are_set() {
+        return handle(services, request);
+    }
+    Rc::clone(&services.quotas).meter(request, |request| handle(services, request))
+}
+
+/// Decodes the header of a frame.
+///
+/// # Errors
+/// The request is malformed or is not served, so the connection must be closed.
+pub(crate) fn parse(frame: Bytes, peer: &Rc<Peer>, is_in_cluster: bool) -> Result<Request, String> {
+    Request::parse(frame, peer, |key| served(is_in_cluster).find_map(|(it, versions)| (it == key).then_some(versions)))
+}
+
+/// Whether the version of a request is served. Only ApiVersions gets here with other versions.
+pub(crate) fn is_served(request: &Request) -> bool {
+    SERVED.iter().any(|(served, versions)| *served == request.key && versions.contains(&request.version))
 }
 
 /// The APIs that are served, and in which versions, here or by the controllers of a cluster.
 fn served(is_in_cluster: bool) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
     let of_controllers = forwarded::OF_CONTROLLERS.into_iter().filter(move |_| is_in_cluster);
     SERVED.iter().cloned().chain(of_controllers.map(|key| (key, key.versions())))
-}
-
-/// A request with its header decoded.
-pub(crate) struct Request {
-    pub(crate) key: ApiKey,
-    pub(crate) version: i16,
-    pub(crate) correlation_id: i32,
-    pub(crate) client_id: Option<KafkaString>,
-    pub(crate) origin: Origin,
-    /// The client. A long poll ends when it closes the connection.
-    pub(crate) peer: Rc<Peer>,
-    /// Counts what it costs, if there are quotas.
-    pub(crate) meter: Option<Rc<Meter>>,
-    body: Reader,
-}
-
-impl Request {
-    /// Decodes the header of a frame.
-    ///
-    /// # Errors
-    /// The reason why the connection must be closed: a request in an unknown format cannot get a response.
-    pub(crate) fn parse(frame: Bytes, peer: &Rc<Peer>, is_in_cluster: bool) -> Result<Self, String> {
-        let origin = peer.origin;
-        let mut peek = Reader::new(frame.clone());
-        let malformed = |error: DecodeError| format!("malformed request header: {error}");
-        let number = peek.field("request_api_key").i16().map_err(malformed)?;
-        let version = peek.field("request_api_version").i16().map_err(malformed)?;
-        let correlation_id = peek.field("correlation_id").i32().map_err(malformed)?;
-        let key = ApiKey::from_i16(number).ok_or_else(|| format!("unknown api key {number}"))?;
-        let served = served(is_in_cluster)
-            .find_map(|(served, versions)| (served == key).then_some(versions))
-            .ok_or_else(|| format!("{} ({number}) is not served", key.name()))?;
-        let refused = !served.contains(&version);
-        if refused && key == ApiKey::ApiVersions {
-            // Only this API responds to versions that are not served. It does not read their body.
-            let body = Reader::new(Bytes::new());
-            let peer = Rc::clone(peer);
-            return Ok(Self { key, version, correlation_id, client_id: None, origin, peer, meter: None, body });
-        }
-        if refused {
-            return Err(format!("{} version {version} is not served, only {served:?}", key.name()));
-        }
-        let mut body = Reader::new(frame);
-        let header = RequestHeader::decode(&mut body, key.request_header_version(version)).map_err(malformed)?;
-        let body = body.with_memory(SERVED_BYTES_FREE, SERVED_PART_BYTES);
-        let (client_id, peer) = (header.client_id, Rc::clone(peer));
-        Ok(Self { key, version, correlation_id, client_id, origin, peer, meter: None, body })
-    }
-
-    /// Bytes of the whole request.
-    pub(crate) fn bytes(&self) -> usize {
-        self.body.whole().len()
-    }
-
-    /// Whether this version is served. Only of ApiVersions others get here.
-    pub(crate) fn is_served(&self) -> bool {
-        SERVED.iter().any(|(served, versions)| *served == self.key && versions.contains(&self.version))
-    }
-
-    /// Decodes the body. Comes before everything else that a handler does, because it may end in
-    /// [`ServeError::Memory`], and the request is then served again.
-    fn decode<M: RequestMessage>(&self) -> Result<M, ServeError> {
-        M::decode(&mut self.body.clone(), self.version).map_err(|error| match error.kind {
-            DecodeErrorKind::OutOfMemory { .. } => match M::decoded_bytes(&self.body, self.version) {
-                Ok(bytes) => ServeError::Memory { bytes, refuse: Self::refuse::<M> },
-                Err(error) => ServeError::Decode(error),
-            },
-            _ => ServeError::Decode(error),
-        })
-    }
-
-    /// The response that refuses the whole request; none if its API has no error code for that.
-    fn refuse<M: RequestMessage>(&self) -> Option<Vec<Bytes>> {
-        self.encode(self.version, &M::refusal(ErrorCode::INVALID_REQUEST)?).ok()?.into_frame().ok()
-    }
-
-    /// The request, to be served with so much memory.
-    fn with_memory(self, bytes: usize) -> Self {
-        Self { body: self.body.with_memory(bytes, SERVED_PART_BYTES), ..self }
-    }
-
-    /// Encodes the response.
-    fn respond<F, M: Message>(&self, message: &M) -> Result<Response<F>, ServeError> {
-        self.respond_in(self.version, message)
-    }
-
-    /// Encodes the response in a version that may differ from the request's.
-    fn respond_in<F, M: Message>(&self, version: i16, message: &M) -> Result<Response<F>, ServeError> {
-        let slices = self.encode(version, message)?.into_frame().map_err(ServeError::Encode)?;
-        Ok(Response::Frame(slices.into_iter().map(Piece::Bytes).collect(), None))
-    }
-
-    /// Encodes header and body of the response. The result still has to become a frame.
-    fn encode<M: Message>(&self, version: i16, message: &M) -> Result<Writer, ServeError> {
-        let mut writer = Writer::frame();
-        let header = ResponseHeader { correlation_id: self.correlation_id };
-        header.encode(&mut writer, self.key.response_header_version(version)).map_err(ServeError::Encode)?;
-        message.encode(&mut writer, version).map_err(ServeError::Encode)?;
-        Ok(writer)
-    }
 }
 
 /// Tells for each name in a request whether to answer it. Of names that come again, only the first are answered: a name has a
@@ -321,75 +233,7 @@ fn answered<T: Clone + Ord>(names: Vec<T>) -> impl Iterator<Item = T> {
     names.into_iter().filter(move |name| is_answered(name.clone()))
 }
 
-/// The reason why there is no response, and the connection is closed.
-#[derive(Debug)]
-pub(crate) enum ServeError {
-    /// The request is malformed, which is the client's fault.
-    Decode(DecodeError),
-    /// The response could not be encoded, which is the broker's fault.
-    Encode(EncodeError),
-    /// The request takes more memory than it may yet.
-    Memory {
-        bytes: usize,
-        /// The response if it never gets as much.
-        refuse: fn(&Request) -> Option<Vec<Bytes>>,
-    },
-}
-
-/// A request that is not served before it has memory.
-pub(crate) struct Postponed {
-    request: Request,
-    /// Bytes that it takes beside its frame.
-    pub(crate) bytes: usize,
-    refuse: fn(&Request) -> Option<Vec<Bytes>>,
-}
-
-impl Postponed {
-    /// The request, to be served again with the memory that it wants.
-    pub(crate) fn granted(self) -> Request {
-        self.request.with_memory(self.bytes)
-    }
-
-    /// The response if nobody gets as much memory.
-    pub(crate) fn refuse<F>(&self) -> Response<F> {
-        let Request { key, version, client_id, body, .. } = &self.request;
-        let (api, client) = (key.name(), client_id.as_deref().unwrap_or_default());
-        let (bytes, needed) = (body.whole().len(), self.bytes);
-        tracing::warn!(
-            api,
-            version,
-            client,
-            "a request of {bytes} bytes was refused, because it would take {needed} bytes of memory; \
-             send it in parts, or raise socket.request.max.bytes"
-        );
-        match (self.refuse)(&self.request) {
-            Some(slices) => Response::Frame(slices.into_iter().map(Piece::Bytes).collect(), None),
-            None => Response::Close,
-        }
-    }
-}
-
 /// The isolation level of clients that read only committed transactions.
 const READ_COMMITTED: i8 = 1;
 
 type HandlerResult<S> = Result<Response<<S as crate::sys::Sys>::File>, ServeError>;
-
-/// A request that is being served.
-pub(crate) type Serving<S> = Pin<Box<dyn Future<Output = Response<<S as crate::sys::Sys>::File>>>>;
-
-/// What the client gets: the response, or the end of the connection.
-fn response<F>(answered: Result<Response<F>, ServeError>, request: Request) -> Response<F> {
-    answered.unwrap_or_else(|error| {
-        if let ServeError::Memory { bytes, refuse } = error {
-            return Response::Postponed(Box::new(Postponed { request, bytes, refuse }));
-        }
-        let (api, version) = (request.key.name(), request.version);
-        let client = request.client_id.as_deref().unwrap_or_default();
-        match error {
-            ServeError::Decode(error) => tracing::info!(api, version, client, %error, "malformed request"),
-            ServeError::Encode(error) => tracing::error!(api, version, client, %error, "answer could not be encoded"),
-            ServeError::Memory { .. } => unreachable!("is looked at above"),
-        }
-        Response::Close
-    })
-}

@@ -8,7 +8,8 @@ use corelane_core::metadata::{ConfigOperation, ConfigOverrides, ConfigResource, 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
 
-use crate::shard::{Shard, ShardSys};
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// What settings of single listeners begin with.
 const OF_LISTENERS: &str = "listener.name.";
@@ -16,7 +17,7 @@ const OF_LISTENERS: &str = "listener.name.";
 /// The error code and message for a resource whose new settings name stores that cannot be used. `is_incremental`: settings
 /// that are not named stay.
 pub(super) async fn refusal<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     kind: i8,
     name: &str,
     operations: &[(&str, ConfigOperation<'_>)],
@@ -26,17 +27,17 @@ pub(super) async fn refusal<S: ShardSys>(
     if ConfigResourceKind(kind) != ConfigResourceKind::BROKER || !operations.iter().any(is_of_listener) {
         return None;
     }
-    let checked = check(shard, name, operations, is_incremental).await;
+    let checked = check(services, name, operations, is_incremental).await;
     checked.err().map(|why| (ErrorCode::INVALID_REQUEST, Some(why.into())))
 }
 
 async fn check<S: ShardSys>(
-    shard: &Shard<S>,
+    services: &Services<S>,
     name: &str,
     operations: &[(&str, ConfigOperation<'_>)],
     is_incremental: bool,
 ) -> Result<(), String> {
-    let (catalog, fixed) = (shard.catalog(), &shard.settings.config);
+    let (catalog, fixed) = (services.shard.catalog(), &services.shard.settings.config);
     let own = ConfigResource { kind: ConfigResourceKind::BROKER, name: fixed.node_id.to_string() };
     if !name.is_empty() && name != own.name {
         return Err(format!("Unexpected broker id, expected {} or empty string, but received {name}", own.name));
@@ -56,7 +57,7 @@ async fn check<S: ShardSys>(
     let config = fixed.with_dynamic(&next, &Arc::default());
     let is_named = |listener| operations.iter().any(|(key, _)| fixed.listener_of_store(key) == Some(listener));
     for listener in (0..fixed.listeners.len()).filter(|listener| is_named(*listener)) {
-        catalog.tls.reopen(&shard.sys, &config, listener).await.map_err(|error| error.message)?;
+        catalog.tls.reopen(&services.shard.sys, &config, listener).await.map_err(|error| error.message)?;
     }
     Ok(())
 }

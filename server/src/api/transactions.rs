@@ -10,30 +10,31 @@ use corelane_core::transaction::{
 };
 use corelane_core::typed_request::TypedRequest;
 
-use super::Request;
-use crate::shard::{Shard, ShardSys};
+use crate::request::Request;
+use crate::services::Services;
+use crate::shard::ShardSys;
 
 /// Asks the coordinator of a transactional id.
 pub(super) async fn ask<S: ShardSys, Q: TypedRequest<TransactionRequest, Answer>>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     transactional_id: &str,
     question: Q,
 ) -> Q::Answer {
     let asked = question.into_request();
-    let Some((_, owner)) = shard.transaction_coordinator(transactional_id) else {
+    let Some((_, owner)) = services.coordination.transaction_coordinator(transactional_id) else {
         // `__transaction_state` does not exist, so no client has looked for a coordinator yet.
         return Q::response_from(asked.refuse(ErrorCode::NOT_COORDINATOR));
     };
-    if !shard.view(request.origin).reaches(owner) {
+    if !services.shard.view(request.origin).reaches(owner) {
         return Q::response_from(asked.refuse(ErrorCode::NOT_COORDINATOR));
     }
-    Q::response_from(shard.ask_transaction(transactional_id, asked).await)
+    Q::response_from(services.coordination.ask_transaction(transactional_id, asked).await)
 }
 
 /// Adds partitions to a transaction, for a client that does so itself.
 pub(super) async fn add<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    services: &Rc<Services<S>>,
     request: &Request,
     transactional_id: KafkaString,
     producer: ProducerIdAndEpoch,
@@ -42,7 +43,7 @@ pub(super) async fn add<S: ShardSys>(
     let id = transactional_id.clone();
     let version = TransactionVersion::V0;
     let asked = AddPartitions { transactional_id, producer, partitions, version };
-    ask(shard, request, &id, asked).await.err().unwrap_or(ErrorCode::NONE)
+    ask(services, request, &id, asked).await.err().unwrap_or(ErrorCode::NONE)
 }
 
 /// The producer that a request names.

@@ -1,30 +1,27 @@
 //! What only the controllers decide: requests of clients go on to them as they are, and this broker asks for what it needs.
 
 use std::net::IpAddr;
-use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::ShardId;
 use corelane_core::limits::FORWARDED_MS_MAX;
 use corelane_core::metadata::ProducerIdBlock;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{AllocateProducerIdsRequest, EnvelopeRequest};
 
 use super::membership::Cluster;
-use crate::shard::calls::{Changed, Forward, Serve};
+use crate::shard::calls::{Changed, Forward};
 use crate::shard::{Shard, ShardSys};
 
-impl<S: ShardSys> Serve<S> for Forward {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Result<Bytes, ErrorCode> {
-        let Self(request_data, client, principal) = self;
-        let cluster = shard.cluster.borrow().clone().ok_or(ErrorCode::NOT_CONTROLLER)?;
+impl<S: ShardSys> Cluster<S> {
+    /// Hands a client's request to the controllers, and gives their response.
+    pub(crate) async fn forward(&self, Forward(request_data, client, principal): Forward) -> Result<Bytes, ErrorCode> {
         let client_host_address = match client {
             IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
             IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
         };
         let request_principal = Some(principal.to_bytes().map_err(|_| ErrorCode::INVALID_REQUEST)?);
         let envelope = EnvelopeRequest { request_data, request_principal, client_host_address };
-        let answered = cluster.requests.ask(&envelope, FORWARDED_MS_MAX, |response| response.error_code).await;
+        let answered = self.requests.ask(&envelope, FORWARDED_MS_MAX, |response| response.error_code).await;
         let response = answered.map_err(|error| {
             tracing::warn!(%error, "a client's request could not be handed to the controllers");
             ErrorCode::REQUEST_TIMED_OUT
@@ -34,9 +31,7 @@ impl<S: ShardSys> Serve<S> for Forward {
             error => Err(error),
         }
     }
-}
 
-impl<S: ShardSys> Cluster<S> {
     /// Has producer ids set aside for this broker.
     pub(crate) async fn allocate_producer_ids(&self, shard: &Shard<S>) -> Changed<ProducerIdBlock> {
         let request = AllocateProducerIdsRequest {

@@ -48,7 +48,7 @@ pub(crate) struct Cluster<S: Sys> {
 }
 
 impl<S: Sys> Cluster<S> {
-    pub(super) fn new(sys: &S, node: NodeId, config: ClusterConfig, access: &NodeAccess) -> Rc<Self> {
+    pub(crate) fn new(sys: &S, node: NodeId, config: ClusterConfig, access: &NodeAccess) -> Rc<Self> {
         let (leader, access) = (Rc::default(), Rc::new(RefCell::new(access.clone())));
         Rc::new(Self {
             config,

@@ -17,8 +17,12 @@ use corelane_core::protocol::{ApiKey, KafkaString};
 use super::controllers::ActiveController;
 use super::membership::Cluster;
 use super::metadata_store::MetadataStore;
-use crate::inter_node::access::{NodeAccess, RIGHTS};
+use crate::error_hints::StartError;
+use crate::inter_node::access::NodeAccess;
+use crate::inter_node::access::RIGHTS;
 use crate::inter_node::channel::{Channel, within};
+use crate::metadata::first_publication::forget_clean_stop;
+use crate::metadata::publication;
 use crate::shard::{Shard, ShardSys};
 
 /// Where a connection leads to.
@@ -98,7 +102,14 @@ pub(super) async fn follow<S: ShardSys>(
                 return cluster.fail(id_of_controller(node));
             }
             if let Some((image, delta)) = follower.publish() {
-                shard.publish(image, Arc::new(delta)).await;
+                if publication::is_first(&shard)
+                    && let Err(StartError(why)) = forget_clean_stop(&shard).await
+                {
+                    return cluster.fail(why);
+                }
+                let catalog = publication::next_catalog(&shard, image, &delta).await;
+                cluster.access.replace(catalog.access.controllers.clone());
+                publication::publish(&shard, catalog, Arc::new(delta)).await;
             }
             cluster.note_published(follower.applied_end());
         }

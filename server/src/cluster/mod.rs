@@ -27,10 +27,10 @@ mod topic_creation;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Offset, Uuid};
-use corelane_core::config::ClusterConfig;
 use corelane_core::limits::CONTROLLED_SHUTDOWN_MS_MAX;
 use corelane_core::log::MetaProperties;
-use corelane_core::metadata::{FollowerIdentity, METADATA_TOPIC_NAME, MetadataFollower, cluster_features};
+use corelane_core::metadata::METADATA_TOPIC_NAME;
+use corelane_core::metadata::{FollowerIdentity, MetadataFollower, cluster_features};
 use corelane_core::protocol::messages::BrokerRegistrationRequest;
 use corelane_core::protocol::messages::broker_registration_request::{Feature, Listener};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -38,7 +38,8 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use self::membership::{Cluster, DesiredState};
 use self::metadata_store::MetadataStore;
 use crate::error_hints::{StartError, WithRemedy};
-use crate::inter_node::access::{RIGHTS, lacks_right};
+use crate::inter_node::access::RIGHTS;
+use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 
@@ -49,12 +50,10 @@ use crate::task_sync::{Either, first_of};
 /// The controllers refuse it for good, or did not take it within `initial.broker.registration.timeout.ms`.
 pub(crate) async fn join<S: ShardSys>(
     shard: &Rc<Shard<S>>,
-    config: ClusterConfig,
+    cluster: Rc<Cluster<S>>,
     meta: &MetaProperties,
     cleanly_stopped: Option<BrokerEpoch>,
-) -> Result<(Rc<Cluster<S>>, Rc<MetadataStore<S>>), StartError> {
-    let cluster = Cluster::new(&shard.sys, shard.settings.config.node_id, config, &shard.settings.access.controllers);
-    *shard.cluster.borrow_mut() = Some(Rc::clone(&cluster));
+) -> Result<Rc<MetadataStore<S>>, StartError> {
     let directory_id = meta.directory_id.unwrap_or(Uuid::ZERO);
     let cluster_id = KafkaString::copied(&meta.cluster_id);
     let identity = FollowerIdentity { node: shard.settings.config.node_id, directory_id, cluster_id };
@@ -90,7 +89,7 @@ pub(crate) async fn join<S: ShardSys>(
         Either::First(joined) => {
             joined?;
             shard.sys.spawn("directories", assignments::report(Rc::clone(shard), Rc::clone(&cluster)));
-            Ok((cluster, store))
+            Ok(store)
         }
         Either::Second(why) => Err(StartError(why)),
     }

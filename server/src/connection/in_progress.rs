@@ -6,9 +6,9 @@
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
-use super::responses::{RequestNumber, Response, ResponseQueue};
-use crate::api::Serving;
+use super::responses::{RequestNumber, ResponseQueue};
 use crate::request::memory_budget::requests::RequestMemory;
+use crate::request::response::{Response, Serving};
 use crate::shard::{Shard, ShardSys};
 
 /// Polls a handler without asking for a wake-up. If it is pending, the caller must poll it again or spawn it.

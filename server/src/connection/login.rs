@@ -11,9 +11,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use corelane_core::base::{Monotonic, Timestamp};
+use corelane_core::base::Timestamp;
 use corelane_core::config::SaslConfig;
-use corelane_core::limits::{LOGIN_MS_MAX, LOGIN_RENEWAL_MS_MIN};
+use corelane_core::limits::LOGIN_MS_MAX;
 use corelane_core::protocol::wire::{Frame, next_frame};
 use corelane_core::protocol::{ApiKey, ErrorCode, KafkaString};
 use corelane_core::security::Principal;
@@ -22,38 +22,19 @@ use corelane_core::security::sasl::scram::hidden_salt;
 use corelane_core::security::sasl::{Exchange, Hash, Mechanism, PlainUsers, ScramCredential, Step, Users};
 use corelane_core::security::tokens::TokenLogin;
 
+use super::End;
 use super::large::{self, LargeRequest, wait_for_memory};
-use super::responses::{Piece, Response, ResponseQueue};
-use super::{End, Peer};
-use crate::api::{self, Request, ServeError, k17_sasl_handshake, k36_sasl_authenticate};
+use super::responses::ResponseQueue;
+use super::table::Connections;
+use crate::api::{self, k17_sasl_handshake, k36_sasl_authenticate};
 use crate::request::memory_budget::requests::RequestMemory;
+use crate::request::peer::{LoginSession, Peer};
+use crate::request::response::{Piece, Response};
+use crate::request::{Request, ServeError};
 use crate::shard::calls::RenewTokenKeys;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardCatalog, ShardSys};
 use crate::transport::Transport;
-
-/// The time since a client has logged in by SASL.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct LoginSession {
-    mechanism: Mechanism,
-    /// When the client must have logged in anew, if it must.
-    ends_at: Option<Monotonic>,
-    /// When it last began to do so.
-    renewed_at: Option<Monotonic>,
-}
-
-impl LoginSession {
-    /// Whether the client may log in anew now. As in Kafka, it may not do so all the time.
-    pub(super) fn is_renewable(&self, now: Monotonic) -> bool {
-        let is_early = |at: Monotonic| now < at.plus_ms(LOGIN_RENEWAL_MS_MIN);
-        self.ends_at.is_some() && !self.renewed_at.is_some_and(is_early)
-    }
-
-    /// Whether a request that came at `at` came too late.
-    pub(super) fn has_ended(&self, at: Monotonic) -> bool {
-        self.ends_at.is_some_and(|ends_at| at > ends_at)
-    }
-}
 
 /// What logins on one listener are checked against.
 struct KnownUsers<'a> {
@@ -104,7 +85,8 @@ impl Users for KnownUsers<'_> {
 
 /// A login on one connection.
 pub(super) struct Login<'a, S: ShardSys> {
-    pub(super) shard: &'a Rc<Shard<S>>,
+    pub(super) shard: &'a Shard<S>,
+    pub(super) connections: &'a Connections<S>,
     pub(super) transport: &'a Transport<S>,
     pub(super) responses: &'a Rc<ResponseQueue<S>>,
     /// The client, which is nobody yet, or logs in anew.
@@ -123,7 +105,7 @@ impl<S: ShardSys> Login<'_, S> {
                 let request = self.request(buffer).await?;
                 match request.key {
                     ApiKey::ApiVersions if may_ask_versions => {
-                        may_ask_versions = !request.is_served();
+                        may_ask_versions = !api::is_served(&request);
                         self.serve(request).await;
                     }
                     ApiKey::SaslHandshake => return self.authenticate(request, buffer).await,
@@ -245,7 +227,7 @@ impl<S: ShardSys> Login<'_, S> {
         KnownUsers {
             sasl: self.sasl,
             catalog: self.shard.catalog(),
-            keys: self.shard.token_keys.borrow().get(self.peer.origin.listener).cloned(),
+            keys: self.connections.services.security.token_keys.borrow().get(self.peer.origin.listener).cloned(),
             now: self.shard.sys.wall(),
             token: None,
             lacks_key: Cell::new(false),
@@ -303,14 +285,14 @@ impl<S: ShardSys> Login<'_, S> {
                 Ok(Frame::Incomplete { missing_bytes }) => missing_bytes,
                 Err(error) => return Err(End::Broker(error.to_string())),
             };
-            let receivable_bytes = match large.step(&shard.login_budget, buffer, missing_bytes, shard.sys.now(), &mut 0)
-            {
-                large::Step::Receive { missing } => missing,
-                large::Step::Wait { bytes } => {
-                    let memory = wait_for_memory(shard, &shard.login_budget, responses, bytes).await;
-                    large.grow(memory.ok_or(End::Client)?, buffer, missing_bytes, shard.sys.now(), &mut 0)
-                }
-            };
+            let receivable_bytes =
+                match large.step(&self.connections.login_budget, buffer, missing_bytes, shard.sys.now(), &mut 0) {
+                    large::Step::Receive { missing } => missing,
+                    large::Step::Wait { bytes } => {
+                        let memory = wait_for_memory(shard, &self.connections.login_budget, responses, bytes).await;
+                        large.grow(memory.ok_or(End::Client)?, buffer, missing_bytes, shard.sys.now(), &mut 0)
+                    }
+                };
             let (received, more) = transport.receive(std::mem::take(buffer), receivable_bytes).await;
             *buffer = more;
             if !matches!(received, Ok(bytes) if bytes > 0) || responses.is_closed() {
@@ -322,7 +304,7 @@ impl<S: ShardSys> Login<'_, S> {
 
     async fn request(&self, buffer: &mut BytesMut) -> Result<Request, End<S>> {
         let frame = self.frame(buffer).await?;
-        match Request::parse(frame, self.peer, self.shard.is_in_cluster()) {
+        match api::parse(frame, self.peer, self.shard.is_in_cluster()) {
             Ok(request) => Ok(request),
             Err(why) => Err(self.refuse(why).await),
         }
@@ -331,16 +313,16 @@ impl<S: ShardSys> Login<'_, S> {
     /// Serves a request as after a login.
     async fn serve(&self, request: Request) {
         let (key, version, begun) = (request.key, request.version, self.shard.sys.now());
-        self.shard.requests.begun(key, version);
+        self.shard.counters.requests.begun(key, version);
         let number = self.responses.push(key, begun);
-        let response = api::serve(Rc::clone(self.shard), request).await;
+        let response = api::serve(Rc::clone(&self.connections.services), request).await;
         self.responses.complete(number, response, self.shard.sys.now());
         self.responses.flush().await;
     }
 
     async fn respond(&self, request: &Request, response: Response<S::File>) {
         let now = self.shard.sys.now();
-        self.shard.requests.begun(request.key, request.version);
+        self.shard.counters.requests.begun(request.key, request.version);
         let number = self.responses.push(request.key, now);
         self.responses.complete(number, response, now);
         self.responses.flush().await;

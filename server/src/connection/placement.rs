@@ -15,72 +15,11 @@
 //! busy.
 
 use std::cell::{Cell, RefCell};
-use std::sync::Arc;
 
-use bytes::BytesMut;
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::fetch_session::ReleasedSession;
-use corelane_core::limits::{BUSY_PERMILLE, LOAD_WINDOW_MS, MOVE_AFTER_REQUESTS, OVERLOADED_PERMILLE};
-use corelane_core::security::Principal;
-use corelane_core::telemetry::ClientSoftware;
+use corelane_core::limits::{BUSY_PERMILLE, LOAD_WINDOW_MS, OVERLOADED_PERMILLE};
 
-use super::login::LoginSession;
-use crate::shard::calls::Origin;
-use crate::subscription::table::SessionKey;
-use crate::transport::Released;
-
-/// A connection on its way to the shard that is to serve it.
-pub struct Handover<Socket> {
-    pub(crate) socket: Released<Socket>,
-    pub(crate) origin: Origin,
-    /// As whom the client acts.
-    pub(crate) principal: Arc<Principal>,
-    /// What the client has said of its software.
-    pub(crate) software: ClientSoftware,
-    /// Its login, if it has logged in.
-    pub(crate) login: Option<LoginSession>,
-    /// Received bytes of requests that have not begun.
-    pub(crate) received: BytesMut,
-    /// When the last of them came.
-    pub(crate) received_at: Monotonic,
-    /// The fetch session that it used last.
-    pub(crate) session: Option<ReleasedSession<SessionKey>>,
-}
-
-impl<Socket> Handover<Socket> {
-    /// A new connection.
-    pub(crate) fn new(socket: Socket, origin: Origin, now: Monotonic) -> Self {
-        let principal = Arc::new(Principal::anonymous());
-        let socket = Released::new(socket);
-        let (software, received) = (ClientSoftware::default(), BytesMut::new());
-        Self { socket, origin, principal, software, login: None, received, received_at: now, session: None }
-    }
-}
-
-/// The shard whose partitions a connection asks for.
-#[derive(Default)]
-pub(crate) struct ShardAffinity {
-    /// A shard, and how many requests in a row needed that shard alone.
-    only: Cell<Option<(ShardId, u32)>>,
-}
-
-impl ShardAffinity {
-    /// Notes the shards that own the partitions of one request.
-    pub(crate) fn note(&self, owners: impl IntoIterator<Item = ShardId>) {
-        let mut owners = owners.into_iter();
-        let Some(first) = owners.next() else { return };
-        self.only.set(match (owners.next(), self.only.get()) {
-            (Some(_), _) => None,
-            (None, Some((only, times))) if only == first => Some((only, times.saturating_add(1))),
-            (None, _) => Some((first, 1)),
-        });
-    }
-
-    /// The shard that the connection should move to.
-    fn destination(&self) -> Option<ShardId> {
-        self.only.get().filter(|(_, times)| *times >= MOVE_AFTER_REQUESTS).map(|(only, _)| only)
-    }
-}
+use crate::request::peer::ShardAffinity;
 
 /// The load of all shards as one shard knows it, and its decisions on connections.
 pub(crate) struct Placement {
@@ -162,6 +101,8 @@ impl Placement {
 
 #[cfg(test)]
 mod tests {
+    use corelane_core::limits::MOVE_AFTER_REQUESTS;
+
     use super::*;
 
     const OWN: ShardId = ShardId(0);

@@ -15,24 +15,28 @@ use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, TASK_BUDGET_US};
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::wire::{Frame, next_frame};
 
+use super::End;
 use super::in_progress::{InProgress, poll_once};
 use super::large::{LargeRequest, Step, wait_for_memory};
 use super::login::Login;
-use super::placement::Handover;
 use super::read_ahead::ReadAhead;
-use super::responses::{Response, ResponseQueue};
-use super::{End, Peer};
-use crate::api::{self, Postponed, Request};
+use super::responses::ResponseQueue;
+use super::table::Connections;
+use crate::api;
 use crate::counters::latency::Stage;
-use crate::quota;
+use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestMemory;
+use crate::request::peer::Peer;
+use crate::request::response::Response;
+use crate::request::{Postponed, Request};
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 use crate::transport::{Released, Transport};
 
 /// Reads the requests of one connection.
 pub(super) struct RequestReader<'a, S: ShardSys> {
-    pub(super) shard: &'a Rc<Shard<S>>,
+    shard: &'a Shard<S>,
+    pub(super) connections: &'a Connections<S>,
     transport: &'a Transport<S>,
     pub(super) responses: &'a Rc<ResponseQueue<S>>,
     pub(super) peer: &'a Rc<Peer>,
@@ -60,16 +64,29 @@ struct ReceivedFrame {
 impl<'a, S: ShardSys> RequestReader<'a, S> {
     /// `received` has the bytes of the next requests that came while another shard served the connection.
     pub(super) fn new(
-        shard: &'a Rc<Shard<S>>,
+        connections: &'a Connections<S>,
         transport: &'a Transport<S>,
         responses: &'a Rc<ResponseQueue<S>>,
         peer: &'a Rc<Peer>,
         received: BytesMut,
         received_at: Monotonic,
     ) -> Self {
+        let shard = &*connections.shard;
         let (large, now) = (LargeRequest::default(), shard.sys.now());
         let (read_ahead, deferred) = (ReadAhead::default(), Vec::new());
-        Self { shard, transport, responses, peer, buffer: received, received_at, large, read_ahead, deferred, now }
+        Self {
+            shard,
+            connections,
+            transport,
+            responses,
+            peer,
+            buffer: received,
+            received_at,
+            large,
+            read_ahead,
+            deferred,
+            now,
+        }
     }
 
     /// Serves requests until the connection ends or moves.
@@ -83,8 +100,9 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 break End::Client;
             }
             if let Some((to, socket)) = self.release() {
-                self.shard.connections.placement.leaves();
-                let session = self.shard.sessions.borrow_mut().release(self.peer.fetch_session.get());
+                self.connections.placement.leaves();
+                let session =
+                    self.connections.services.fetches.sessions.borrow_mut().release(self.peer.fetch_session.get());
                 let Self { peer, buffer: received, received_at, .. } = self;
                 let (origin, principal, software) = (peer.origin, peer.principal(), peer.software());
                 let login = peer.login.get();
@@ -144,12 +162,18 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             return false;
         }
         let mut copied_bytes = 0;
-        let step = self.large.step(&shard.request_budget, &mut self.buffer, missing_bytes, self.now, &mut copied_bytes);
+        let step = self.large.step(
+            &self.connections.request_budget,
+            &mut self.buffer,
+            missing_bytes,
+            self.now,
+            &mut copied_bytes,
+        );
         let holds_more = transport.holds_more();
         if matches!(step, Step::Wait { .. }) || responses.has_ready() || !holds_more {
             self.write_deferred();
         }
-        if shard.feeds.has_woken_readers.take() && responses.has_ready() {
+        if self.connections.services.fetches.feeds.has_woken_readers.take() && responses.has_ready() {
             // Consumers get new records before their producer gets its response. Otherwise they would wait for this
             // send, and for the next request of the producer.
             shard.sys.yield_now().await;
@@ -166,13 +190,14 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 &mut copied_bytes,
             ),
             Step::Wait { bytes } => {
-                let Some(memory) = wait_for_memory(shard, &shard.request_budget, responses, bytes).await else {
+                let Some(memory) = wait_for_memory(shard, &self.connections.request_budget, responses, bytes).await
+                else {
                     return false;
                 };
                 self.large.grow(memory, &mut self.buffer, missing_bytes, shard.sys.now(), &mut copied_bytes)
             }
         };
-        shard.copied_bytes.set(shard.copied_bytes.get() + copied_bytes);
+        shard.counters.copied_bytes.set(shard.counters.copied_bytes.get() + copied_bytes);
         if let Some(since) = self.large.held_since() {
             responses.liveness.receives_large(since, self.buffer.len());
         }
@@ -209,7 +234,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         if self.large.holds_memory() {
             return None;
         }
-        let to = shard.connections.placement.destination(&peer.affinity)?;
+        let to = self.connections.placement.destination(&peer.affinity)?;
         // On a core-direct listener the client has chosen the shard.
         let is_core_direct = shard.settings.config.is_core_direct(peer.origin.listener);
         if !responses.is_idle() || peer.muted_until.get().is_some() || is_core_direct || shard.stopping.get() {
@@ -223,7 +248,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let Self { shard, responses, .. } = *self;
         let ReceivedFrame { frame, mut memory, is_more_at_hand } = received;
         let is_large = frame.len() >= EXACT_RECEIVE_BYTES_MIN;
-        let request = Request::parse(frame, self.peer, shard.is_in_cluster()).map_err(End::Broker)?;
+        let request = api::parse(frame, self.peer, shard.is_in_cluster()).map_err(End::Broker)?;
         if let Some(session) = self.peer.login.get() {
             if request.key == ApiKey::SaslHandshake && session.is_renewable(self.now) {
                 return Box::pin(self.log_in_anew(request)).await;
@@ -233,7 +258,8 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             }
         }
         // Of a client with a limit nothing more is read until it is known whether it has to wait.
-        let overlaps = matches!(request.key, ApiKey::Produce | ApiKey::Fetch) && !quota::is_limited(shard, &request);
+        let overlaps = matches!(request.key, ApiKey::Produce | ApiKey::Fetch)
+            && !self.connections.services.quotas.is_limited(&request);
         if !overlaps || !responses.has_capacity() || !shard.outbox.has_capacity() {
             self.wait_for_turn(overlaps).await;
         }
@@ -242,15 +268,15 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
 
         let begun = self.now;
-        shard.stages.add(Stage::Socket, self.received_at, begun);
-        shard.requests.begun(request.key, request.version);
+        shard.counters.stages.add(Stage::Socket, self.received_at, begun);
+        shard.counters.requests.begun(request.key, request.version);
         let number = responses.push(request.key, self.received_at);
-        let mut handler = api::serve(Rc::clone(shard), request);
+        let mut handler = api::serve(Rc::clone(&self.connections.services), request);
         if !overlaps {
             let mut response = handler.await;
             if let Response::Postponed(postponed) = response {
                 response = match self.grant(*postponed, &mut memory).await {
-                    Ok(request) => api::serve(Rc::clone(shard), request).await,
+                    Ok(request) => api::serve(Rc::clone(&self.connections.services), request).await,
                     Err(refused) => refused,
                 };
             }
@@ -267,7 +293,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             shard.write_batcher.set_enabled(false);
             first_poll = match self.grant(*postponed, &mut memory).await {
                 Ok(request) => {
-                    handler = api::serve(Rc::clone(shard), request);
+                    handler = api::serve(Rc::clone(&self.connections.services), request);
                     shard.write_batcher.set_enabled(is_more_at_hand);
                     poll_once::<S>(&mut handler)
                 }
@@ -276,7 +302,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
         shard.write_batcher.set_enabled(false);
         self.now = shard.sys.now();
-        shard.stages.add(Stage::Parse, begun, self.now);
+        shard.counters.stages.add(Stage::Parse, begun, self.now);
         let request = InProgress { number, handler, memory, is_large };
         match first_poll {
             Poll::Ready(response) => responses.complete(number, response, self.now),
@@ -303,13 +329,18 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         if bytes > shard.settings.request_bytes_max() {
             return Err(postponed.refuse());
         }
-        let more = match memory.iter().find_map(RequestMemory::more).or_else(|| shard.request_budget.take(bytes, false))
+        let more = match memory
+            .iter()
+            .find_map(RequestMemory::more)
+            .or_else(|| self.connections.request_budget.take(bytes, false))
         {
             Some(more) => more,
             None => {
                 self.write_deferred();
                 responses.flush().await;
-                wait_for_memory(shard, &shard.request_budget, responses, bytes).await.ok_or(Response::Close)?
+                wait_for_memory(shard, &self.connections.request_budget, responses, bytes)
+                    .await
+                    .ok_or(Response::Close)?
             }
         };
         memory.push(more);
@@ -321,7 +352,15 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let Self { shard, transport, responses, peer, .. } = *self;
         self.wait_for_turn(false).await;
         let sasl = shard.settings.config.sasl(peer.origin.listener).expect("a session begins on a listener with SASL");
-        let login = Login { shard, transport, responses, peer, sasl, memory: RefCell::default() };
+        let login = Login {
+            shard,
+            connections: self.connections,
+            transport,
+            responses,
+            peer,
+            sasl,
+            memory: RefCell::default(),
+        };
         peer.login.set(Some(login.renew(handshake, &mut self.buffer).await?));
         self.now = shard.sys.now();
         self.received_at = self.now;

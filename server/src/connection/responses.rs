@@ -13,38 +13,18 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::base::{FilePosition, Monotonic};
+use corelane_core::base::Monotonic;
 use corelane_core::limits::PIPELINE_REQUESTS_MAX;
 use corelane_core::protocol::ApiKey;
 
-use crate::api::Postponed;
-use crate::connection::liveness::Liveness;
+use super::liveness::Liveness;
 use crate::counters::latency::{Stage, Stages};
 use crate::counters::requests::Requests;
 use crate::request::memory_budget::ResponseMemory;
+use crate::request::response::{Piece, Response};
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::Signal;
 use crate::transport::Transport;
-
-/// A part of a response.
-pub(crate) enum Piece<F> {
-    /// Bytes in memory.
-    Bytes(Bytes),
-    /// Bytes that the kernel sends from a file.
-    File { file: F, position: FilePosition, len: u32 },
-}
-
-/// The response to a request.
-pub(crate) enum Response<F> {
-    /// A complete frame with its size in front, and the memory that it holds until it is sent.
-    Frame(Vec<Piece<F>>, Option<ResponseMemory>),
-    /// No response: a Produce with acks=0.
-    Nothing,
-    /// The connection is closed after all earlier responses. Kafka does so with requests that it cannot parse.
-    Close,
-    /// None yet: the request is to be served again when it has memory.
-    Postponed(Box<Postponed>),
-}
 
 /// A request from its last byte until its response is sent.
 struct QueuedRequest<F> {
@@ -94,8 +74,8 @@ impl<S: ShardSys> ResponseQueue<S> {
         Rc::new(Self {
             sys: shard.sys.clone(),
             transport: Rc::clone(transport),
-            stages: Rc::clone(&shard.stages),
-            counters: Rc::clone(&shard.requests),
+            stages: Rc::clone(&shard.counters.stages),
+            counters: Rc::clone(&shard.counters.requests),
             first_number: Cell::new(0),
             requests: RefCell::default(),
             is_sending: Cell::new(false),

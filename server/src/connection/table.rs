@@ -1,4 +1,4 @@
-//! The connections of a shard, and on shard 0 how many each shard has.
+//! The connections of a shard.
 //!
 //! A connection on which nothing happens is closed after `connections.max.idle.ms`; so is one that holds memory for a request
 //! that hardly arrives while others wait for that memory. The shard looks at each connection once per idle time, whatever
@@ -11,12 +11,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::limits::{CONNECTIONS_MAX, FRAME_LOOK_MS};
+use corelane_core::limits::{FRAME_LOOK_MS, LOGIN_MEMORY_BYTES_MAX};
 
-use crate::connection::placement::Placement;
-use crate::connection::responses::ResponseQueue;
-use crate::settings::Settings;
-use crate::shard::ShardSys;
+use super::adopt;
+use super::placement::Placement;
+use super::responses::ResponseQueue;
+use crate::request::handover::Handover;
+use crate::request::memory_budget::requests::RequestBudget;
+use crate::services::Services;
+use crate::shard::calls::Mail;
+use crate::shard::{Shard, ShardSys};
+use crate::sys::Activity;
 use crate::task_sync::{Signal, all_of};
 
 const LOGGER: &str = "corelane_server::shard::connections";
@@ -27,8 +32,12 @@ pub(crate) struct ConnectionNumber(u64);
 
 /// The connections of one shard.
 pub(crate) struct Connections<S: ShardSys> {
-    /// On shard 0, which accepts: how many connections each shard has.
-    counts: RefCell<Vec<usize>>,
+    pub(crate) shard: Rc<Shard<S>>,
+    pub(crate) services: Rc<Services<S>>,
+    /// Bounds the memory of large requests while they are received and served.
+    pub(crate) request_budget: RequestBudget,
+    /// The same for the large frames of logins.
+    pub(super) login_budget: RequestBudget,
     /// Which shard serves a connection.
     pub(crate) placement: Placement,
     /// The connections that this shard serves.
@@ -47,9 +56,13 @@ pub(crate) struct Connections<S: ShardSys> {
 }
 
 impl<S: ShardSys> Connections<S> {
-    pub(crate) fn new(sys: &S, settings: &Settings) -> Self {
-        Self {
-            counts: RefCell::new(vec![0; sys.shards().into()]),
+    pub(crate) fn new(services: &Rc<Services<S>>) -> Rc<Self> {
+        let Shard { sys, settings, .. } = &*services.shard;
+        Rc::new(Self {
+            shard: Rc::clone(&services.shard),
+            services: Rc::clone(services),
+            request_budget: RequestBudget::new(settings.request_memory_bytes_max),
+            login_budget: RequestBudget::new(LOGIN_MEMORY_BYTES_MAX),
             placement: Placement::new(sys.shard(), sys.shards(), settings.config.connections_move, sys.now()),
             serving: RefCell::default(),
             by_listener: RefCell::new(vec![0; settings.config.listeners.len()]),
@@ -58,7 +71,7 @@ impl<S: ShardSys> Connections<S> {
             idle_ms_max: settings.connection_idle_ms_max(),
             next_looks: RefCell::default(),
             slow_look_at: Cell::new(Monotonic(0)),
-        }
+        })
     }
 
     /// How many connections this shard serves.
@@ -89,35 +102,31 @@ impl<S: ShardSys> Connections<S> {
         self.ended.raise();
     }
 
-    /// On shard 0: the shard that has the fewest connections.
-    pub(crate) fn least_connected(&self) -> ShardId {
-        let counts = self.counts.borrow();
-        let least = counts.iter().enumerate().min_by_key(|(_, count)| **count);
-        let (shard, _) = least.expect("at least one shard");
-        ShardId(u16::try_from(shard).expect("as many as shards"))
+    /// Hands a connection that shard `from` has served to another, on shard 0; back, if that one has as many as it may.
+    pub(crate) fn connection_moves(self: &Rc<Self>, from: ShardId, to: ShardId, handover: Box<Handover<S::Socket>>) {
+        let to = self.services.node().connection_counts.moved(from, to);
+        if to == self.shard.sys.shard() {
+            adopt(self, *handover);
+        } else {
+            self.shard.outbox.post(to, Mail::Adopt(handover));
+        }
     }
 
-    /// On shard 0: counts a new connection for a shard, unless that one has as many as it may.
-    pub(crate) fn accepted_for(&self, shard: ShardId) -> bool {
-        let count = &mut self.counts.borrow_mut()[usize::from(shard.0)];
-        let has_capacity = *count < CONNECTIONS_MAX;
-        *count += usize::from(has_capacity);
-        has_capacity
-    }
-
-    /// On shard 0: notes that a connection of a shard has ended.
-    pub(crate) fn ended_on(&self, shard: ShardId) {
-        self.counts.borrow_mut()[usize::from(shard.0)] -= 1;
-    }
-
-    /// On shard 0: counts a connection for `to` that `from` has served, and gives the shard that really gets it: `from` again, if
-    /// the other has as many as it may.
-    pub(crate) fn moved(&self, from: ShardId, to: ShardId) -> ShardId {
-        let mut counts = self.counts.borrow_mut();
-        let to = if counts[usize::from(to.0)] < CONNECTIONS_MAX { to } else { from };
-        counts[usize::from(from.0)] -= 1;
-        counts[usize::from(to.0)] += 1;
-        to
+    /// Closes idle connections, and tells the others when this shard has become busy, or no longer is.
+    pub(crate) fn look_at_load(&self) {
+        let now = self.shard.sys.now();
+        self.close_idle(now);
+        if self.request_budget.is_awaited() {
+            self.close_slow(now);
+        }
+        let used_ns = || {
+            let Activity { cpu_ns, spun_ns, .. } = self.shard.sys.activity();
+            cpu_ns.saturating_sub(spun_ns)
+        };
+        let Some(is_busy) = self.placement.look(now, used_ns) else { return };
+        for other in self.shard.everybody().filter(|other| *other != self.shard.sys.shard()) {
+            self.shard.outbox.post(other, Mail::Busy(is_busy));
+        }
     }
 
     /// Ends every connection once its requests are answered.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use corelane_core::base::ShardId;
 use corelane_core::config::{BrokerConfig, validate_topic_config, validate_topic_configs};
 use corelane_core::metadata::{
     self, AlteredQuotas, BrokerId, ConfigAlteration, ConfigOperation, ConfigResource, ConfigResourceKind, CreatedTopic,
@@ -20,12 +19,12 @@ use crate::metadata::internal_topics;
 use crate::shard::calls::{
     AllocateProducerIds, AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken,
     Changed, CreateAcls, CreateInternalTopic, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics,
-    IncrementalAlterConfigs, Serve, UpdateFeatures,
+    IncrementalAlterConfigs, UpdateFeatures,
 };
 use crate::shard::{Shard, ShardSys};
 
 /// A change of the metadata that shard 0 is asked for.
-pub(super) trait Change<S: ShardSys> {
+pub(crate) trait Change<S: ShardSys> {
     /// What is answered once the change is recorded.
     type Outcome;
     /// Whether it can give a full disk room again, by a deletion or by a shorter retention.
@@ -45,40 +44,7 @@ pub(super) trait Change<S: ShardSys> {
 }
 
 /// Records to be written, and the answer once they are.
-pub(super) type Decided<T> = (Vec<MetadataRecord>, T);
-
-/// Has shard 0 serve these calls as changes.
-macro_rules! changes {
-    ($($name:ident -> $outcome:ty;)*) => {
-        $(impl<S: ShardSys> Serve<S> for $name {
-            async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Changed<$outcome> {
-                let cluster = shard.cluster.borrow().clone();
-                if let Some(cluster) = cluster {
-                    return self.ask_controllers(&cluster, shard).await;
-                }
-                let controller = shard.controller.borrow().clone().expect("shard 0 has the controller");
-                controller.change(shard, &self).await
-            }
-        })*
-    };
-}
-
-changes! {
-    CreateTopics -> Vec<TopicAnswer<CreatedTopic>>;
-    AutoCreateTopics -> Vec<TopicAnswer<CreatedTopic>>;
-    CreateInternalTopic -> ();
-    DeleteTopics -> Vec<TopicDeletion>;
-    CreatePartitions -> Vec<TopicAnswer<()>>;
-    AlterConfigs -> Vec<Result<(), ApiError>>;
-    IncrementalAlterConfigs -> Vec<Result<(), ApiError>>;
-    CreateAcls -> Vec<Result<(), ApiError>>;
-    DeleteAcls -> Vec<Result<Vec<Acl>, ApiError>>;
-    UpdateFeatures -> Vec<Result<(), ApiError>>;
-    AlterScramCredentials -> Vec<(KafkaString, Result<(), ApiError>)>;
-    AlterClientQuotas -> Vec<AlteredQuotas>;
-    ChangeToken -> Result<DelegationTokenRecord, ErrorCode>;
-    AllocateProducerIds -> ProducerIdBlock;
-}
+pub(crate) type Decided<T> = (Vec<MetadataRecord>, T);
 
 fn decided<T>(Decision { records, answers }: Decision<T>) -> Changed<Decided<Vec<T>>> {
     Ok((records, answers))

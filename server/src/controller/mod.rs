@@ -20,7 +20,7 @@
 //! On a full disk what gives room again must work. The log keeps some room reserved, which only such changes may use up
 //! ([`Change::FREES_SPACE`]); the others are refused before anything of them is written.
 
-mod decisions;
+pub(crate) mod decisions;
 
 use std::cell::RefCell;
 use std::io;
@@ -41,15 +41,13 @@ use corelane_core::partition::Leadership;
 use corelane_core::record::{Batch, ValidBatch};
 
 use self::decisions::Change;
-use crate::error_hints::StartError;
-use crate::error_hints::WithRemedy;
+use crate::error_hints::{StartError, WithRemedy};
 use crate::logging::loggers;
-use crate::metadata::METADATA_PARTITION;
 use crate::metadata::log_options::metadata_log;
 use crate::metadata::snapshots::{self, Contents, ReadMetadata, Snapshots};
-use crate::shard::Shard;
-use crate::shard::ShardSys;
+use crate::metadata::{METADATA_PARTITION, publication};
 use crate::shard::calls::Changed;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::append::Incoming;
 use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::recovery::open;
@@ -170,7 +168,7 @@ impl<S: ShardSys> Controller<S> {
     }
 
     /// Decides on a change, records it, and has every shard take it over.
-    async fn change<C: Change<S>>(&self, shard: &Rc<Shard<S>>, change: &C) -> Changed<C::Outcome> {
+    pub(crate) async fn change<C: Change<S>>(&self, shard: &Rc<Shard<S>>, change: &C) -> Changed<C::Outcome> {
         let _guard = self.mutex.lock().await;
         let image = Arc::clone(self.machine.borrow().proposed());
         let (records, outcome) = change.decide(shard, &image)?;
@@ -231,7 +229,8 @@ impl<S: ShardSys> Controller<S> {
         }
         if is_changed {
             let (image, delta) = self.machine.borrow_mut().publish();
-            shard.publish(image, Arc::new(delta)).await;
+            let catalog = publication::next_catalog(shard, image, &delta).await;
+            publication::publish(shard, catalog, Arc::new(delta)).await;
         }
         self.run_housekeeping();
         Ok(())

@@ -17,7 +17,7 @@ use corelane_core::protocol::messages::ConsumerGroupHeartbeatRequest;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::Batch;
 
-use super::{Coordinator, Machine, Stage, Step};
+use super::{Coordination, Coordinator, Machine, Stage, Step};
 use crate::catalog::Topic;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, Slot, first_of};
@@ -145,22 +145,23 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
     ) -> PatternMatches {
-        let (Some(search), Some(shard)) = (self.pattern_search(context, asked), self.shard.upgrade()) else {
+        let (Some(search), Some(coordination)) = (self.pattern_search(context, asked), self.coordination.upgrade())
+        else {
             return PatternMatches::default();
         };
         if search.is_done() {
             return search.finish();
         }
         if search.has_new_pattern() {
-            return self.search(&shard, context, asked).await;
+            return self.search(&coordination, context, asked).await;
         }
         // The members of a group all see a new topic. The first one has it searched for.
-        if shard.patterns.is_searching(&asked.group_id) {
+        if coordination.patterns.is_searching(&asked.group_id) {
             return PatternMatches::default();
         }
         let (this, context, asked, found) = (Rc::clone(self), context.clone(), asked.clone(), Rc::new(Slot::default()));
         let result = Rc::clone(&found).take();
-        self.sys.spawn("pattern search", async move { found.fill(this.search(&shard, &context, &asked).await) });
+        self.sys.spawn("pattern search", async move { found.fill(this.search(&coordination, &context, &asked).await) });
         match first_of(result, self.sys.sleep_until(self.sys.now().plus_ms(PATTERN_WAIT_MS_MAX))).await {
             Either::First(matches) => matches,
             Either::Second(()) => PatternMatches::default(),
@@ -177,17 +178,17 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
     /// Runs the search of a heartbeat after the others of its group, and gives the group its result.
     async fn search(
         self: &Rc<Self>,
-        shard: &Shard<S>,
+        coordination: &Coordination<S>,
         context: &RequestContext,
         asked: &ConsumerGroupHeartbeatRequest,
     ) -> PatternMatches {
-        let _turn = shard.patterns.turn_of_group(&asked.group_id).await;
+        let _turn = coordination.patterns.turn_of_group(&asked.group_id).await;
         let Some(search) = self.pattern_search(context, asked) else { return PatternMatches::default() };
         let step = |search: &mut PatternSearch| {
             search.step();
             search.is_done()
         };
-        let matches = shard.patterns.run_steps(&self.sys, search, step).await.finish();
+        let matches = coordination.patterns.run_steps(&self.sys, search, step).await.finish();
         self.advance(|machine, now| machine.take_matches(now, &asked.group_id, &matches));
         matches
     }

@@ -16,6 +16,7 @@
 //! append on its way is one of at most `GROUP_APPENDS_MAX` or `TRANSACTION_APPENDS_MAX`, an open request one of a connection's
 //! or of a partition's claims.
 
+mod calls;
 mod groups;
 mod other_brokers;
 pub(crate) mod producer_ids;
@@ -24,28 +25,55 @@ mod transactions;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::rc::{Rc, Weak};
+use std::{fmt, io};
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, PartitionIndex, ProducerId};
 use corelane_core::coordinator::{Append, AppendId, Now, RequestId};
 use corelane_core::fetch_session::Wanted;
+use corelane_core::group::GroupCoordinator;
 use corelane_core::limits::{
     COORDINATOR_ANSWER_MS_MAX, COORDINATOR_LOAD_BYTES, COORDINATOR_LOOK_MS, RELOCATION_LOOK_MS, TASK_BUDGET_US,
 };
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, WriteTxnMarkersRequest};
 use corelane_core::record::{Batch, ValidBatch};
+use corelane_core::transaction::TransactionCoordinator;
 use corelane_core::typed_request::TypedRequest;
 
+use self::producer_ids::ProducerIds;
 use crate::catalog::Topic;
-use crate::shard::Shard;
-use crate::shard::ShardSys;
+use crate::inter_node::peers::Peers;
+use crate::pattern_jobs::PatternJobs;
+use crate::replication::roles::Leading;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::append::Incoming;
 use crate::storage::read::{self, ReadItem};
 use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::task_sync::{Either, Signal, Slot, first_of};
+
+/// The coordinators of one shard, and the state that they share.
+pub(crate) struct Coordination<S: ShardSys> {
+    shard: Rc<Shard<S>>,
+    leading: Rc<Leading<S>>,
+    pub(crate) groups: Coordinators<S, GroupCoordinator>,
+    pub(crate) transactions: Coordinators<S, TransactionCoordinator>,
+    pub(crate) patterns: PatternJobs,
+    pub(crate) producer_ids: Rc<ProducerIds<S>>,
+    /// Connections on which other brokers are asked to write markers.
+    pub(crate) marker_peers: Peers<S, WriteTxnMarkersRequest>,
+    /// Connections on which other brokers verify that partitions take part in transactions.
+    pub(crate) verification_peers: Peers<S, AddPartitionsToTxnRequest>,
+}
+
+impl<S: ShardSys> Coordination<S> {
+    pub(crate) fn new(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>) -> Rc<Self> {
+        let (groups, transactions, patterns, marker_peers, verification_peers) = Default::default();
+        let (producer_ids, shard, leading) = (ProducerIds::new(shard), Rc::clone(shard), Rc::clone(leading));
+        Rc::new(Self { shard, leading, groups, transactions, patterns, producer_ids, marker_peers, verification_peers })
+    }
+}
 
 /// What decides for one partition of an internal topic: the machine of its groups, or of its transactions.
 pub(crate) trait Machine<S: ShardSys>: Sized + 'static {
@@ -146,7 +174,7 @@ enum Stage<M> {
 /// The coordinator of one partition.
 pub(crate) struct Coordinator<S: ShardSys, M: Machine<S>> {
     sys: S,
-    shard: Weak<Shard<S>>,
+    coordination: Weak<Coordination<S>>,
     log: Rc<PartitionLog<S>>,
     stage: RefCell<Stage<M>>,
     /// Requests that are not answered yet.
@@ -160,10 +188,11 @@ pub(crate) struct Coordinator<S: ShardSys, M: Machine<S>> {
 
 impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     /// The coordinator of a partition that was just opened; it reads its log in the background.
-    pub(crate) fn start(shard: &Rc<Shard<S>>, log: Rc<PartitionLog<S>>, topic: &Topic) -> Rc<Self> {
+    pub(crate) fn start(coordination: &Rc<Coordination<S>>, log: Rc<PartitionLog<S>>, topic: &Topic) -> Rc<Self> {
+        let shard = &coordination.shard;
         let this = Rc::new(Self {
             sys: shard.sys.clone(),
-            shard: Rc::downgrade(shard),
+            coordination: Rc::downgrade(coordination),
             log,
             stage: RefCell::new(Stage::Loading),
             open: RefCell::default(),
@@ -208,12 +237,12 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
 
     /// How long to wait before the next look, if the log cannot be read yet.
     fn pause_before_load_ms(&self) -> Option<u64> {
-        let shard = self.shard.upgrade()?;
-        if !shard.catalog().start.is_in_place() {
+        let coordination = self.coordination.upgrade()?;
+        if !coordination.shard.catalog().start.is_in_place() {
             return Some(RELOCATION_LOOK_MS);
         }
         // It reads up to the high watermark, and must find all that the last coordinator has promised.
-        shard.awaits_followers(self.log.key).then_some(COORDINATOR_LOOK_MS)
+        coordination.leading.awaits_followers(self.log.key).then_some(COORDINATOR_LOOK_MS)
     }
 
     /// Reads the log from its start to the high watermark, also what comes there meanwhile: markers do.
@@ -270,21 +299,20 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     }
 
     fn current_settings(&self) -> Option<M::Settings> {
-        let shard = self.shard.upgrade()?;
+        let shard = &self.coordination.upgrade()?.shard;
         let catalog = shard.catalog();
-        Some(M::settings(&shard, catalog.topic_by_id(self.log.key.topic)?))
+        Some(M::settings(shard, catalog.topic_by_id(self.log.key.topic)?))
     }
 
     /// A producer id that nobody has, if there is one at hand.
     fn fresh_id(&self) -> Option<ProducerId> {
-        let shard = self.shard.upgrade()?;
-        shard.producer_ids.take(&shard)
+        self.coordination.upgrade()?.producer_ids.take()
     }
 
     /// Asks the coordinator, and resolves with its answer: for some requests after minutes.
     pub(crate) async fn ask(self: &Rc<Self>, context: &M::Context, request: M::Request) -> M::Answer {
         // Replicas may take for ever. The change stays on its way: it counts once they have it, and ends with this leadership.
-        let is_replicated = self.shard.upgrade().is_some_and(|shard| shard.is_in_cluster());
+        let is_replicated = self.coordination.upgrade().is_some_and(|it| it.shard.is_in_cluster());
         let unanswered = (is_replicated && !M::waits_for_clients(&request)).then(|| request.clone());
         let (slot, effects) = {
             let mut stage = self.stage.borrow_mut();
@@ -459,12 +487,12 @@ impl<S: ShardSys, M: Machine<S>> Coordinators<S, M> {
     }
 
     /// Has a partition coordinate, unless it does.
-    pub(crate) fn start(&self, shard: &Rc<Shard<S>>, log: Rc<PartitionLog<S>>, topic: &Topic) {
+    pub(crate) fn start(&self, coordination: &Rc<Coordination<S>>, log: Rc<PartitionLog<S>>, topic: &Topic) {
         let index = log.key.index;
         if self.0.borrow().contains_key(&index) {
             return;
         }
-        let coordinator = Coordinator::start(shard, log, topic);
+        let coordinator = Coordinator::start(coordination, log, topic);
         self.0.borrow_mut().insert(index, coordinator);
     }
 

@@ -24,8 +24,8 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::transaction::{Mark, TRANSACTION_TOPIC_NAME, TopicPartition, TransactionCoordinator};
 
-use super::Coordinator;
 use super::transactions::marked;
+use super::{Coordination, Coordinator};
 use crate::inter_node::peer_queue::Replicas;
 use crate::inter_node::peers::{Answer, Merge, Peers, Route};
 use crate::shard::{Shard, ShardSys};
@@ -52,8 +52,9 @@ async fn ask_broker<S: ShardSys, R: Merge>(
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     /// Has another broker write the markers of partitions that it leads, and tells the machine of each.
     pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: Mark) {
-        let Some(shard) = self.shard.upgrade() else { return };
-        let answered = ask_broker(&shard, &shard.marker_peers, leader, replicas, markers_request(&mark)).await;
+        let Some(coordination) = self.coordination.upgrade() else { return };
+        let answered =
+            ask_broker(&coordination.shard, &coordination.marker_peers, leader, replicas, markers_request(&mark)).await;
         let response = answered.unwrap_or_else(|error| {
             tracing::debug!(%leader, %error, "markers were not written; trying again");
             Rc::default()
@@ -113,15 +114,15 @@ fn marker_results(response: &WriteTxnMarkersResponse, producer: ProducerId) -> B
     partitions.map(|(name, partition)| ((name, partition.partition_index), partition.error_code)).collect()
 }
 
-impl<S: ShardSys> Shard<S> {
+impl<S: ShardSys> Coordination<S> {
     /// The broker that leads a partition, if it is not this one, and the replicas that a write there waits for.
     pub(super) fn other_leader(&self, key: PartitionKey) -> Option<(NodeId, Replicas)> {
-        if !self.is_in_cluster() {
+        if !self.shard.is_in_cluster() {
             return None;
         }
-        let catalog = self.catalog();
+        let catalog = self.shard.catalog();
         let partition = catalog.topic_by_id(key.topic)?.image.partition(key.index)?;
-        let leader = partition.leader.filter(|leader| *leader != self.settings.config.node_id)?;
+        let leader = partition.leader.filter(|leader| *leader != self.shard.settings.config.node_id)?;
         let mut replicas = partition.isr.to_vec();
         replicas.sort_unstable();
         Some((leader, replicas))
@@ -130,7 +131,7 @@ impl<S: ShardSys> Shard<S> {
     /// The same for the partition that coordinates a transactional id.
     pub(super) fn other_transaction_coordinator(&self, transactional_id: &str) -> Option<(NodeId, Replicas)> {
         let (index, _) = self.transaction_coordinator(transactional_id)?;
-        let topic = self.catalog().topic_by_name(TRANSACTION_TOPIC_NAME)?.image.id;
+        let topic = self.shard.catalog().topic_by_name(TRANSACTION_TOPIC_NAME)?.image.id;
         self.other_leader(PartitionKey { topic, index })
     }
 
@@ -143,11 +144,11 @@ impl<S: ShardSys> Shard<S> {
     ) -> Result<(), ErrorCode> {
         // A verification is answered from memory. An addition is written to the coordinator's log first.
         let replicas = if verification.adds { replicas } else { Replicas::new() };
-        let patience_ms = if verification.adds { self.catalog().broker.add_partition_timeout_ms() } else { 0 };
-        let give_up = self.sys.now().plus_ms(patience_ms);
+        let patience_ms = if verification.adds { self.shard.catalog().broker.add_partition_timeout_ms() } else { 0 };
+        let give_up = self.shard.sys.now().plus_ms(patience_ms);
         loop {
             let answered = ask_broker(
-                self,
+                &self.shard,
                 &self.verification_peers,
                 coordinator,
                 replicas.clone(),
@@ -161,11 +162,11 @@ impl<S: ShardSys> Shard<S> {
                 },
                 |response| verification_result(response, verification, partition),
             );
-            let retry_at = self.sys.now().plus_ms(VERIFICATION_RETRY_MS);
+            let retry_at = self.shard.sys.now().plus_ms(VERIFICATION_RETRY_MS);
             match code {
                 ErrorCode::NONE => return Ok(()),
                 // The transaction before is being ended. Clients begin the next one at once.
-                ErrorCode::CONCURRENT_TRANSACTIONS if retry_at <= give_up => self.sys.sleep_until(retry_at).await,
+                ErrorCode::CONCURRENT_TRANSACTIONS if retry_at <= give_up => self.shard.sys.sleep_until(retry_at).await,
                 code => return Err(code),
             }
         }

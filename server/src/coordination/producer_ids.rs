@@ -18,8 +18,8 @@ use crate::task_sync::{Either, Signal, first_of};
 const LOGGER: &str = "corelane_server::shard::producer_ids";
 
 /// The blocks of producer ids that belong to one shard.
-#[derive(Default)]
-pub(crate) struct ProducerIds {
+pub(crate) struct ProducerIds<S: ShardSys> {
+    shard: Rc<Shard<S>>,
     current: RefCell<ProducerIdBlock>,
     next: RefCell<ProducerIdBlock>,
     /// When the fetch in progress began.
@@ -28,33 +28,41 @@ pub(crate) struct ProducerIds {
     fetched: Signal,
 }
 
-impl ProducerIds {
+impl<S: ShardSys> ProducerIds<S> {
+    pub(super) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
+        let (current, next, fetching_since, fetched) = Default::default();
+        Rc::new(Self { shard: Rc::clone(shard), current, next, fetching_since, fetched })
+    }
+
     /// An id that nobody has, if there is one at hand.
-    pub(crate) fn take<S: ShardSys>(&self, shard: &Rc<Shard<S>>) -> Option<ProducerId> {
+    pub(crate) fn take(self: &Rc<Self>) -> Option<ProducerId> {
         if self.current.borrow().is_empty() {
             self.current.swap(&self.next);
         }
         let id = self.current.borrow_mut().take();
-        self.fetch_ahead(shard);
+        self.fetch_ahead();
         id
     }
 
     /// The same after [`await_block`](Self::await_block).
-    pub(crate) async fn next<S: ShardSys>(&self, shard: &Rc<Shard<S>>) -> Option<ProducerId> {
-        self.await_block(shard).await;
-        self.take(shard)
+    pub(crate) async fn next(self: &Rc<Self>) -> Option<ProducerId> {
+        self.await_block().await;
+        self.take()
     }
 
     /// Waits until an id is at hand, or the fetch has failed. In a cluster the controllers may be away, so nobody waits for a
     /// fetch that is older than [`CONTROLLER_WAIT_MS_MAX`].
-    pub(crate) async fn await_block<S: ShardSys>(&self, shard: &Rc<Shard<S>>) {
-        self.fetch_ahead(shard);
+    pub(crate) async fn await_block(self: &Rc<Self>) {
+        self.fetch_ahead();
         while let Some(since) = self.fetching_since.get().filter(|_| self.left() == 0) {
             let deadline = since.plus_ms(CONTROLLER_WAIT_MS_MAX);
-            if !shard.is_in_cluster() {
+            if !self.shard.is_in_cluster() {
                 self.fetched.next().await;
-            } else if shard.sys.now() >= deadline
-                || matches!(first_of(self.fetched.next(), shard.sys.sleep_until(deadline)).await, Either::Second(()))
+            } else if self.shard.sys.now() >= deadline
+                || matches!(
+                    first_of(self.fetched.next(), self.shard.sys.sleep_until(deadline)).await,
+                    Either::Second(())
+                )
             {
                 return;
             }
@@ -62,13 +70,13 @@ impl ProducerIds {
     }
 
     /// Begins to fetch the next block if few ids are left.
-    pub(crate) fn fetch_ahead<S: ShardSys>(&self, shard: &Rc<Shard<S>>) {
+    pub(crate) fn fetch_ahead(self: &Rc<Self>) {
         let is_low = self.left() <= PRODUCER_IDS_LOW && self.next.borrow().is_empty();
-        if !is_low || self.fetching_since.get().is_some() || shard.stopping.get() {
+        if !is_low || self.fetching_since.get().is_some() || self.shard.stopping.get() {
             return;
         }
-        self.fetching_since.set(Some(shard.sys.now()));
-        shard.sys.spawn("producer ids", fetch(Rc::clone(shard)));
+        self.fetching_since.set(Some(self.shard.sys.now()));
+        self.shard.sys.spawn("producer ids", fetch(Rc::clone(self)));
     }
 
     fn left(&self) -> i64 {
@@ -76,11 +84,10 @@ impl ProducerIds {
     }
 }
 
-async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>) {
+async fn fetch<S: ShardSys>(ids: Rc<ProducerIds<S>>) {
     // A coordinator may have started this in the middle of a step.
-    shard.sys.yield_now().await;
-    let ids = &shard.producer_ids;
-    match shard.call(CONTROLLER_SHARD, AllocateProducerIds).await {
+    ids.shard.sys.yield_now().await;
+    match ids.shard.call(CONTROLLER_SHARD, AllocateProducerIds).await {
         Ok(block) => *ids.next.borrow_mut() = block,
         Err(error) => tracing::warn!(target: LOGGER, %error, "no block of producer ids"),
     }

@@ -17,10 +17,9 @@
 //! two coordinators would.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::io;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
+use std::{fmt, io};
 
 use corelane_core::base::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use corelane_core::coordinator::coordinator_partition;
@@ -35,14 +34,13 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::record::{Batch, EndMarker, ValidBatch};
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
-use crate::shard::Shard;
-use crate::shard::ShardSys;
 use crate::shard::calls::{Append, CreateInternalTopic, Read, WriteMarkers};
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
+use crate::storage::PartitionKey;
 use crate::storage::append::{Acks, AppendItem, Incoming, MarkerItem};
 use crate::storage::files::run_file::RunFile;
 use crate::storage::read::ReadItem;
-use crate::storage::{PartitionKey, PartitionLog};
 use crate::sys::OpenMode;
 
 /// Mends the internal topics of a directory that needs it, on shard 0, before the node accepts connections. If that fails,
@@ -76,16 +74,6 @@ async fn mend<S: ShardSys>(shard: &Rc<Shard<S>>, run: &RunFile) -> io::Result<()
     run.write(&shard.sys, &shard.settings.data_directory).await?;
     shard.catalog().start.in_place.store(true, Ordering::Release);
     Ok(())
-}
-
-/// Lets an open transaction go on in the partition that its offsets are moved to. Ordinarily its coordinator is asked first,
-/// but that one does not serve yet.
-pub(crate) fn trust<S: ShardSys>(log: &PartitionLog<S>, batch: &Incoming) {
-    if log.topic == OFFSETS_TOPIC_NAME
-        && let Some(header) = batch.header().filter(|header| header.attributes().is_transactional())
-    {
-        log.machine.borrow_mut().verify(header.producer_id(), header.producer_epoch());
-    }
 }
 
 /// Moves what is in the wrong partition.

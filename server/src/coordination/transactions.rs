@@ -16,12 +16,11 @@ use corelane_core::transaction::{
     TransactionCoordinator, TransactionLoadReport, TransactionLoader, TransactionSettings, TransactionVersion,
 };
 
-use super::{Coordinator, Machine, Step};
+use super::{Coordination, Coordinator, Machine, Step};
 use crate::catalog::Topic;
 use crate::inter_node::peer_queue::Replicas;
-use crate::shard::Shard;
-use crate::shard::ShardSys;
 use crate::shard::calls::{Transaction, TransactionCall, WriteMarkers};
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::MarkerItem;
 use crate::task_sync::{Either, all_of, first_of};
@@ -111,7 +110,8 @@ impl<S: ShardSys> Machine<S> for TransactionCoordinator {
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     /// Has the owners of the partitions write their markers, and tells the machine of each.
     async fn mark(self: Rc<Self>, mark: Mark) {
-        let Some(shard) = self.shard.upgrade() else { return };
+        let Some(coordination) = self.coordination.upgrade() else { return };
+        let shard = &coordination.shard;
         let Mark { transactional_id, producer, committed, coordinator_epoch, version, partitions } = mark.clone();
         let catalog = shard.catalog();
         let mut gone = Vec::new();
@@ -124,7 +124,7 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
                 gone.push(partition);
                 continue;
             };
-            if let Some(leader) = shard.other_leader(key) {
+            if let Some(leader) = coordination.other_leader(key) {
                 elsewhere.entry(leader).or_default().insert(partition);
                 continue;
             }
@@ -145,10 +145,9 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
             self.sys.spawn("markers of another broker", Rc::clone(&self).mark_elsewhere(leader, replicas, mark));
         }
         let asked = by_owner.into_iter().map(|(owner, (names, items))| {
-            let shard = Rc::clone(&shard);
+            let shard = Rc::clone(shard);
             async move {
-                // Boxed: a shard that asks itself does so from within a call.
-                let results = Box::pin(shard.call(owner, WriteMarkers(items, None))).await;
+                let results = shard.call(owner, WriteMarkers(items, None)).await;
                 names.into_iter().zip(results).collect::<Vec<_>>()
             }
         });
@@ -170,7 +169,7 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
 }
 
 /// What a shard does for transactions.
-impl<S: ShardSys> Shard<S> {
+impl<S: ShardSys> Coordination<S> {
     /// Ends transactions in partitions. Committed offsets count before this is answered. A marker that is not on all replicas
     /// by the deadline gets REQUEST_TIMED_OUT, and stays on its way.
     pub(crate) async fn write_markers(
@@ -188,7 +187,7 @@ impl<S: ShardSys> Shard<S> {
 
     /// Writes a marker, or waits for the one that it repeats.
     async fn write_marker_by(self: &Rc<Self>, item: MarkerItem, deadline: Monotonic) -> Result<(), ErrorCode> {
-        let log = self.partitions.served(item.partition)?;
+        let log = self.shard.partitions.served(item.partition)?;
         log.check_leads().map_err(|error| error.code)?;
         let repeated = log.markers.find(&item);
         if repeated.is_some() {
@@ -198,7 +197,7 @@ impl<S: ShardSys> Shard<S> {
             let written = self.write_marker(item);
             let marker = log.markers.add(item);
             let (log, kept) = (Rc::clone(&log), Rc::clone(&marker));
-            self.sys.spawn("marker", async move {
+            self.shard.sys.spawn("marker", async move {
                 kept.end(written.await);
                 if kept.is_late() {
                     log.sys.sleep_until(log.sys.now().plus_ms(LATE_MARKER_KEPT_MS)).await;
@@ -207,7 +206,7 @@ impl<S: ShardSys> Shard<S> {
             });
             marker
         });
-        match first_of(marker.result(), self.sys.sleep_until(deadline)).await {
+        match first_of(marker.result(), self.shard.sys.sleep_until(deadline)).await {
             Either::First(result) => {
                 log.markers.remove(&marker);
                 result
@@ -221,10 +220,11 @@ impl<S: ShardSys> Shard<S> {
 
     /// The marker takes its place in the partition's queue with this call.
     fn write_marker(self: &Rc<Self>, item: MarkerItem) -> impl Future<Output = Result<(), ErrorCode>> + use<S> {
-        let appended = self.partitions.served(item.partition).and_then(|log| match item.incoming(self.sys.wall()) {
-            Ok(incoming) => Ok((log.append(incoming), log.topic == OFFSETS_TOPIC_NAME)),
-            Err(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
-        });
+        let appended =
+            self.shard.partitions.served(item.partition).and_then(|log| match item.incoming(self.shard.sys.wall()) {
+                Ok(incoming) => Ok((log.append(incoming), log.topic == OFFSETS_TOPIC_NAME)),
+                Err(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
+            });
         let this = Rc::clone(self);
         async move {
             let (appended, is_of_groups) = appended?;
@@ -242,13 +242,13 @@ impl<S: ShardSys> Shard<S> {
             return request.refuse(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         };
         let call = Transaction(Box::new(TransactionCall { partition, request }));
-        *Box::pin(self.call(owner, call)).await
+        *self.shard.call(owner, call).await
     }
 
     /// The partition that a transactional id maps to, and the shard that coordinates it; none before somebody has asked for
     /// a coordinator.
     pub(crate) fn transaction_coordinator(&self, transactional_id: &str) -> Option<(PartitionIndex, ShardId)> {
-        self.coordinator_of(TRANSACTION_TOPIC_NAME, transactional_id)
+        self.shard.coordinator_of(TRANSACTION_TOPIC_NAME, transactional_id)
     }
 
     /// Whether a partition takes part in a transaction, or, if the client leaves that to us, has it take part.
@@ -257,7 +257,7 @@ impl<S: ShardSys> Shard<S> {
         verification: TransactionVerification,
         partition: PartitionKey,
     ) -> Result<(), ErrorCode> {
-        let catalog = self.catalog();
+        let catalog = self.shard.catalog();
         let topic = catalog.topic_by_id(partition.topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         let partition = TopicPartition { topic: topic.image.name.to_string().into(), index: partition.index };
         match self.other_transaction_coordinator(&verification.transactional_id) {
@@ -276,7 +276,7 @@ impl<S: ShardSys> Shard<S> {
         let producer = ProducerIdAndEpoch { id: producer, epoch };
         let id = transactional_id.clone();
         let request = if adds {
-            let patience_ms = self.catalog().broker.add_partition_timeout_ms();
+            let patience_ms = self.shard.catalog().broker.add_partition_timeout_ms();
             Request::AddPartitionImplicitly { transactional_id, producer, partition, patience_ms }
         } else {
             Request::VerifyPartition { transactional_id, producer, partition }

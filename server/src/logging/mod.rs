@@ -12,6 +12,8 @@ pub use self::printable::Printable;
 
 /// Loggers whose code has another path than their name says. Users have these names in `RUST_LOG` and in settings of
 /// broker-loggers, so a name stays when its module moves.
+///
+/// The log prints the name with each event. A file that has moved keeps its own in a constant `LOGGER`.
 pub(crate) mod loggers {
     /// The retention and compaction of logs.
     pub(crate) const LOG_CLEANUP: &str = "corelane_server::care";

@@ -11,23 +11,15 @@ use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
 use corelane_core::metadata::METADATA_TOPIC_NAME;
 
 use crate::catalog::Catalog;
-use crate::error_hints::{StartError, WithRemedy};
-use crate::node::data_directory::forget_clean_stop;
+use crate::error_hints::{StartError, WithRemedy, failed};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
+use crate::storage::files::run_file::CLEAN_SHUTDOWN;
 
 const LOGGER: &str = "corelane_server::node::first_publication";
 
-/// Returns when logs may be opened. If they must not, the start fails and this never returns.
+/// Puts the strays of all data directories aside.
 pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog) {
-    // A single node has done this before it wrote to its metadata log.
-    let cluster = shard.cluster.borrow().clone();
-    if let Some(cluster) = cluster
-        && let Err(StartError(why)) = forget_clean_stop(shard).await
-    {
-        cluster.fail(why);
-        return std::future::pending().await;
-    }
     for root in shard.settings.directories() {
         // A stray that stays does no harm: a new topic of its name finds the other topic id in it.
         if let Err(error) = put_strays_aside(&shard.sys, catalog, root).await {
@@ -59,4 +51,17 @@ async fn put_strays_aside<S: ShardSys>(sys: &S, catalog: &Catalog, root: &Path) 
         sys.rename(root.join(&entry.name), root.join(aside)).await?;
     }
     sys.sync_directory(root.to_owned()).await
+}
+
+/// Removes the record of a clean stop from all data directories, before anything is written to their logs.
+pub(crate) async fn forget_clean_stop<S: ShardSys>(shard: &Shard<S>) -> Result<(), StartError> {
+    for root in shard.settings.directories() {
+        let removed = match shard.sys.remove_file(root.join(CLEAN_SHUTDOWN)).await {
+            Ok(()) => shard.sys.sync_directory(root.to_owned()).await,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(error),
+        };
+        removed.map_err(|error| failed(root, "cannot be written", &error))?;
+    }
+    Ok(())
 }

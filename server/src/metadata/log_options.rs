@@ -38,7 +38,7 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         lower_entries: Rc::new(|_, _| Box::pin(std::future::ready(Ok(())))),
         // Its records are nobody's traffic.
         traffic: Rc::default(),
-        stages: Rc::clone(&shard.stages),
+        stages: Rc::clone(&shard.counters.stages),
         may_use_direct_io: false,
         write_batcher: Rc::clone(&shard.write_batcher),
         open_files: Rc::clone(&shard.open_files),

@@ -3,6 +3,7 @@
 pub(crate) mod first_publication;
 pub(crate) mod internal_topics;
 pub(crate) mod log_options;
+pub(crate) mod publication;
 pub(crate) mod snapshots;
 
 use corelane_core::base::PartitionIndex;

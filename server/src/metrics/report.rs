@@ -2,16 +2,18 @@
 
 use std::sync::Arc;
 
-use corelane_core::base::{Offset, TopicId};
+use corelane_core::base::TopicId;
 use corelane_core::group::GroupProgress;
 use hdrhistogram::Histogram;
 
 use crate::catalog::Catalog;
 use crate::counters::requests::{RequestCount, RequestTimes};
 use crate::counters::traffic::TrafficCounts;
-pub use crate::replication::roles::IsrChanges;
 use crate::storage::PartitionKey;
 use crate::sys::{Activity, DiskSpace};
+
+pub use crate::replication::roles::IsrChanges;
+pub use crate::storage::report::{PartitionReport, UnsyncedReport};
 
 /// What one shard tells.
 #[derive(Clone, Debug)]
@@ -46,44 +48,6 @@ pub struct ShardReport {
     pub catalog: Arc<Catalog>,
     /// Data directories, told by shard 0.
     pub directories: Vec<DirectoryReport>,
-}
-
-/// Where the log of a partition stands.
-#[derive(Clone, Copy, Debug)]
-pub struct PartitionReport {
-    /// The partition.
-    pub key: PartitionKey,
-    /// This broker leads it.
-    pub is_led: bool,
-    /// It takes no records.
-    pub is_failing: bool,
-    /// The data directory that it is in, by its place among them.
-    pub directory: usize,
-    /// First offset.
-    pub log_start: Offset,
-    /// The offset behind its last record.
-    pub log_end: Offset,
-    /// The offset behind the last record that consumers see.
-    pub high_watermark: Offset,
-    /// The offset behind the last record that readers of committed data see.
-    pub last_stable_offset: Offset,
-    /// Segments.
-    pub segments: usize,
-    /// Bytes of their records.
-    pub bytes: u64,
-    /// Appends that are not acknowledged yet.
-    pub pending_appends: usize,
-    /// What a loss of power would take.
-    pub unsynced: UnsyncedReport,
-}
-
-/// Records that are not on the device.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct UnsyncedReport {
-    /// Their bytes.
-    pub bytes: u64,
-    /// Milliseconds since the first of them was written.
-    pub age_ms: u64,
 }
 
 /// A data directory.

@@ -11,22 +11,16 @@ use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
 use corelane_core::log::{CleanShutdown, MetaProperties, PreviousRun, is_reserved_directory_id};
 use corelane_core::metadata::{BrokerEpoch, METADATA_TOPIC_NAME, QuorumState};
 
-use crate::error_hints::{StartError, WithRemedy};
+use crate::error_hints::{StartError, WithRemedy, failed};
 use crate::settings::Settings;
-use crate::shard::Shard;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{Availability, Checkpoints};
 use crate::storage::files::directory::remove_tree;
 use crate::storage::files::log_directories::LogDirectory;
-use crate::storage::files::run_file::RunFile;
+use crate::storage::files::run_file::{CLEAN_SHUTDOWN, RunFile};
 
 const LOCK: &str = ".lock";
 const META_PROPERTIES: &str = "meta.properties";
-pub(super) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
-
-pub(super) fn failed(path: &Path, what: &str, error: &io::Error) -> StartError {
-    StartError(format!("{} {what}: {}", path.display(), WithRemedy(error)))
-}
 
 /// What claiming a data directory told.
 pub(super) struct Claimed<S: ShardSys> {
@@ -145,19 +139,6 @@ pub(super) async fn claim<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Res
     let cleanly_stopped = clean.map(|clean| BrokerEpoch(clean.broker_epoch));
     let path = root.to_owned();
     Ok(Claimed { path, meta, checkpoints, cleanly_stopped, run, recovers_from_power_loss, lock })
-}
-
-/// Removes the record of a clean stop from all data directories, before anything is written to their logs.
-pub(super) async fn forget_clean_stop<S: ShardSys>(shard: &Shard<S>) -> Result<(), StartError> {
-    for root in shard.settings.directories() {
-        let removed = match shard.sys.remove_file(root.join(CLEAN_SHUTDOWN)).await {
-            Ok(()) => shard.sys.sync_directory(root.to_owned()).await,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error),
-        };
-        removed.map_err(|error| failed(root, "cannot be written", &error))?;
-    }
-    Ok(())
 }
 
 /// Has the next start believe what is written from now on. Not before every log has been checked: one that was killed, or

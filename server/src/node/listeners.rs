@@ -5,13 +5,16 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use corelane_core::base::ShardId;
-use corelane_core::limits::{CONNECTIONS_MAX, PORT_WAIT_MS_MAX};
+use corelane_core::limits::CONNECTIONS_MAX;
+use corelane_core::limits::PORT_WAIT_MS_MAX;
 use corelane_core::quota::Admission;
 
 use crate::connection;
-use crate::connection::placement::Handover;
+use crate::connection::table::Connections;
 use crate::error_hints::StartError;
-use crate::shard::calls::{Mail, Origin};
+use crate::request::handover::Handover;
+use crate::request::peer::Origin;
+use crate::shard::calls::Mail;
 use crate::shard::{Shard, ShardSys};
 
 /// A listener that is open.
@@ -121,7 +124,13 @@ async fn listen_at<S: ShardSys>(shard: &Rc<Shard<S>>, address: SocketAddr) -> io
 }
 
 /// Accepts connections and hands each to shard `to`, or to the one that has the fewest.
-pub(super) async fn accept<S: ShardSys>(shard: Rc<Shard<S>>, listener: S::Listener, index: usize, to: Option<ShardId>) {
+pub(super) async fn accept<S: ShardSys>(
+    connections: Rc<Connections<S>>,
+    listener: S::Listener,
+    index: usize,
+    to: Option<ShardId>,
+) {
+    let (shard, node) = (&connections.shard, connections.services.node());
     loop {
         let (socket, peer) = match shard.sys.accept(&listener).await {
             Ok(accepted) => accepted,
@@ -134,7 +143,7 @@ pub(super) async fn accept<S: ShardSys>(shard: Rc<Shard<S>>, listener: S::Listen
             }
         };
         let origin = Origin { listener: index, peer: peer.ip(), port: peer.port() };
-        let admission = shard.admit(index, origin.peer).await;
+        let admission = node.connection_quotas.admit(index, origin.peer).await;
         if shard.stopping.get() {
             return;
         }
@@ -142,19 +151,19 @@ pub(super) async fn accept<S: ShardSys>(shard: Rc<Shard<S>>, listener: S::Listen
             Admission::Admitted => {}
             Admission::TooMany => continue,
             Admission::TooFast(wait_ms) => {
-                shard.hold(socket, wait_ms);
+                node.connection_quotas.hold(socket, wait_ms);
                 continue;
             }
         }
-        let to = to.unwrap_or_else(|| shard.connections.least_connected());
-        if !shard.connections.accepted_for(to) {
+        let to = to.unwrap_or_else(|| node.connection_counts.least_connected());
+        if !node.connection_counts.accepted_for(to) {
             tracing::warn!(%peer, "connection refused: shard {} has {CONNECTIONS_MAX}, and none has fewer that may take it", to.0);
-            shard.connection_left(origin);
+            node.connection_quotas.connection_left(origin);
             continue;
         }
         let handover = Handover::new(socket, origin, shard.sys.now());
         if to == shard.sys.shard() {
-            connection::adopt(&shard, handover);
+            connection::adopt(&connections, handover);
         } else {
             shard.outbox.post(to, Mail::Adopt(Box::new(handover)));
         }

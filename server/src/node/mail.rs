@@ -1,19 +1,22 @@
 //! What arrives at a shard from the others, and where it goes.
 
 use std::rc::Rc;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 
+use super::serve::serve;
 use crate::connection;
-use crate::shard::Shard;
+use crate::connection::table::Connections;
 use crate::shard::ShardSys;
 use crate::shard::calls::{Call, Mail};
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::task_sync::Slot;
 
 /// Serves the messages of other shards, for ever. Appends that come one after the other are written together.
-pub(crate) async fn deliver<S: ShardSys>(shard: Rc<Shard<S>>) {
+pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: Rc<Slot<()>>) {
+    let (shard, services) = (&connections.shard, &connections.services);
     if shard.sys.shard() == CONTROLLER_SHARD {
         for other in shard.everybody().filter(|other| *other != CONTROLLER_SHARD) {
-            shard.outbox.post(other, Mail::RequestPool(shard.request_budget.pool()));
+            shard.outbox.post(other, Mail::RequestPool(connections.request_budget.pool()));
         }
     }
     loop {
@@ -22,26 +25,29 @@ pub(crate) async fn deliver<S: ShardSys>(shard: Rc<Shard<S>>) {
         }
         let (from, mail) = shard.sys.mail().await;
         match mail {
-            Mail::Adopt(handover) => connection::adopt(&shard, *handover),
-            Mail::Moves(to, handover) => shard.connection_moves(from, to, handover),
-            Mail::Ended(origin) => shard.connection_ended(from, origin),
-            Mail::Busy(is_busy) => shard.connections.placement.heard(from, is_busy),
+            Mail::Adopt(handover) => connection::adopt(&connections, *handover),
+            Mail::Moves(to, handover) => connections.connection_moves(from, to, handover),
+            Mail::Ended(origin) => services.node().connection_ended(from, origin),
+            Mail::Busy(is_busy) => connections.placement.heard(from, is_busy),
             Mail::CloseFiles => shard.open_files.close_unneeded(),
-            Mail::RequestPool(pool) => shard.request_budget.share(pool),
-            Mail::Reply(ticket, reply) => shard.pending.replied(ticket, reply),
-            Mail::Subscribe(subscribe) => shard.subscribe(from, subscribe),
-            Mail::Notice(notice) => shard.subscriptions.noticed(from, notice),
-            Mail::Unsubscribe(id) => shard.unsubscribe(from, id),
-            Mail::Exit => shard.end(),
+            Mail::RequestPool(pool) => connections.request_budget.share(pool),
+            Mail::Reply(ticket, reply) => shard.calls.replied(ticket, reply),
+            Mail::Subscribe(subscribe) => services.fetches.subscribe(from, subscribe),
+            Mail::Notice(notice) => services.fetches.subscriptions.noticed(from, notice),
+            Mail::Unsubscribe(id) => services.fetches.unsubscribe(from, id),
+            Mail::Exit => exit.fill(()),
             Mail::Call(ticket, call) => {
                 let is_append = matches!(call, Call::Append(..));
-                let mut answered = call.answer(Rc::clone(&shard), from, ticket);
-                // Begun in the order of arrival; what cannot be finished at once goes on as a task.
+                let mut serving = serve(Rc::clone(&connections), call);
+                // Calls begin in the order of their arrival. One that cannot finish at once goes on as a task.
                 shard.write_batcher.set_enabled(is_append && shard.sys.holds_mail());
-                let is_pending = answered.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending();
+                let first_poll = serving.as_mut().poll(&mut Context::from_waker(Waker::noop()));
                 shard.write_batcher.set_enabled(false);
-                if is_pending {
-                    shard.sys.spawn("call", answered);
+                if let Poll::Ready(reply) = first_poll {
+                    shard.outbox.post(from, Mail::Reply(ticket, reply));
+                } else {
+                    let outbox = Rc::clone(&shard.outbox);
+                    shard.sys.spawn("call", async move { outbox.post(from, Mail::Reply(ticket, serving.await)) });
                 }
             }
         }

@@ -38,31 +38,32 @@ use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, RE
 use corelane_core::log::CleanShutdown;
 use corelane_core::metadata::TokenChange;
 
+use self::data_directory::{claim, claim_further, note_recovered, remove_deleted};
+use self::listeners::{Door, OpenListener, accept, listen};
 use self::metrics_queries::answer_queries;
 use crate::catalog::StartFacts;
 use crate::cluster;
 use crate::cluster::membership::Cluster;
 use crate::cluster::metadata_store::MetadataStore;
+use crate::connection::table::Connections;
 use crate::controller::Controller;
 use crate::coordination::relocation;
-pub use crate::error_hints::StartError;
-use crate::metrics::queries::Phase;
-use crate::node::data_directory::{
-    CLEAN_SHUTDOWN, claim, claim_further, failed, forget_clean_stop, note_recovered, remove_deleted,
-};
-use crate::node::listeners::{Door, OpenListener, accept, listen};
-use crate::replication::leading;
-use crate::security::key_renewal;
-use crate::services::housekeeping;
+use crate::error_hints::failed;
+use crate::metadata::first_publication::forget_clean_stop;
+use crate::metrics::queries::{MetricsInbox, Phase};
+use crate::services::node::NodeServices;
+use crate::services::{Services, housekeeping};
 use crate::settings::Settings;
-use crate::shard::Shard;
-use crate::shard::ShardSys;
 use crate::shard::calls::{ChangeToken, CloseLogs, LogStats, Mail, StopServing};
 use crate::shard::partitions::OpenFailure;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
 use crate::storage::files::checkpoints::CheckpointOffsets;
 use crate::storage::files::log_directories::LogDirectories;
-use crate::task_sync::{Either, all_of, first_of};
+use crate::storage::files::run_file::CLEAN_SHUTDOWN;
+use crate::task_sync::{Either, Slot, all_of, first_of};
+
+pub use crate::error_hints::StartError;
 
 static STOP_IS_REQUESTED: AtomicBool = AtomicBool::new(false);
 
@@ -99,27 +100,37 @@ pub struct Ready {
 pub async fn run<S: ShardSys>(
     sys: S,
     settings: Arc<Settings>,
+    queries: Option<Arc<MetricsInbox>>,
     stop: impl Future<Output = ()>,
     ready: impl FnOnce(Ready),
 ) -> Result<(), StartError> {
     let shard = Shard::new(sys.clone(), settings);
-    sys.spawn("mail", mail::deliver(Rc::clone(&shard)));
-    sys.spawn("feeds", Rc::clone(&shard).keep_feeding());
-    sys.spawn("housekeeping", run_housekeeping(Rc::clone(&shard)));
-    if shard.settings.queries.is_some() {
-        sys.spawn("questions", answer_queries(Rc::clone(&shard)));
+    let services = Services::new(Rc::clone(&shard), queries);
+    let connections = Connections::new(&services);
+    let weak = Rc::downgrade(&connections);
+    shard.calls.serve_locally_with(move |call| match weak.upgrade() {
+        Some(connections) => serve::serve(connections, call),
+        // The shard's tasks are being dropped.
+        None => Box::pin(std::future::pending()),
+    });
+    let exit = Rc::new(Slot::default());
+    sys.spawn("mail", mail::deliver(Rc::clone(&connections), Rc::clone(&exit)));
+    sys.spawn("feeds", Rc::clone(&services.fetches).keep_feeding());
+    sys.spawn("housekeeping", run_housekeeping(Rc::clone(&connections)));
+    if let Some(queries) = services.metrics.take_queries(sys.shard()) {
+        sys.spawn("questions", answer_queries(Rc::clone(&connections), queries));
     }
-    sys.spawn("unopened logs", open_unopened(Rc::clone(&shard)));
-    sys.spawn("retention", housekeeping::retain(Rc::clone(&shard)));
-    sys.spawn("cleaner", housekeeping::clean(Rc::clone(&shard)));
+    sys.spawn("unopened logs", open_unopened(Rc::clone(&services)));
+    sys.spawn("retention", housekeeping::retain(Rc::clone(&services)));
+    sys.spawn("cleaner", housekeeping::clean(Rc::clone(&services)));
     if shard.is_in_cluster() {
-        sys.spawn("in-sync replicas", leading::keep_isr(Rc::clone(&shard)));
+        sys.spawn("in-sync replicas", Rc::clone(&services.leading).keep_isr());
     }
     if sys.shard() != ShardId(0) {
-        shard.exited().await;
+        exit.take().await;
         return Ok(());
     }
-    let result = lead(&shard, stop, ready).await;
+    let result = lead(&connections, stop, ready).await;
     for other in (1..sys.shards()).map(ShardId) {
         shard.outbox.post(other, Mail::Exit);
         shard.outbox.flushed(other).await;
@@ -128,10 +139,11 @@ pub async fn run<S: ShardSys>(
 }
 
 async fn lead<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    connections: &Rc<Connections<S>>,
     stop: impl Future<Output = ()>,
     ready: impl FnOnce(Ready),
 ) -> Result<(), StartError> {
+    let (shard, node) = (&connections.shard, connections.services.node());
     let root = shard.settings.data_directory.clone();
     let mut stopped = pin!(first_of(stop, stop_requested(shard)));
     let mut claimed = claim(shard, &root).await?;
@@ -153,17 +165,17 @@ async fn lead<S: ShardSys>(
         // A directory of a cluster has never been in another form.
         in_place: Arc::new(AtomicBool::new(claimed.run.is_in_place || shard.is_in_cluster())),
     };
-    shard.take_facts(Arc::new(facts));
+    node.checkpoint_writer.note(facts.directories.of_partitions().flat_map(|(_, it)| it.checkpoints.entries()));
+    shard.set_start_facts(Arc::new(facts));
     for directory in shard.settings.directories() {
         remove_deleted(shard, directory).await.map_err(|error| failed(directory, "could not be tidied up", &error))?;
     }
 
-    let membership = match &shard.settings.config.cluster {
-        Some(config) => {
-            let config = config.clone();
-            let joined = cluster::join(shard, config, &claimed.meta, claimed.cleanly_stopped);
+    let membership = match &node.cluster {
+        Some(cluster) => {
+            let joined = cluster::join(shard, Rc::clone(cluster), &claimed.meta, claimed.cleanly_stopped);
             match first_of(joined, stopped.as_mut()).await {
-                Either::First(joined) => joined.map(|(cluster, log)| Membership::Broker(cluster, log))?,
+                Either::First(joined) => joined.map(|log| Membership::Broker(Rc::clone(cluster), log))?,
                 // Nobody was served yet. The controllers may not answer for a long time.
                 Either::Second(_) => return Ok(()),
             }
@@ -171,7 +183,7 @@ async fn lead<S: ShardSys>(
         None => {
             forget_clean_stop(shard).await?;
             let controller = Controller::open(shard, &claimed.meta, claimed.cleanly_stopped).await?;
-            *shard.controller.borrow_mut() = Some(Rc::clone(&controller));
+            node.controller.get_or_init(|| Rc::clone(&controller));
             Membership::Alone(controller)
         }
     };
@@ -185,10 +197,10 @@ async fn lead<S: ShardSys>(
     }
 
     let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard))).collect();
-    start_tasks(shard, listeners);
+    start_tasks(connections, listeners);
     crate::metadata::warn_of_unserved_groups(&shard.catalog().image);
     let partitions = shard.catalog().held_partitions();
-    shard.phase.set(Phase::Running);
+    node.phase.set(Phase::Running);
     ready(Ready { listening, cluster_id: claimed.meta.cluster_id, partitions });
 
     let failure = match &membership {
@@ -198,7 +210,7 @@ async fn lead<S: ShardSys>(
         }
         Membership::Broker(cluster, _) => match first_of(stopped, cluster.failure()).await {
             Either::First(_) => {
-                shard.phase.set(Phase::HandingOver);
+                node.phase.set(Phase::HandingOver);
                 // The leaderships move away first, so that clients never wait for a broker that is gone.
                 cluster::leave(shard, cluster).await;
                 None
@@ -206,8 +218,8 @@ async fn lead<S: ShardSys>(
             Either::Second(why) => Some(StartError(why)),
         },
     };
-    shard.phase.set(Phase::Stopping);
-    let closed = close(shard, &membership).await;
+    node.phase.set(Phase::Stopping);
+    let closed = close(shard, node, &membership).await;
     match failure {
         Some(failure) => Err(failure),
         None => closed.map_err(|error| failed(&root, "could not be closed cleanly", &error)),
@@ -215,19 +227,20 @@ async fn lead<S: ShardSys>(
 }
 
 /// Starts the tasks that run until the node stops: those that accept connections, and the periodic ones.
-fn start_tasks<S: ShardSys>(shard: &Rc<Shard<S>>, listeners: Vec<OpenListener<S>>) {
+fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<OpenListener<S>>) {
+    let (shard, services) = (&connections.shard, &connections.services);
     for (index, listener) in listeners.into_iter().enumerate() {
         for Door { to, sockets } in listener.doors {
             for socket in sockets {
-                shard.sys.spawn("accept", accept(Rc::clone(shard), socket, index, to));
+                shard.sys.spawn("accept", accept(Rc::clone(connections), socket, index, to));
             }
         }
     }
     shard.sys.spawn("tell", tell(Rc::clone(shard)));
-    shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(shard)));
+    shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services)));
     let config = &shard.settings.config;
     for listener in (0..config.listeners.len()).filter(|listener| config.key_source(*listener).is_some()) {
-        shard.sys.spawn("token keys", key_renewal::keep(Rc::clone(shard), listener));
+        shard.sys.spawn("token keys", Rc::clone(&services.node().key_renewal).keep(listener));
     }
     if config.token_rules().is_some() && !shard.is_in_cluster() {
         shard.sys.spawn("delegation tokens", remove_expired_tokens(Rc::clone(shard)));
@@ -256,10 +269,11 @@ async fn tell<S: ShardSys>(shard: Rc<Shard<S>>) {
 }
 
 /// Writes the checkpoints now and then, so that a start after a crash of the machine has less to check.
-async fn write_checkpoints<S: ShardSys>(shard: Rc<Shard<S>>) {
+async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>) {
+    let shard = &services.shard;
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(CHECKPOINT_INTERVAL_MS)).await;
-        if let Err(error) = shard.write_checkpoints().await
+        if let Err(error) = services.node().checkpoint_writer.write().await
             && !shard.stopping.get()
         {
             tracing::warn!(%error, "checkpoints could not be written; a recovery will take longer");
@@ -278,22 +292,24 @@ async fn remove_expired_tokens<S: ShardSys>(shard: Rc<Shard<S>>) {
 }
 
 /// Tries again to open and to lead partitions, as after a full disk.
-async fn open_unopened<S: ShardSys>(shard: Rc<Shard<S>>) {
+async fn open_unopened<S: ShardSys>(services: Rc<Services<S>>) {
+    let shard = &services.shard;
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(RESUME_INTERVAL_MS)).await;
-        shard.open_unopened().await;
-        shard.lead_delayed().await;
+        services.open_unopened().await;
+        services.lead_delayed().await;
     }
 }
 
 /// Finds out which data directories take no records, so that others lead what is there.
-fn look_at_directories<S: ShardSys>(shard: &Shard<S>, logs: &[Rc<PartitionLog<S>>]) {
+fn look_at_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLog<S>>]) {
+    let shard = &services.shard;
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
     let mut failing = vec![0; directories.0.len()];
     // A log that is refused for its content says nothing about the device. Only its own partition is handed over.
     for log in logs.iter().filter(|log| !log.is_refused()) {
-        if log.is_failing() || shard.leading.delayed.borrow().contains(&log.key) {
+        if log.is_failing() || services.leading.delayed.borrow().contains(&log.key) {
             failing[directories.index_of(log)] += 1;
         }
     }
@@ -301,13 +317,14 @@ fn look_at_directories<S: ShardSys>(shard: &Shard<S>, logs: &[Rc<PartitionLog<S>
         failing[log.place] += 1;
     }
     directories.note_failing(&shard.directories, &failing);
-    if let Some(cluster) = &*shard.cluster.borrow() {
+    if let Some(cluster) = services.node.as_ref().and_then(|node| node.cluster.as_ref()) {
         cluster.look_at_directories(directories);
     }
 }
 
 /// Syncs what has waited as long as its topic allows, forgets producers that are silent, and looks how busy the shard is.
-async fn run_housekeeping<S: ShardSys>(shard: Rc<Shard<S>>) {
+async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
+    let (shard, services) = (&connections.shard, &connections.services);
     loop {
         shard.sys.sleep_until(shard.sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
         let logs = shard.partitions.all();
@@ -318,19 +335,18 @@ async fn run_housekeeping<S: ShardSys>(shard: Rc<Shard<S>>) {
             }
         }
         if shard.is_in_cluster() {
-            look_at_directories(&shard, &logs);
+            look_at_directories(services, &logs);
         }
-        let controller = shard.controller.borrow().clone();
-        if let Some(controller) = controller {
+        if let Some(controller) = services.node.as_ref().and_then(|node| node.controller.get()) {
             controller.run_housekeeping();
         }
-        shard.look_at_load();
+        connections.look_at_load();
         shard.report_file_shortage();
     }
 }
 
 /// Stops: no new connections, no new requests, then everything made durable.
-async fn close<S: ShardSys>(shard: &Rc<Shard<S>>, membership: &Membership<S>) -> io::Result<()> {
+async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>, membership: &Membership<S>) -> io::Result<()> {
     let everybody: Vec<ShardId> = shard.everybody().collect();
     let deadline = shard.sys.now().plus_ms(STOP_WAIT_MS_MAX);
     let stopped = all_of(everybody.iter().map(|to| shard.call(*to, StopServing)).collect());
@@ -339,7 +355,7 @@ async fn close<S: ShardSys>(shard: &Rc<Shard<S>>, membership: &Membership<S>) ->
     }
     let closed = all_of(everybody.iter().map(|to| shard.call(*to, CloseLogs)).collect()).await;
     // Order: a shard first finishes the logs that it is opening, and those need this mutex.
-    let _guard = shard.checkpoint_writer.mutex.lock().await;
+    let _guard = node.checkpoint_writer.mutex.lock().await;
     let mut checkpoint_offsets: Vec<CheckpointOffsets> = Vec::new();
     for reply in closed {
         checkpoint_offsets.extend(reply.map_err(io::Error::other)?);

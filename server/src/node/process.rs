@@ -10,11 +10,12 @@ use corelane_core::base::ShardId;
 use corelane_core::config::{AppendEngine, BrokerConfig, IoEngine, Listener};
 use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX, SHARD_ANSWER_MEMORY_BYTES_MIN};
 
+use super::Ready;
+use crate::error_hints::StartError;
 use crate::inter_node::access::ClusterAccess;
-use crate::logging::Logging;
-use crate::logging::loggers;
+use crate::logging::{Logging, loggers};
 use crate::metrics::queries::MetricsInbox;
-use crate::node::{self, Ready, StartError};
+use crate::node;
 use crate::settings::Settings;
 use crate::settings::token_keys::TokenKeys;
 use crate::shard::ShardSys;
@@ -53,10 +54,9 @@ pub fn run(
         answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX.max(cores.len() * SHARD_ANSWER_MEMORY_BYTES_MIN),
         log: Arc::new(log),
         boot_id: boot_id(),
-        queries,
         config,
     });
-    let node = Arc::new(Node { settings, ready: Mutex::new(Some(ready)), outcome: Mutex::new(Ok(())) });
+    let node = Arc::new(Node { settings, queries, ready: Mutex::new(Some(ready)), outcome: Mutex::new(Ok(())) });
     run_shards(cores, &node)?;
     node.outcome.lock().map_or(Ok(()), |mut outcome| std::mem::replace(&mut outcome, Ok(())))
 }
@@ -64,6 +64,7 @@ pub fn run(
 /// What the shards of the node begin with, and how it ended.
 struct Node {
     settings: Arc<Settings>,
+    queries: Option<Arc<MetricsInbox>>,
     ready: Mutex<Option<OnReady>>,
     outcome: Mutex<Result<(), StartError>>,
 }
@@ -134,7 +135,7 @@ async fn run_shard<S: ShardSys>(node: Arc<Node>, sys: S, stop_requested: impl Fu
             ready(facts);
         }
     };
-    let ended = node::run(sys, Arc::clone(&node.settings), stop, announce).await;
+    let ended = node::run(sys, Arc::clone(&node.settings), node.queries.clone(), stop, announce).await;
     if leads && let Ok(mut outcome) = node.outcome.lock() {
         *outcome = ended;
     }

@@ -1,196 +1,102 @@
-//! How a shard answers the calls of the others, and its own.
+//! Routes each call of a shard to the service that answers it.
 
-use std::io;
 use std::rc::Rc;
 
-use corelane_core::base::Offset;
-use corelane_core::base::ShardId;
-use corelane_core::group;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::messages::ListGroupsResponse;
-use corelane_core::protocol::messages::list_transactions_response::TransactionState;
-use corelane_core::transaction;
 
+use super::log_stats::log_stats;
+use crate::connection::table::Connections;
+use crate::shard::ShardSys;
 use crate::shard::calls::{
-    Append, CloseLogs, DeleteLogs, DeleteRecords, EpochEnds, GetCheckpointOffsets, Group, GroupCall, List, ListGroups,
-    ListTransactions, LogStats, LowerCheckpoints, Producers, Publish, Read, Segments, Serve, StopServing, Transaction,
-    TransactionCall, WriteCheckpoints, WriteMarkers,
+    AlterPartition, Call, Charge, DeleteLogs, DeleteRecords, EpochEnds, Group, List, ListGroups, ListTransactions,
+    LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys, Reply, Segments, ServingCall, TakeTokenKeys,
+    Transaction, WriteMarkers,
 };
-use crate::shard::{Shard, ShardSys};
-use crate::storage::append::AppendResult;
 use crate::storage::cleanup::retention::delete_records;
-use crate::storage::files::checkpoints::CheckpointOffsets;
-use crate::storage::read::segment_times::segment_offsets;
-use crate::storage::read::{self, EpochEndResult, ListResult, ReadResult};
-use crate::storage::transactions::producers::{ActiveProducer, producers};
+use crate::storage::read;
+use crate::storage::read::segment_times::{SegmentsItem, segment_offsets};
+use crate::storage::transactions::producers::producers;
 use crate::task_sync::all_of;
 
-impl<S: ShardSys> Serve<S> for Append {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<AppendResult> {
-        let are_coordinators_in_place = shard.catalog.borrow().start.is_in_place();
-        let Self(items, deadline) = self;
-        let timeout = async {
-            match deadline {
-                Some(deadline) => shard.sys.sleep_until(deadline).await,
-                None => std::future::pending().await,
-            }
-        };
-        let results = shard.partitions.append(items, are_coordinators_in_place, timeout).await;
-        // Consumers get new records before their producer gets its response.
-        shard.send_due_notices();
-        results
-    }
-}
-
-impl<S: ShardSys> Serve<S> for Read {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Box<ReadResult<S::File>> {
-        Box::new(read::find(shard.partitions.served(self.0.partition), &self.0).await)
-    }
-}
-
-impl<S: ShardSys> Serve<S> for List {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<ListResult> {
-        let found = self.0.into_iter().map(|item| shard.list_offset(item));
-        all_of(found.collect()).await
-    }
-}
-
-impl<S: ShardSys> Serve<S> for Segments {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<Result<Vec<Offset>, ErrorCode>> {
-        let found = self.0.into_iter().map(|item| segment_offsets(shard.partitions.served(item.partition), item));
-        all_of(found.collect()).await
-    }
-}
-
-impl<S: ShardSys> Serve<S> for EpochEnds {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<EpochEndResult> {
-        self.0.iter().map(|item| read::epoch_end(shard.partitions.served(item.partition), item)).collect()
-    }
-}
-
-impl<S: ShardSys> Serve<S> for DeleteRecords {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<Result<Offset, ErrorCode>> {
-        let deleted = self.0.into_iter().map(|item| {
-            let start = delete_records(shard.partitions.served(item.partition), item.before);
-            async move { shard.deleted_by_followers(item.partition, start?, item.deadline).await }
-        });
-        all_of(deleted.collect()).await
-    }
-}
-
-impl<S: ShardSys> Serve<S> for WriteMarkers {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<Result<(), ErrorCode>> {
-        shard.write_markers(self.0, self.1).await
-    }
-}
-
-impl<S: ShardSys> Serve<S> for Producers {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<Option<Vec<ActiveProducer>>> {
-        self.0.into_iter().map(|key| producers(shard.partitions.get(key))).collect()
-    }
-}
-
-impl<S: ShardSys> Serve<S> for Group {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Box<group::Answer> {
-        let GroupCall { partition, context, request } = *self.0;
-        Box::new(match shard.groups.get(partition) {
-            Some(coordinator) => coordinator.ask_in_turn(&context, request).await,
-            None => request.refuse(context.version, ErrorCode::NOT_COORDINATOR),
-        })
-    }
-}
-
-impl<S: ShardSys> Serve<S> for ListGroups {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<ListGroupsResponse> {
-        let Self(context, asked) = self;
-        let coordinators = shard.groups.all();
-        let mut lists = Vec::with_capacity(coordinators.len());
-        if !shard.groups.are_all_started(shard, group::OFFSETS_TOPIC_NAME) {
-            lists
-                .push(ListGroupsResponse { error_code: ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, ..Default::default() });
+/// Matches a call to its arm. Each arm is a future of its own, so a call that waits takes only the memory that it needs.
+macro_rules! route {
+    ($call:expr, $connections:ident, |$services:ident, $shard:ident| $($name:ident($arguments:pat) => $reply:expr,)*) => {
+        match $call {
+            $(Call::$name($arguments) => Box::pin(async move {
+                #[allow(unused_variables, reason = "most arms need only one of the two")]
+                let ($services, $shard) = (&$connections.services, &$connections.shard);
+                Reply::$name($reply)
+            }),)*
         }
-        for coordinator in coordinators {
-            let filters = group::ListGroups { states: asked.states_filter.clone(), types: asked.types_filter.clone() };
-            lists.push(coordinator.ask_typed(&context, filters).await);
-        }
-        lists
-    }
+    };
 }
 
-impl<S: ShardSys> Serve<S> for Transaction {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Box<transaction::Answer> {
-        let TransactionCall { partition, request } = *self.0;
-        Box::new(match shard.transactions.get(partition) {
-            Some(coordinator) => {
-                // The coordinator cannot wait for an id. Other requests need one only when an epoch runs out, and are
-                // repeated then.
-                if matches!(request, transaction::Request::InitProducerId(_)) {
-                    shard.producer_ids.await_block(shard).await;
-                }
-                coordinator.ask(&(), request).await
-            }
-            None => request.refuse(ErrorCode::NOT_COORDINATOR),
-        })
-    }
-}
+/// Serves a call of another shard, or of this one. Nothing happens before the first poll.
+pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, call: Call) -> ServingCall<S::File> {
+    route! { call, connections, |services, shard|
+        Append(append) => services.append(append).await,
+        Read(Read(item)) => Box::new(read::find(shard.partitions.served(item.partition), &item).await),
+        List(List(items)) => all_of(items.into_iter().map(|item| services.leading.list_offset(item)).collect()).await,
+        Segments(Segments(items)) => {
+            let find = |item: SegmentsItem| segment_offsets(shard.partitions.served(item.partition), item);
+            all_of(items.into_iter().map(find).collect()).await
+        },
+        EpochEnds(EpochEnds(items)) => {
+            items.iter().map(|item| read::epoch_end(shard.partitions.served(item.partition), item)).collect()
+        },
+        DeleteRecords(DeleteRecords(items)) => {
+            let deleted = items.into_iter().map(|item| {
+                let start = delete_records(shard.partitions.served(item.partition), item.before);
+                async move { services.leading.deleted_by_followers(item.partition, start?, item.deadline).await }
+            });
+            all_of(deleted.collect()).await
+        },
+        Producers(Producers(keys)) => keys.into_iter().map(|key| producers(shard.partitions.get(key))).collect(),
 
-impl<S: ShardSys> Serve<S> for ListTransactions {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Result<Vec<TransactionState>, ErrorCode> {
-        if !shard.transactions.are_all_started(shard, transaction::TRANSACTION_TOPIC_NAME) {
-            return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
-        }
-        let mut listed = Vec::new();
-        for coordinator in shard.transactions.all() {
-            listed.extend(coordinator.ask_typed(&(), self.0.clone()).await?);
-        }
-        Ok(listed)
-    }
-}
+        WriteMarkers(WriteMarkers(items, deadline)) => services.coordination.write_markers(items, deadline).await,
+        Group(Group(call)) => services.coordination.serve_group(*call).await,
+        ListGroups(ListGroups(context, request)) => services.coordination.list_groups(&context, request).await,
+        Transaction(Transaction(call)) => services.coordination.serve_transaction(*call).await,
+        ListTransactions(ListTransactions(filter)) => services.coordination.list_transactions(filter).await,
 
-impl<S: ShardSys> Serve<S> for DeleteLogs {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) {
-        shard.delete_ahead(&self.0, &self.1).await;
-    }
-}
+        CreateTopics(change) => services.node().change(change).await,
+        AutoCreateTopics(change) => services.node().change(change).await,
+        CreateInternalTopic(change) => services.node().change(change).await,
+        DeleteTopics(change) => services.node().change(change).await,
+        CreatePartitions(change) => services.node().change(change).await,
+        AlterConfigs(change) => services.node().change(change).await,
+        IncrementalAlterConfigs(change) => services.node().change(change).await,
+        CreateAcls(change) => services.node().change(change).await,
+        DeleteAcls(change) => services.node().change(change).await,
+        UpdateFeatures(change) => services.node().change(change).await,
+        AlterScramCredentials(change) => services.node().change(change).await,
+        AlterClientQuotas(change) => services.node().change(change).await,
+        ChangeToken(change) => services.node().change(change).await,
+        AllocateProducerIds(change) => services.node().change(change).await,
+        Forward(forward) => match &services.node().cluster {
+            Some(cluster) => cluster.forward(forward).await,
+            None => Err(ErrorCode::NOT_CONTROLLER),
+        },
+        AlterPartition(AlterPartition(request)) => match &services.node().cluster {
+            Some(cluster) => cluster.alter_partition(request).await,
+            None => Err("this node is in no cluster".to_owned()),
+        },
+        DeleteLogs(DeleteLogs(catalog, delta)) => services.delete_ahead(&catalog, &delta).await,
+        Publish(Publish(catalog, delta)) => services.apply(catalog, &delta).await,
 
-impl<S: ShardSys> Serve<S> for Publish {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) {
-        shard.apply(self.0, &self.1).await;
-    }
-}
+        Charge(Charge(limit, amount)) => services.quotas.charge_account(&limit, amount),
+        Permit(Permit(limit, changes, is_strict)) => services.quotas.permit_changes(&limit, &changes, is_strict),
+        RenewTokenKeys(RenewTokenKeys(listener)) => services.node().key_renewal.renew_on_demand(listener).await,
+        TakeTokenKeys(TakeTokenKeys(listener, keys)) => services.security.token_keys.borrow_mut().set(listener, keys),
 
-impl<S: ShardSys> Serve<S> for GetCheckpointOffsets {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Vec<CheckpointOffsets> {
-        shard.partitions.checkpoint_offsets(&shard.catalog())
-    }
-}
-
-impl<S: ShardSys> Serve<S> for WriteCheckpoints {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Result<(), String> {
-        shard.write_checkpoints().await
-    }
-}
-
-impl<S: ShardSys> Serve<S> for LowerCheckpoints {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> io::Result<()> {
-        shard.lower_checkpoints(self.0).await
-    }
-}
-
-impl<S: ShardSys> Serve<S> for LogStats {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) {
-        shard.log_stats();
-    }
-}
-
-impl<S: ShardSys> Serve<S> for StopServing {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) {
-        shard.stop_serving().await;
-    }
-}
-
-impl<S: ShardSys> Serve<S> for CloseLogs {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Result<Vec<CheckpointOffsets>, String> {
-        shard.close_logs().await
+        GetCheckpointOffsets(_) => shard.partitions.checkpoint_offsets(&shard.catalog()),
+        WriteCheckpoints(_) => services.node().checkpoint_writer.write().await,
+        LowerCheckpoints(LowerCheckpoints(ends)) => services.node().checkpoint_writer.lower(ends).await,
+        LogStats(_) => log_stats(&connections),
+        StopServing(_) => {
+            services.stop();
+            connections.stop().await;
+        },
+        CloseLogs(_) => services.close_logs().await,
     }
 }

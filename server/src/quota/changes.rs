@@ -4,45 +4,45 @@
 //! granted, and they wait afterwards. In a cluster the controllers decide on this.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::protocol::{ApiError, ErrorCode};
 use corelane_core::quota::{ClientLimit, QuotaKind};
 
-use crate::api::Request;
+use super::state::Quotas;
+use crate::request::Request;
+use crate::shard::ShardSys;
 use crate::shard::calls::Permit;
-use crate::shard::{Shard, ShardSys};
 
-fn limit<S: ShardSys>(shard: &Shard<S>, request: &Request) -> Option<ClientLimit> {
+fn limit<S: ShardSys>(quotas: &Quotas<S>, request: &Request) -> Option<ClientLimit> {
     let meter = request.meter.as_deref()?;
-    shard.catalog().image.quotas.of_client(QuotaKind::ControllerMutation, &meter.user, &meter.client_id)
+    quotas.shard.catalog().image.quotas.of_client(QuotaKind::ControllerMutation, &meter.user, &meter.client_id)
 }
 
 /// Whether the client of a request has such a quota.
-pub(crate) fn are_limited<S: ShardSys>(shard: &Shard<S>, request: &Request) -> bool {
-    limit(shard, request).is_some()
+pub(crate) fn are_limited<S: ShardSys>(quotas: &Quotas<S>, request: &Request) -> bool {
+    limit(quotas, request).is_some()
 }
 
 /// Counts changes of topics, each with the number of partitions that come or go. Gives those that may not be made, which only
 /// versions from `strict_since` on are told.
 pub(crate) async fn refused<S: ShardSys, T: Ord>(
-    shard: &Rc<Shard<S>>,
+    quotas: &Quotas<S>,
     request: &Request,
     strict_since: i16,
     changes: Vec<(T, usize)>,
 ) -> BTreeSet<T> {
-    let (Some(limit), Some(meter)) = (limit(shard, request), &request.meter) else { return BTreeSet::new() };
+    let (Some(limit), Some(meter)) = (limit(quotas, request), &request.meter) else { return BTreeSet::new() };
     let counts = changes.iter().map(|(_, partitions)| u32::try_from(*partitions).unwrap_or(u32::MAX)).collect();
     let is_strict = request.version >= strict_since;
-    let permits = shard.call(shard.keeper_of(&limit), Permit(limit, counts, is_strict)).await;
+    let permits = quotas.shard.call(quotas.keeper_of(&limit), Permit(limit, counts, is_strict)).await;
     meter.owes(permits.wait_ms);
     let refused = changes.into_iter().zip(permits.is_permitted).filter(|(_, is_permitted)| !is_permitted);
     refused.map(|((topic, _), _)| topic).collect()
 }
 
 /// Counts partitions that were made without having been asked for. They may be too many, and the client waits afterwards.
-pub(crate) async fn count<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request, partitions: usize) {
-    refused(shard, request, i16::MAX, vec![((), partitions)]).await;
+pub(crate) async fn count<S: ShardSys>(quotas: &Quotas<S>, request: &Request, partitions: usize) {
+    refused(quotas, request, i16::MAX, vec![((), partitions)]).await;
 }
 
 /// The answer to a change that is too much, in Kafka's words.

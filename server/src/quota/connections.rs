@@ -8,18 +8,16 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use corelane_core::base::ShardId;
 use corelane_core::limits::{HELD_CONNECTIONS_MAX, LOGGED_CONNECTIONS_MS};
 use corelane_core::protocol::KafkaString;
 use corelane_core::quota::{AddressLimit, Admission, CONNECTION_CREATION_RATE, EntityName, QuotaEntity};
 
-use super::state::Connections;
+use super::state::ConnectionQuotas;
 use crate::catalog::Catalog;
-use crate::shard::calls::Origin;
-use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
+use crate::request::peer::Origin;
+use crate::shard::ShardSys;
 
-impl Connections {
+impl<S: ShardSys> ConnectionQuotas<S> {
     /// Names in limits that stand for an address.
     fn names_of(&self, address: IpAddr) -> Vec<String> {
         let hosts = self.hosts.borrow();
@@ -43,28 +41,26 @@ impl Connections {
             per_second: own_quota.or_else(|| quota(EntityName::Default)),
         }
     }
-}
 
-impl<S: ShardSys> Shard<S> {
     /// Waits until a listener may have one more connection, and then admits the one that came, unless its address is over a
     /// limit.
-    pub(crate) async fn admit(self: &Rc<Self>, listener: usize, address: IpAddr) -> Admission {
-        let (connections, window) = (&self.quotas.connections, self.settings.config.quota_window);
-        let limits = || Arc::clone(&self.catalog().broker);
-        let come = |now| connections.counts.borrow_mut().come(&limits().connection_limits, window, listener, now);
-        let open_at = self.sys.now().plus_ms(come(self.sys.now()));
-        while self.sys.now() < open_at {
-            self.sys.sleep_until(open_at).await;
+    pub(crate) async fn admit(&self, listener: usize, address: IpAddr) -> Admission {
+        let window = self.shard.settings.config.quota_window;
+        let limits = || Arc::clone(&self.shard.catalog().broker);
+        let come = |now| self.counts.borrow_mut().come(&limits().connection_limits, window, listener, now);
+        let open_at = self.shard.sys.now().plus_ms(come(self.shard.sys.now()));
+        while self.shard.sys.now() < open_at {
+            self.shard.sys.sleep_until(open_at).await;
         }
-        while !connections.counts.borrow().have_capacity(&limits().connection_limits, listener) {
-            connections.changed.next().await;
+        while !self.counts.borrow().have_capacity(&limits().connection_limits, listener) {
+            self.changed.next().await;
         }
-        let (catalog, now) = (self.catalog(), self.sys.now());
-        let (of_node, of_address) = (&catalog.broker.connection_limits, connections.limits_of(&catalog, address));
-        let admission = connections.counts.borrow_mut().admit(of_node, window, listener, address, of_address, now);
-        let is_news = connections.logged_at.get().is_none_or(|at| at.plus_ms(LOGGED_CONNECTIONS_MS) < now);
+        let (catalog, now) = (self.shard.catalog(), self.shard.sys.now());
+        let (of_node, of_address) = (&catalog.broker.connection_limits, self.limits_of(&catalog, address));
+        let admission = self.counts.borrow_mut().admit(of_node, window, listener, address, of_address, now);
+        let is_news = self.logged_at.get().is_none_or(|at| at.plus_ms(LOGGED_CONNECTIONS_MS) < now);
         if admission != Admission::Admitted && is_news {
-            connections.logged_at.set(Some(now));
+            self.logged_at.set(Some(now));
             let why = match admission {
                 Admission::TooMany => "it has as many as max.connections.per.ip allows",
                 _ => "it is over its quota connection_creation_rate",
@@ -76,56 +72,46 @@ impl<S: ShardSys> Shard<S> {
 
     /// Keeps a refused connection for a while, and closes it then.
     pub(crate) fn hold(self: &Rc<Self>, socket: S::Socket, wait_ms: u64) {
-        let held = &self.quotas.connections.held;
+        let held = &self.held;
         if held.get() >= HELD_CONNECTIONS_MAX {
             return;
         }
         held.set(held.get() + 1);
         let this = Rc::clone(self);
-        self.sys.spawn("refused connection", async move {
-            this.sys.sleep_until(this.sys.now().plus_ms(wait_ms)).await;
+        self.shard.sys.spawn("refused connection", async move {
+            this.shard.sys.sleep_until(this.shard.sys.now().plus_ms(wait_ms)).await;
             drop(socket);
-            let held = &this.quotas.connections.held;
+            let held = &this.held;
             held.set(held.get() - 1);
         });
     }
 
-    /// On shard 0: notes that a connection of a shard has ended.
-    pub(crate) fn connection_ended(&self, on: ShardId, origin: Origin) {
-        self.connections.ended_on(on);
-        self.connection_left(origin);
-    }
-
     /// Notes that a connection that was admitted is gone.
     pub(crate) fn connection_left(&self, origin: Origin) {
-        self.quotas.connections.counts.borrow_mut().leave(origin.listener, origin.peer);
-        self.quotas.connections.changed.raise();
+        self.counts.borrow_mut().leave(origin.listener, origin.peer);
+        self.changed.raise();
     }
 
     /// Takes new limits over, and looks up the hosts that they name.
-    pub(crate) fn connection_limits_changed(self: &Rc<Self>, catalog: &Catalog) {
-        if self.sys.shard() != CONTROLLER_SHARD {
-            return;
-        }
-        let connections = &self.quotas.connections;
-        connections.changed.raise();
+    pub(crate) fn limits_changed(self: &Rc<Self>, catalog: &Catalog) {
+        self.changed.raise();
         let named = catalog.broker.connection_limits.of_hosts.iter().map(|(host, _)| host.as_str());
         let with_quota = catalog.image.quotas.of_addresses().filter_map(|(host, _)| host.map(KafkaString::as_str));
         // An address in its usual form is found by itself.
         let is_host = |name: &&str| !name.parse::<IpAddr>().is_ok_and(|address| address.to_string() == **name);
         let wanted: BTreeSet<&str> = named.chain(with_quota).filter(is_host).collect();
-        connections.hosts.borrow_mut().retain(|host, _| wanted.contains(host.as_str()));
+        self.hosts.borrow_mut().retain(|host, _| wanted.contains(host.as_str()));
         for host in wanted {
-            if connections.hosts.borrow().contains_key(host) {
+            if self.hosts.borrow().contains_key(host) {
                 continue;
             }
-            connections.hosts.borrow_mut().insert(host.to_owned(), Vec::new());
+            self.hosts.borrow_mut().insert(host.to_owned(), Vec::new());
             let (this, host) = (Rc::clone(self), host.to_owned());
-            self.sys.spawn("look up host", async move {
-                match this.sys.resolve(host.clone(), 0).await {
+            self.shard.sys.spawn("look up host", async move {
+                match this.shard.sys.resolve(host.clone(), 0).await {
                     Ok(found) => {
                         let found = found.into_iter().map(|address| address.ip()).collect();
-                        this.quotas.connections.hosts.borrow_mut().insert(host, found);
+                        this.hosts.borrow_mut().insert(host, found);
                     }
                     Err(error) => tracing::warn!(%host, %error, "a limit on connections names an unknown host"),
                 }

@@ -7,7 +7,7 @@
 //! client with a quota. Without any quota, the only cost is to look whether there is one.
 
 pub(crate) mod changes;
-mod connections;
+pub(crate) mod connections;
 pub(crate) mod state;
 mod throttle_time;
 
@@ -17,111 +17,112 @@ use corelane_core::base::ShardId;
 use corelane_core::protocol::{ApiKey, KafkaString};
 use corelane_core::quota::{ClientLimit, Granted, Permits, QuotaKind};
 
-use crate::api::{self, Request, Serving};
-use crate::connection::responses::Response;
+use self::state::Quotas;
 use crate::logging::Printable;
-pub(crate) use crate::request::meter::Meter;
-use crate::shard::calls::{Charge, Permit, Serve};
-use crate::shard::{Shard, ShardSys};
+use crate::request::Request;
+use crate::request::meter::Meter;
+use crate::request::response::{Response, Serving};
+use crate::shard::ShardSys;
+use crate::shard::calls::Charge;
 
-/// Serves a request and counts what it costs.
-pub(crate) fn serve<S: ShardSys>(shard: Rc<Shard<S>>, mut request: Request) -> Serving<S> {
-    let meter = Rc::new(Meter::new(&request));
-    request.meter = Some(Rc::clone(&meter));
-    let (key, version, peer) = (request.key, request.version, Rc::clone(&request.peer));
-    let mut handler = api::handle(Rc::clone(&shard), request);
-    Box::pin(async move {
-        let response = meter.time(&shard.sys, handler.as_mut()).await;
-        drop(handler);
-        // A request that waits for memory is served, and counted, once it has it.
-        if matches!(response, Response::Close | Response::Postponed(_)) {
-            return response;
-        }
-        if key == ApiKey::Produce {
-            charge(&shard, &meter, QuotaKind::Produce, meter.request_bytes as f64).await;
-        }
-        let Response::Frame(pieces, memory) = response else {
-            peer.mute(shard.sys.now(), meter.owed_ms());
-            return response;
+impl<S: ShardSys> Quotas<S> {
+    /// Serves a request and counts what it costs.
+    pub(crate) fn meter(
+        self: Rc<Self>,
+        mut request: Request,
+        handle: impl FnOnce(Request) -> Serving<S>,
+    ) -> Serving<S> {
+        let meter = Rc::new(Meter::new(&request));
+        request.meter = Some(Rc::clone(&meter));
+        let (key, version, peer) = (request.key, request.version, Rc::clone(&request.peer));
+        let mut handler = handle(request);
+        Box::pin(async move {
+            let response = meter.time(&self.shard.sys, handler.as_mut()).await;
+            drop(handler);
+            // A request that waits for memory is served, and counted, once it has it.
+            if matches!(response, Response::Close | Response::Postponed(_)) {
+                return response;
+            }
+            if key == ApiKey::Produce {
+                self.charge(&meter, QuotaKind::Produce, meter.request_bytes as f64).await;
+            }
+            let Response::Frame(pieces, memory) = response else {
+                peer.mute(self.shard.sys.now(), meter.owed_ms());
+                return response;
+            };
+            // A fetch has been charged before its records were let go. Markers come from brokers.
+            if !matches!(key, ApiKey::Fetch | ApiKey::WriteTxnMarkers) {
+                self.charge(&meter, QuotaKind::RequestTime, meter.percent(self.shard.sys.now())).await;
+            }
+            // Controllers to whom the request went may have a quota for it.
+            meter.owes(throttle_time::wait_ms(key, version, &pieces));
+            let wait_ms = meter.owed_ms();
+            if wait_ms == 0 {
+                return Response::Frame(pieces, memory);
+            }
+            let (user, client) = (Printable::name(&meter.user), Printable::name(&meter.client_id));
+            tracing::debug!(api = key.name(), %user, %client, wait_ms, "client is over its quota");
+            peer.mute(self.shard.sys.now(), wait_ms);
+            Response::Frame(throttle_time::tell(key, version, pieces, wait_ms), memory)
+        })
+    }
+
+    /// Whether the client has a limit on the bytes that it sends or fetches by a request.
+    pub(crate) fn is_limited(&self, request: &Request) -> bool {
+        let kind = match request.key {
+            _ if !self.are_set() => return false,
+            ApiKey::Produce => QuotaKind::Produce,
+            ApiKey::Fetch => QuotaKind::Fetch,
+            _ => return false,
         };
-        // A fetch has been charged before its records were let go. Markers come from brokers.
-        if !matches!(key, ApiKey::Fetch | ApiKey::WriteTxnMarkers) {
-            charge(&shard, &meter, QuotaKind::RequestTime, meter.percent(shard.sys.now())).await;
-        }
-        // Controllers to whom the request went may have a quota for it.
-        meter.owes(throttle_time::wait_ms(key, version, &pieces));
-        let wait_ms = meter.owed_ms();
-        if wait_ms == 0 {
-            return Response::Frame(pieces, memory);
-        }
-        let (user, client) = (Printable::name(&meter.user), Printable::name(&meter.client_id));
-        tracing::debug!(api = key.name(), %user, %client, wait_ms, "client is over its quota");
-        peer.mute(shard.sys.now(), wait_ms);
-        Response::Frame(throttle_time::tell(key, version, pieces, wait_ms), memory)
-    })
-}
+        let (principal, nobody) = (request.peer.principal(), KafkaString::EMPTY);
+        let client_id = request.client_id.as_ref().unwrap_or(&nobody);
+        self.shard.catalog().image.quotas.of_client(kind, &principal.name, client_id).is_some()
+    }
 
-/// Whether the client has a limit on the bytes that it sends or fetches by a request.
-pub(crate) fn is_limited<S: ShardSys>(shard: &Shard<S>, request: &Request) -> bool {
-    let kind = match request.key {
-        _ if !shard.quotas.are_set() => return false,
-        ApiKey::Produce => QuotaKind::Produce,
-        ApiKey::Fetch => QuotaKind::Fetch,
-        _ => return false,
-    };
-    let (principal, nobody) = (request.peer.principal(), KafkaString::EMPTY);
-    let client_id = request.client_id.as_ref().unwrap_or(&nobody);
-    shard.catalog().image.quotas.of_client(kind, &principal.name, client_id).is_some()
-}
+    /// How many bytes of records a fetch may bring: no more than a whole window does, or one fetch could never pass.
+    pub(crate) fn fetch_bytes_max(&self, request: &Request) -> usize {
+        let Some(meter) = &request.meter else { return usize::MAX };
+        let limit = self.shard.catalog().image.quotas.of_client(QuotaKind::Fetch, &meter.user, &meter.client_id);
+        let window_seconds = self.shard.settings.config.quota_window.full_ms() as f64 / 1_000.0;
+        limit.map_or(usize::MAX, |limit| (limit.per_second * window_seconds) as usize)
+    }
 
-/// How many bytes of records a fetch may bring: no more than a whole window does, or one fetch could never pass.
-pub(crate) fn fetch_bytes_max<S: ShardSys>(shard: &Shard<S>, request: &Request) -> usize {
-    let Some(meter) = &request.meter else { return usize::MAX };
-    let limit = shard.catalog().image.quotas.of_client(QuotaKind::Fetch, &meter.user, &meter.client_id);
-    let window_seconds = shard.settings.config.quota_window.full_ms() as f64 / 1_000.0;
-    limit.map_or(usize::MAX, |limit| (limit.per_second * window_seconds) as usize)
-}
+    /// Counts the response to a consumer. Gives whether the client gets no records, because it has to wait first.
+    pub(crate) async fn holds_back(&self, request: &Request, bytes: usize) -> bool {
+        let Some(meter) = &request.meter else { return false };
+        self.charge(meter, QuotaKind::RequestTime, meter.percent(self.shard.sys.now())).await;
+        meter.owed_ms() > 0 || !self.charge(meter, QuotaKind::Fetch, bytes as f64).await
+    }
 
-/// Counts the response to a consumer. Gives whether the client gets no records, because it has to wait first.
-pub(crate) async fn holds_back<S: ShardSys>(shard: &Rc<Shard<S>>, request: &Request, bytes: usize) -> bool {
-    let Some(meter) = &request.meter else { return false };
-    charge(shard, meter, QuotaKind::RequestTime, meter.percent(shard.sys.now())).await;
-    meter.owed_ms() > 0 || !charge(shard, meter, QuotaKind::Fetch, bytes as f64).await
-}
+    /// Counts something against the quota of a client, if it has one. Gives whether the client gets it.
+    async fn charge(&self, meter: &Meter, kind: QuotaKind, amount: f64) -> bool {
+        let limit = self.shard.catalog().image.quotas.of_client(kind, &meter.user, &meter.client_id);
+        let Some(limit) = limit else { return true };
+        let Granted { is_granted, wait_ms } = self.shard.call(self.keeper_of(&limit), Charge(limit, amount)).await;
+        meter.owes(wait_ms);
+        is_granted
+    }
 
-/// Counts something against the quota of a client, if it has one. Gives whether the client gets it.
-async fn charge<S: ShardSys>(shard: &Rc<Shard<S>>, meter: &Meter, kind: QuotaKind, amount: f64) -> bool {
-    let limit = shard.catalog().image.quotas.of_client(kind, &meter.user, &meter.client_id);
-    let Some(limit) = limit else { return true };
-    let Granted { is_granted, wait_ms } = shard.call(shard.keeper_of(&limit), Charge(limit, amount)).await;
-    meter.owes(wait_ms);
-    is_granted
-}
-
-impl<S: ShardSys> Shard<S> {
     /// The shard that keeps an account.
     fn keeper_of(&self, limit: &ClientLimit) -> ShardId {
-        let shards = u32::from(self.sys.shards().max(1));
+        let shards = u32::from(self.shard.sys.shards().max(1));
         ShardId(u16::try_from(limit.account.spread() % shards).expect("less than the number of shards"))
     }
-}
 
-impl<S: ShardSys> Serve<S> for Charge {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Granted {
-        let Self(limit, amount) = self;
-        let (window, now) = (shard.settings.config.quota_window, shard.sys.now());
-        let mut accounts = shard.quotas.accounts.borrow_mut();
+    /// Charges an account that this shard keeps.
+    pub(crate) fn charge_account(&self, limit: &ClientLimit, amount: f64) -> Granted {
+        let (window, now) = (self.shard.settings.config.quota_window, self.shard.sys.now());
+        let mut accounts = self.accounts.borrow_mut();
         match limit.account.kind {
-            QuotaKind::Fetch => accounts.grant(window, &limit, amount, now),
-            _ => Granted { is_granted: true, wait_ms: accounts.charge(window, &limit, amount, now) },
+            QuotaKind::Fetch => accounts.grant(window, limit, amount, now),
+            _ => Granted { is_granted: true, wait_ms: accounts.charge(window, limit, amount, now) },
         }
     }
-}
 
-impl<S: ShardSys> Serve<S> for Permit {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Permits {
-        let Self(limit, changes, is_strict) = self;
-        let (window, now) = (shard.settings.config.controller_quota_window, shard.sys.now());
-        shard.quotas.accounts.borrow_mut().permit(window, &limit, &changes, is_strict, now)
+    /// Charges changes of partitions to an account that this shard keeps.
+    pub(crate) fn permit_changes(&self, limit: &ClientLimit, changes: &[u32], is_strict: bool) -> Permits {
+        let (window, now) = (self.shard.settings.config.controller_quota_window, self.shard.sys.now());
+        self.accounts.borrow_mut().permit(window, limit, changes, is_strict, now)
     }
 }

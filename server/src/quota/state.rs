@@ -3,25 +3,26 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::rc::Rc;
 
 use corelane_core::base::Monotonic;
 use corelane_core::quota::{Accounts, ConnectionCounts};
 
+use crate::shard::{Shard, ShardSys};
 use crate::task_sync::Signal;
 
-/// The quotas and accounts of one shard.
-#[derive(Default)]
-pub(crate) struct Quotas {
+/// The quotas of clients on one shard.
+pub(crate) struct Quotas<S: ShardSys> {
+    pub(super) shard: Rc<Shard<S>>,
     /// Somebody has a quota.
     are_set: Cell<bool>,
     /// The accounts that this shard keeps.
     pub(super) accounts: RefCell<Accounts>,
-    pub(super) connections: Connections,
 }
 
-/// The connections of the node, on shard 0.
-#[derive(Default)]
-pub(super) struct Connections {
+/// The limits on the connections of the node, on shard 0.
+pub(crate) struct ConnectionQuotas<S: ShardSys> {
+    pub(super) shard: Rc<Shard<S>>,
     pub(super) counts: RefCell<ConnectionCounts>,
     /// Raised when a connection has ended or limits have changed.
     pub(super) changed: Signal,
@@ -33,7 +34,18 @@ pub(super) struct Connections {
     pub(super) logged_at: Cell<Option<Monotonic>>,
 }
 
-impl Quotas {
+impl<S: ShardSys> ConnectionQuotas<S> {
+    pub(crate) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
+        let (counts, changed, hosts, held, logged_at) = Default::default();
+        Rc::new(Self { shard: Rc::clone(shard), counts, changed, hosts, held, logged_at })
+    }
+}
+
+impl<S: ShardSys> Quotas<S> {
+    pub(crate) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
+        Rc::new(Self { shard: Rc::clone(shard), are_set: Cell::new(false), accounts: RefCell::default() })
+    }
+
     /// Whether anybody has a quota.
     pub(crate) fn are_set(&self) -> bool {
         self.are_set.get()

@@ -11,7 +11,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::wire::{Reader, Writer};
 use corelane_core::protocol::{ApiKey, Message};
 
-use crate::connection::responses::Piece;
+use crate::request::response::Piece;
 
 /// The size of the frame and the correlation id.
 const HEAD_BYTES: usize = 8;

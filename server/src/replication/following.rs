@@ -16,17 +16,17 @@ use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::KafkaString;
 use corelane_core::replication::{Fetcher, FetcherSettings, FollowerTask, ReplicaRequest};
 
-use super::roles::Leader;
+use super::roles::{Following, Leader};
 use super::steps::{self, state_of};
+use super::throttling::held_back_from;
 use crate::inter_node::channel::{Channel, within};
-use crate::inter_node::peers::Address;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{Either, first_of};
 
-impl<S: ShardSys> Shard<S> {
+impl<S: ShardSys> Following<S> {
     /// Fetches a partition from its leader from now on. Its log has taken over the leadership.
-    pub(crate) fn follow(self: &Rc<Self>, log: &PartitionLog<S>, leader: NodeId, epoch: LeaderEpoch) {
+    pub(crate) fn follow(&self, log: &PartitionLog<S>, leader: NodeId, epoch: LeaderEpoch) {
         let leader = self.leader(leader);
         let topic = KafkaString::copied(&log.topic);
         leader.fetcher.borrow_mut().follow(log.key, topic, epoch, state_of(log));
@@ -34,64 +34,51 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// The connection to a leader; the first partition opens it.
-    fn leader(self: &Rc<Self>, id: NodeId) -> Rc<Leader> {
-        if let Some(known) = self.following.leaders.borrow().get(&id) {
+    fn leader(&self, id: NodeId) -> Rc<Leader> {
+        if let Some(known) = self.leaders.borrow().get(&id) {
             return Rc::clone(known);
         }
-        let leader = Rc::new(Leader::new(id, Fetcher::new(self.fetcher_settings())));
-        self.following.leaders.borrow_mut().insert(id, Rc::clone(&leader));
-        self.sys.spawn("replica fetcher", fetch(Rc::clone(self), Rc::clone(&leader)));
+        let leader = Rc::new(Leader::new(id, Fetcher::new(fetcher_settings(&self.shard))));
+        self.leaders.borrow_mut().insert(id, Rc::clone(&leader));
+        self.shard.sys.spawn("replica fetcher", fetch(Rc::clone(&self.shard), Rc::clone(&leader)));
         leader
     }
+}
 
-    pub(super) fn fetcher_settings(&self) -> FetcherSettings {
-        let (node, catalog) = (self.settings.config.node_id, self.catalog());
-        let config = self.settings.config.cluster.as_ref().map(|cluster| cluster.replica_fetch);
-        let config = config.expect("only brokers of a cluster follow others");
-        let int = |value: u32| i32::try_from(value).unwrap_or(i32::MAX);
-        let share = fetcher_share_bytes(self.sys.shards(), catalog.image.brokers.len());
-        FetcherSettings {
-            replica: node,
-            broker_epoch: catalog.broker_epoch,
-            metadata_version: catalog.image.feature_level(METADATA_VERSION),
-            wait_ms_max: int(config.wait_ms_max),
-            bytes_min: int(config.bytes_min),
-            bytes_max: int(config.response_bytes_max.min(u32::try_from(share).unwrap_or(u32::MAX))),
-            partition_bytes_max: int(config.partition_bytes_max),
-            backoff_ms: config.backoff_ms,
-        }
+pub(super) fn fetcher_settings<S: ShardSys>(shard: &Shard<S>) -> FetcherSettings {
+    let (node, catalog) = (shard.settings.config.node_id, shard.catalog());
+    let config = shard.settings.config.cluster.as_ref().map(|cluster| cluster.replica_fetch);
+    let config = config.expect("only brokers of a cluster follow others");
+    let int = |value: u32| i32::try_from(value).unwrap_or(i32::MAX);
+    let share = fetcher_share_bytes(shard.sys.shards(), catalog.image.brokers.len());
+    FetcherSettings {
+        replica: node,
+        broker_epoch: catalog.broker_epoch,
+        metadata_version: catalog.image.feature_level(METADATA_VERSION),
+        wait_ms_max: int(config.wait_ms_max),
+        bytes_min: int(config.bytes_min),
+        bytes_max: int(config.response_bytes_max.min(u32::try_from(share).unwrap_or(u32::MAX))),
+        partition_bytes_max: int(config.partition_bytes_max),
+        backoff_ms: config.backoff_ms,
     }
+}
 
-    /// The partitions whose data directory has failed, and when to look again. Their fetches would bring them back into
-    /// the ISR, where they hold up producers until the next heartbeat removes them.
-    fn offline_from(&self, leader: &Leader) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
-        let catalog = self.catalog();
-        let directories = &catalog.start.directories;
-        directories.failing().next()?;
-        let is_offline =
-            |key: &PartitionKey| self.partitions.get(*key).is_some_and(|log| directories.has_failed_under(&log));
-        let offline = leader.fetcher.borrow().partitions().filter(is_offline).collect();
-        Some((offline, self.sys.now().plus_ms(RESUME_INTERVAL_MS)))
-    }
+/// The partitions whose data directory has failed, and when to look again. Their fetches would bring them back into
+/// the ISR, where they hold up producers until the next heartbeat removes them.
+fn offline_from<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
+    let catalog = shard.catalog();
+    let directories = &catalog.start.directories;
+    directories.failing().next()?;
+    let is_offline =
+        |key: &PartitionKey| shard.partitions.get(*key).is_some_and(|log| directories.has_failed_under(&log));
+    let offline = leader.fetcher.borrow().partitions().filter(is_offline).collect();
+    Some((offline, shard.sys.now().plus_ms(RESUME_INTERVAL_MS)))
+}
 
-    /// The registration of a leader, if there is anything to fetch from it.
-    fn registration_to_follow(&self, leader: &Leader) -> Option<BrokerEpoch> {
-        let registered = self.catalog().image.broker(leader.id).map(|broker| broker.broker_epoch);
-        registered.filter(|_| !leader.fetcher.borrow().is_empty())
-    }
-
-    /// Where a broker can be reached by others.
-    pub(crate) fn inter_broker_address(&self, id: NodeId) -> io::Result<Address> {
-        let config = &self.settings.config;
-        let listener = config.cluster.as_ref().and_then(|cluster| config.listeners.get(cluster.inter_broker_listener));
-        let catalog = self.catalog();
-        let broker = catalog.image.broker(id).filter(|broker| !broker.fenced);
-        let endpoint = broker
-            .zip(listener)
-            .and_then(|(broker, listener)| broker.end_points.iter().find(|endpoint| *endpoint.name == *listener.name));
-        let endpoint = endpoint.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "it is not registered now"))?;
-        Ok((endpoint.host.clone(), endpoint.port))
-    }
+/// The registration of a leader, if there is anything to fetch from it.
+fn registration_to_follow<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<BrokerEpoch> {
+    let registered = shard.catalog().image.broker(leader.id).map(|broker| broker.broker_epoch);
+    registered.filter(|_| !leader.fetcher.borrow().is_empty())
 }
 
 /// One fetcher's part of the broker's budget. Each shard may fetch from each other broker.
@@ -105,10 +92,10 @@ async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>, leader: Rc<Leader>) {
     let client_id: KafkaString =
         format!("broker-{}-fetcher-{}", shard.settings.config.node_id, shard.sys.shard()).into();
     while !shard.stopping.get() {
-        let registration = shard.registration_to_follow(&leader);
+        let registration = registration_to_follow(&shard, &leader);
         let mut connection = LeaderConnection { client_id: &client_id, channel: None, is_unreachable: false };
         // Order: the end comes first, so that no request leaves for a run of the leader that is over.
-        let is_over = leader.until(|| shard.registration_to_follow(&leader) != registration);
+        let is_over = leader.until(|| registration_to_follow(&shard, &leader) != registration);
         if let Either::First(()) = first_of(is_over, connection.fetch(&shard, &leader)).await {
             leader.fetcher.borrow_mut().disconnected();
         }
@@ -184,15 +171,15 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
 /// Waits until there is something to ask of a leader. `None` if the node stops.
 async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<ReplicaRequest> {
     let response_bytes =
-        usize::try_from(shard.fetcher_settings().bytes_max).unwrap_or(0).max(REPLICA_RESPONSE_BYTES_MIN);
+        usize::try_from(fetcher_settings(shard).bytes_max).unwrap_or(0).max(REPLICA_RESPONSE_BYTES_MIN);
     // One response may be larger than was asked for. One slow append must not stop the other partitions even then.
     let has_capacity = |(responses, bytes)| responses <= 1 || bytes < REPLICA_UNSTORED_RESPONSES_MAX * response_bytes;
     leader.until(|| has_capacity(leader.unstored.get())).await;
     while !shard.stopping.get() {
         let changed = leader.changed.next();
-        leader.fetcher.borrow_mut().set_settings(shard.fetcher_settings());
+        leader.fetcher.borrow_mut().set_settings(fetcher_settings(shard));
         let (held_back, held_until): (Vec<_>, Vec<_>) =
-            shard.held_back_from(leader).into_iter().chain(shard.offline_from(leader)).unzip();
+            held_back_from(shard, leader).into_iter().chain(offline_from(shard, leader)).unzip();
         leader.fetcher.borrow_mut().hold_back(held_back.into_iter().flatten().collect());
         let request = leader.fetcher.borrow_mut().next_request(shard.sys.now());
         if request.is_some() {

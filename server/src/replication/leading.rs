@@ -2,16 +2,17 @@
 
 use std::rc::Rc;
 
-use corelane_core::base::{LeaderEpoch, Monotonic, Offset, ShardId, Timestamp};
+use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
 use corelane_core::limits::ISR_LOOK_MS;
 use corelane_core::metadata::Partition;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::AlterPartitionResponse;
 use corelane_core::replication::{FollowerFetch, LeaderLog, LeaderReplicas, ReplicaRules};
 
-use crate::shard::calls::{AlterPartition, Changed, Serve};
+use super::roles::Leading;
+use crate::shard::ShardSys;
+use crate::shard::calls::AlterPartition;
 use crate::shard::topology::CONTROLLER_SHARD;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::read::{self, ListItem, ListResult, ListTarget, ReadItem, ReadResult};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{Either, first_of};
@@ -19,7 +20,7 @@ use crate::task_sync::{Either, first_of};
 /// Version of AlterPartition between brokers and controllers from Kafka 3.5 on.
 const ALTER_PARTITION_VERSION: i16 = 3;
 
-impl<S: ShardSys> Shard<S> {
+impl<S: ShardSys> Leading<S> {
     /// Leads a partition from now on, as this record of the metadata says, or goes on with that.
     pub(crate) fn lead(&self, log: &Rc<PartitionLog<S>>, partition: &Partition) {
         // Order: followers are counted for the state that they have fetched under. Then they have to say again how far they are.
@@ -28,22 +29,22 @@ impl<S: ShardSys> Shard<S> {
             let machine = log.machine.borrow();
             (machine.log_end(), machine.high_watermark())
         };
-        let (node, now) = (self.settings.config.node_id, self.sys.now());
-        let before = self.leading.replicas.borrow_mut().remove(&log.key);
+        let (node, now) = (self.shard.settings.config.node_id, self.shard.sys.now());
+        let before = self.replicas.borrow_mut().remove(&log.key);
         let replicas = LeaderReplicas::lead(node, partition, LeaderLog { end, high_watermark }, before, now);
-        self.leading.replicas.borrow_mut().insert(log.key, replicas);
+        self.replicas.borrow_mut().insert(log.key, replicas);
         self.advance(log);
         // A follower that DeleteRecords waits for may be gone.
-        self.leading.fetched.raise();
+        self.fetched.raise();
     }
 
     /// Raises the high watermark of a partition as far as its replicas allow.
     pub(crate) fn advance(&self, log: &PartitionLog<S>) {
         let Some(rules) = self.replica_rules(log.key) else { return };
         let own_end = log.machine.borrow().own_end();
-        let (catalog, now) = (self.catalog(), self.sys.now());
+        let (catalog, now) = (self.shard.catalog(), self.shard.sys.now());
         let (high_watermark, is_enough) = {
-            let mut all = self.leading.replicas.borrow_mut();
+            let mut all = self.replicas.borrow_mut();
             let Some(replicas) = all.get_mut(&log.key) else { return };
             replicas.advance_high_watermark(own_end, &rules, &catalog.image, now);
             (replicas.high_watermark(), replicas.check_acks_all(&rules).is_ok())
@@ -53,8 +54,8 @@ impl<S: ShardSys> Shard<S> {
     }
 
     fn replica_rules(&self, key: PartitionKey) -> Option<ReplicaRules> {
-        let min_isr = self.catalog().topic_by_id(key.topic)?.settings.min_insync_replicas;
-        let lag_ms_max = self.settings.config.cluster.as_ref()?.replica_lag_ms_max;
+        let min_isr = self.shard.catalog().topic_by_id(key.topic)?.settings.min_insync_replicas;
+        let lag_ms_max = self.shard.settings.config.cluster.as_ref()?.replica_lag_ms_max;
         Some(ReplicaRules { min_isr: usize::try_from(min_isr).unwrap_or(1), lag_ms_max })
     }
 
@@ -72,23 +73,23 @@ impl<S: ShardSys> Shard<S> {
         if result.error != ErrorCode::NONE || result.diverging.is_some() {
             return false;
         }
-        let Some(log) = self.partitions.get(key) else { return false };
-        let (log_end, catalog) = (log.machine.borrow().own_end(), self.catalog());
+        let Some(log) = self.shard.partitions.get(key) else { return false };
+        let (log_end, catalog) = (log.machine.borrow().own_end(), self.shard.catalog());
         let (noted, is_setback) = {
-            let mut all = self.leading.replicas.borrow_mut();
+            let mut all = self.replicas.borrow_mut();
             let Some(replicas) = all.get_mut(&key) else { return false };
             let is_setback = replicas.is_setback(fetch);
-            let noted = replicas.fetched(fetch, log_end, &catalog.image, self.sys.now());
+            let noted = replicas.fetched(fetch, log_end, &catalog.image, self.shard.sys.now());
             let change = if is_fresh { replicas.expand(fetch.replica, &catalog.image) } else { None };
-            self.leading.count(|changes| changes.expands += u64::from(change.is_some()));
-            self.leading.ask_for(key, change);
+            self.count(|changes| changes.expands += u64::from(change.is_some()));
+            self.ask_for(key, change);
             (noted.map(|()| replicas.isr().contains(&fetch.replica)), is_setback && noted.is_ok())
         };
         if is_setback {
             // The fetch may be a late one from a connection that the follower has given up. Its next one must be counted.
             log.interrupt_readers();
         }
-        self.leading.fetched.raise();
+        self.fetched.raise();
         match noted {
             Ok(_) => {
                 self.advance(&log);
@@ -112,20 +113,20 @@ impl<S: ShardSys> Shard<S> {
         start: Offset,
         deadline: Monotonic,
     ) -> Result<Offset, ErrorCode> {
-        if !self.is_in_cluster() {
+        if !self.shard.is_in_cluster() {
             return Ok(start);
         }
         loop {
-            let fetched = self.leading.fetched.next();
+            let fetched = self.fetched.next();
             let low_watermark = {
-                let all = self.leading.replicas.borrow();
+                let all = self.replicas.borrow();
                 let replicas = all.get(&key).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-                replicas.low_watermark(start, &self.catalog().image)
+                replicas.low_watermark(start, &self.shard.catalog().image)
             };
             if low_watermark >= start {
                 return Ok(start);
             }
-            if let Either::Second(()) = first_of(fetched, self.sys.sleep_until(deadline)).await {
+            if let Either::Second(()) = first_of(fetched, self.shard.sys.sleep_until(deadline)).await {
                 return Err(ErrorCode::REQUEST_TIMED_OUT);
             }
         }
@@ -134,7 +135,7 @@ impl<S: ShardSys> Shard<S> {
     /// Whether the high watermark of a partition is below the start of this leadership, so that the last leader may have shown
     /// records which this one does not show yet.
     pub(crate) fn awaits_followers(&self, key: PartitionKey) -> bool {
-        let all = self.leading.replicas.borrow();
+        let all = self.replicas.borrow();
         all.get(&key).is_some_and(|replicas| replicas.high_watermark() < replicas.epoch_start())
     }
 
@@ -142,7 +143,7 @@ impl<S: ShardSys> Shard<S> {
     /// lost.
     pub(crate) async fn list_offset(&self, item: ListItem) -> ListResult {
         let is_behind = !item.is_follower && self.awaits_followers(item.partition);
-        let found = read::list_offset(self.partitions.served(item.partition), item).await;
+        let found = read::list_offset(self.shard.partitions.served(item.partition), item).await;
         let depends_on_end = item.target == ListTarget::Latest || found.offset < Offset(0);
         if is_behind && depends_on_end && found.error.is_none() {
             let error = ErrorCode::OFFSET_NOT_AVAILABLE;
@@ -154,7 +155,7 @@ impl<S: ShardSys> Shard<S> {
     /// Sends a consumer to a follower in its rack in place of the records (KIP-392), unless its read has failed. True if the
     /// rack has such a follower, even one that lacks the consumer's offset for now.
     pub(crate) fn redirect_to_rack(&self, item: &ReadItem, rack: &str, result: &mut ReadResult<S::File>) -> bool {
-        let (catalog, led) = (self.catalog(), self.leading.replicas.borrow());
+        let (catalog, led) = (self.shard.catalog(), self.replicas.borrow());
         let topic = catalog.topic_by_id(item.partition.topic);
         let partition = topic.and_then(|topic| topic.image.partition(item.partition.index));
         let (Some(replicas), Some(partition)) = (led.get(&item.partition), partition) else { return false };
@@ -164,70 +165,62 @@ impl<S: ShardSys> Shard<S> {
         }
         catalog.image.replica_in_rack(partition, rack, |_| true).is_some()
     }
-}
 
-/// Has the controllers change ISRs, until the node stops.
-pub(crate) async fn keep_isr<S: ShardSys>(shard: Rc<Shard<S>>) {
-    let mut look_at = shard.sys.now().plus_ms(ISR_LOOK_MS);
-    while !shard.stopping.get() {
-        let changed = shard.leading.changed.next();
-        let now = shard.sys.now();
-        if now >= look_at {
-            look_at_all(&shard, now);
-            look_at = now.plus_ms(ISR_LOOK_MS);
-        }
-        let (node, broker_epoch) = (shard.settings.config.node_id, shard.catalog().broker_epoch);
-        let request =
-            shard.leading.requests.borrow_mut().next_request(node, broker_epoch, ALTER_PARTITION_VERSION, now);
-        let Some(request) = request else {
-            let retry_at = shard.leading.requests.borrow().retry_at();
-            let until = retry_at.map_or(look_at, |retry_at| retry_at.min(look_at));
-            first_of(changed, shard.sys.sleep_until(until)).await;
-            continue;
-        };
-        match shard.call(CONTROLLER_SHARD, AlterPartition(request)).await {
-            Ok(response) => take_answer(&shard, response),
-            Err(_) if shard.stopping.get() => return,
-            Err(error) => {
-                tracing::warn!(%error, "in-sync replicas could not be changed; asking again");
-                shard.leading.requests.borrow_mut().failed(shard.sys.now());
+    /// Has the controllers change ISRs, until the node stops.
+    pub(crate) async fn keep_isr(self: Rc<Self>) {
+        let mut look_at = self.shard.sys.now().plus_ms(ISR_LOOK_MS);
+        while !self.shard.stopping.get() {
+            let changed = self.changed.next();
+            let now = self.shard.sys.now();
+            if now >= look_at {
+                self.look_at_all(now);
+                look_at = now.plus_ms(ISR_LOOK_MS);
+            }
+            let (node, broker_epoch) = (self.shard.settings.config.node_id, self.shard.catalog().broker_epoch);
+            let request = self.requests.borrow_mut().next_request(node, broker_epoch, ALTER_PARTITION_VERSION, now);
+            let Some(request) = request else {
+                let retry_at = self.requests.borrow().retry_at();
+                let until = retry_at.map_or(look_at, |retry_at| retry_at.min(look_at));
+                first_of(changed, self.shard.sys.sleep_until(until)).await;
+                continue;
+            };
+            match self.shard.call(CONTROLLER_SHARD, AlterPartition(request)).await {
+                Ok(response) => self.take_answer(response),
+                Err(_) if self.shard.stopping.get() => return,
+                Err(error) => {
+                    tracing::warn!(%error, "in-sync replicas could not be changed; asking again");
+                    self.requests.borrow_mut().failed(self.shard.sys.now());
+                }
             }
         }
     }
-}
 
-/// Asks for ISRs without the followers that have lagged behind for too long, and follows changes of `min.insync.replicas`.
-fn look_at_all<S: ShardSys>(shard: &Rc<Shard<S>>, now: Monotonic) {
-    let led: Vec<PartitionKey> = shard.leading.replicas.borrow().keys().copied().collect();
-    for key in led {
-        let (Some(log), Some(rules)) = (shard.partitions.get(key), shard.replica_rules(key)) else { continue };
-        let own_end = log.machine.borrow().own_end();
-        let change = shard.leading.replicas.borrow_mut().get_mut(&key).and_then(|it| it.shrink(own_end, &rules, now));
-        if let Some(change) = &change {
-            let members: Vec<_> = change.members.iter().map(|member| member.id).collect();
-            shard.leading.count(|changes| changes.shrinks += 1);
-            tracing::info!(partition = %log.name, isr = ?members, "a follower lags behind and leaves the in-sync replicas");
-        }
-        shard.leading.ask_for(key, change);
-        shard.advance(&log);
-    }
-}
-
-fn take_answer<S: ShardSys>(shard: &Rc<Shard<S>>, response: AlterPartitionResponse) {
-    let decided = shard.leading.requests.borrow_mut().answered(response, shard.sys.now());
-    for (key, change, answer) in decided {
-        if let Some(replicas) = shard.leading.replicas.borrow_mut().get_mut(&key) {
-            replicas.answered(&change, answer);
-        }
-        if let Some(log) = shard.partitions.get(key) {
-            shard.advance(&log);
+    /// Asks for ISRs without the followers that have lagged behind for too long, and follows changes of `min.insync.replicas`.
+    fn look_at_all(&self, now: Monotonic) {
+        let led: Vec<PartitionKey> = self.replicas.borrow().keys().copied().collect();
+        for key in led {
+            let (Some(log), Some(rules)) = (self.shard.partitions.get(key), self.replica_rules(key)) else { continue };
+            let own_end = log.machine.borrow().own_end();
+            let change = self.replicas.borrow_mut().get_mut(&key).and_then(|it| it.shrink(own_end, &rules, now));
+            if let Some(change) = &change {
+                let members: Vec<_> = change.members.iter().map(|member| member.id).collect();
+                self.count(|changes| changes.shrinks += 1);
+                tracing::info!(partition = %log.name, isr = ?members, "a follower lags behind and leaves the in-sync replicas");
+            }
+            self.ask_for(key, change);
+            self.advance(&log);
         }
     }
-}
 
-impl<S: ShardSys> Serve<S> for AlterPartition {
-    async fn serve(self, shard: &Rc<Shard<S>>, _: ShardId) -> Changed<AlterPartitionResponse> {
-        let cluster = shard.cluster.borrow().clone().ok_or("this node is in no cluster")?;
-        cluster.alter_partition(self.0).await
+    fn take_answer(&self, response: AlterPartitionResponse) {
+        let decided = self.requests.borrow_mut().answered(response, self.shard.sys.now());
+        for (key, change, answer) in decided {
+            if let Some(replicas) = self.replicas.borrow_mut().get_mut(&key) {
+                replicas.answered(&change, answer);
+            }
+            if let Some(log) = self.shard.partitions.get(key) {
+                self.advance(&log);
+            }
+        }
     }
 }

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use corelane_core::base::{Monotonic, NodeId, Offset};
 use corelane_core::replication::{Fetcher, FollowerFetch, IsrChange, IsrRequests, LeaderReplicas};
 
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::task_sync::Signal;
 
@@ -20,8 +21,8 @@ pub struct IsrChanges {
 }
 
 /// What a shard knows of the followers of its partitions.
-#[derive(Default)]
-pub(crate) struct Leading {
+pub(crate) struct Leading<S: ShardSys> {
+    pub(super) shard: Rc<Shard<S>>,
     pub(super) replicas: RefCell<BTreeMap<PartitionKey, LeaderReplicas>>,
     /// Changes of ISRs that the controllers are to make.
     pub(super) requests: RefCell<IsrRequests>,
@@ -35,7 +36,12 @@ pub(crate) struct Leading {
     pub(crate) delayed: RefCell<BTreeSet<PartitionKey>>,
 }
 
-impl Leading {
+impl<S: ShardSys> Leading<S> {
+    pub(crate) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
+        let (replicas, requests, changed, fetched, isr_changes, delayed) = Default::default();
+        Rc::new(Self { shard: Rc::clone(shard), replicas, requests, changed, fetched, isr_changes, delayed })
+    }
+
     pub(super) fn ask_for(&self, key: PartitionKey, change: Option<IsrChange>) {
         if let Some(change) = change {
             self.requests.borrow_mut().ask(key, change);
@@ -66,8 +72,8 @@ impl Leading {
 }
 
 /// The leaders that a shard fetches from.
-#[derive(Default)]
-pub(crate) struct Following {
+pub(crate) struct Following<S: ShardSys> {
+    pub(super) shard: Rc<Shard<S>>,
     pub(super) leaders: RefCell<BTreeMap<NodeId, Rc<Leader>>>,
 }
 
@@ -105,7 +111,11 @@ impl Leader {
     }
 }
 
-impl Following {
+impl<S: ShardSys> Following<S> {
+    pub(crate) fn new(shard: &Rc<Shard<S>>) -> Self {
+        Self { shard: Rc::clone(shard), leaders: RefCell::default() }
+    }
+
     /// Whether a partition is fetched.
     pub(crate) fn follows(&self, key: PartitionKey) -> bool {
         self.leaders.borrow().values().any(|leader| leader.fetcher.borrow().follows(key))

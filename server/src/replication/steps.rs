@@ -16,8 +16,11 @@ use corelane_core::replication::{
     FollowerLog, FollowerStep, FollowerTask, LeaderOffsets, split_records, truncation_point,
 };
 
+use super::following::fetcher_settings;
 use super::roles::Leader;
-use crate::inter_node::access::{RIGHTS, lacks_right};
+use super::throttling::count_received;
+use crate::inter_node::access::RIGHTS;
+use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionLog, State};
 use crate::task_sync::first_of;
@@ -131,7 +134,7 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
     if matches!(log.state(), State::Fenced | State::Closed) {
         fetcher.stop(key, leader_epoch);
     } else {
-        fetcher.retry(key, leader_epoch, shard.sys.now().plus_ms(shard.fetcher_settings().backoff_ms));
+        fetcher.retry(key, leader_epoch, shard.sys.now().plus_ms(fetcher_settings(shard).backoff_ms));
     }
     // A stop, a deletion of the topic and an election are no failures.
     let is_wanted = log.state() != State::Closed && is_followed(&log, leader_epoch) && fetcher.follows(key);
@@ -158,7 +161,7 @@ async fn append<S: ShardSys>(
     }
     let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();
     log.append_replicated(records.batches).await.map_err(|error| error.message)?;
-    shard.count_received(log.key, bytes);
+    count_received(shard, log.key, bytes);
     log.traffic.add(|it| &it.replication_bytes_in, bytes as u64);
     if is_followed(log, leader_epoch) {
         apply(log, offsets);

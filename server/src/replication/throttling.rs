@@ -13,60 +13,61 @@ use crate::catalog::Catalog;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
-impl<S: ShardSys> Shard<S> {
-    /// Whether a follower gets no records now, as this leader has sent enough to throttled replicas.
-    pub(crate) fn holds_back(&self, key: PartitionKey, follower: NodeId) -> bool {
-        let catalog = self.catalog();
-        let Some(rate) = catalog.broker.replication_rates.leader else { return false };
-        let partition = catalog.topic_by_id(key.topic).and_then(|topic| topic.image.partition(key.index));
-        let is_in_sync = partition.is_some_and(|partition| partition.isr.contains(&follower));
-        !is_in_sync
-            && self.is_throttled_leader(&catalog, key)
-            && catalog.start.throttles.to_followers.closed_until(rate, self.sys.now()).is_some()
-    }
+/// Whether a follower gets no records now, as this leader has sent enough to throttled replicas.
+pub(crate) fn holds_back<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, follower: NodeId) -> bool {
+    let catalog = shard.catalog();
+    let Some(rate) = catalog.broker.replication_rates.leader else { return false };
+    let partition = catalog.topic_by_id(key.topic).and_then(|topic| topic.image.partition(key.index));
+    let is_in_sync = partition.is_some_and(|partition| partition.isr.contains(&follower));
+    !is_in_sync
+        && is_throttled_leader(shard, &catalog, key)
+        && catalog.start.throttles.to_followers.closed_until(rate, shard.sys.now()).is_some()
+}
 
-    /// Counts what a follower is sent.
-    pub(crate) fn count_sent(&self, sent: impl Iterator<Item = (PartitionKey, usize)>) {
-        let catalog = self.catalog();
-        let Some(rate) = catalog.broker.replication_rates.leader else { return };
-        let throttled = sent.filter(|(key, bytes)| *bytes > 0 && self.is_throttled_leader(&catalog, *key));
-        let bytes: usize = throttled.map(|(_, bytes)| bytes).sum();
-        if bytes > 0 {
-            catalog.start.throttles.to_followers.add(rate, bytes as u64, self.sys.now());
-        }
+/// Counts what a follower is sent.
+pub(crate) fn count_sent<S: ShardSys>(shard: &Shard<S>, sent: impl Iterator<Item = (PartitionKey, usize)>) {
+    let catalog = shard.catalog();
+    let Some(rate) = catalog.broker.replication_rates.leader else { return };
+    let throttled = sent.filter(|(key, bytes)| *bytes > 0 && is_throttled_leader(shard, &catalog, *key));
+    let bytes: usize = throttled.map(|(_, bytes)| bytes).sum();
+    if bytes > 0 {
+        catalog.start.throttles.to_followers.add(rate, bytes as u64, shard.sys.now());
     }
+}
 
-    /// The partitions that may not be fetched from a leader now, and until when.
-    pub(super) fn held_back_from(&self, leader: &Leader) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
-        let catalog = self.catalog();
-        let rate = catalog.broker.replication_rates.follower?;
-        let until = catalog.start.throttles.from_leaders.closed_until(rate, self.sys.now())?;
-        let fetcher = leader.fetcher.borrow();
-        let held_back = fetcher.lagging().filter(|key| self.is_throttled_follower(&catalog, *key)).collect();
-        Some((held_back, until))
-    }
+/// The partitions that may not be fetched from a leader now, and until when.
+pub(super) fn held_back_from<S: ShardSys>(
+    shard: &Shard<S>,
+    leader: &Leader,
+) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
+    let catalog = shard.catalog();
+    let rate = catalog.broker.replication_rates.follower?;
+    let until = catalog.start.throttles.from_leaders.closed_until(rate, shard.sys.now())?;
+    let fetcher = leader.fetcher.borrow();
+    let held_back = fetcher.lagging().filter(|key| is_throttled_follower(shard, &catalog, *key)).collect();
+    Some((held_back, until))
+}
 
-    /// Counts what a leader has sent.
-    pub(super) fn count_received(&self, key: PartitionKey, bytes: usize) {
-        let catalog = self.catalog();
-        if let Some(rate) = catalog.broker.replication_rates.follower
-            && self.is_throttled_follower(&catalog, key)
-        {
-            catalog.start.throttles.from_leaders.add(rate, bytes as u64, self.sys.now());
-        }
+/// Counts what a leader has sent.
+pub(super) fn count_received<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, bytes: usize) {
+    let catalog = shard.catalog();
+    if let Some(rate) = catalog.broker.replication_rates.follower
+        && is_throttled_follower(shard, &catalog, key)
+    {
+        catalog.start.throttles.from_leaders.add(rate, bytes as u64, shard.sys.now());
     }
+}
 
-    fn is_throttled_leader(&self, catalog: &Catalog, key: PartitionKey) -> bool {
-        let topic = catalog.topic_by_id(key.topic);
-        topic.is_some_and(|topic| self.is_in(&topic.settings.throttled.leader, key))
-    }
+fn is_throttled_leader<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog, key: PartitionKey) -> bool {
+    let topic = catalog.topic_by_id(key.topic);
+    topic.is_some_and(|topic| is_in(shard, &topic.settings.throttled.leader, key))
+}
 
-    fn is_throttled_follower(&self, catalog: &Catalog, key: PartitionKey) -> bool {
-        let topic = catalog.topic_by_id(key.topic);
-        topic.is_some_and(|topic| self.is_in(&topic.settings.throttled.follower, key))
-    }
+fn is_throttled_follower<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog, key: PartitionKey) -> bool {
+    let topic = catalog.topic_by_id(key.topic);
+    topic.is_some_and(|topic| is_in(shard, &topic.settings.throttled.follower, key))
+}
 
-    fn is_in(&self, replicas: &ReplicaList, key: PartitionKey) -> bool {
-        replicas.contains(key.index, self.settings.config.node_id)
-    }
+fn is_in<S: ShardSys>(shard: &Shard<S>, replicas: &ReplicaList, key: PartitionKey) -> bool {
+    replicas.contains(key.index, shard.settings.config.node_id)
 }

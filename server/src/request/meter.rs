@@ -7,7 +7,7 @@ use std::pin::Pin;
 use corelane_core::base::Monotonic;
 use corelane_core::protocol::KafkaString;
 
-use crate::api::Request;
+use super::Request;
 use crate::sys::Sys;
 
 /// Nanoseconds in a hundredth of a second of one thread.

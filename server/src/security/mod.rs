@@ -6,6 +6,7 @@
 pub(crate) mod key_renewal;
 pub(crate) mod known_clients;
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -16,9 +17,10 @@ use corelane_core::protocol::{ApiKey, ErrorCode};
 use corelane_core::security::acl::{AclRules, CLUSTER_NAME, Operation, ResourceType, Rule};
 
 use self::known_clients::{KnownClient, KnownClients};
-use crate::api::Request;
 use crate::logging::Printable;
 use crate::logging::loggers::AUTHORIZER;
+use crate::request::Request;
+use crate::settings::token_keys::TokenKeys;
 use crate::shard::{Shard, ShardSys};
 
 /// Kafka's words for the error codes of [`Access`], in responses that have a message.
@@ -35,6 +37,36 @@ pub(crate) fn words(code: ErrorCode) -> &'static str {
 pub(crate) fn repeated<T: Ord + Clone>(named: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     named.filter(|name| !seen.insert(name.clone())).collect()
+}
+
+/// Authentication and authorization on one shard.
+pub(crate) struct Security<S: ShardSys> {
+    shard: Rc<Shard<S>>,
+    known_clients: KnownClients,
+    /// The keys that sign bearer tokens.
+    pub(crate) token_keys: RefCell<TokenKeys>,
+}
+
+impl<S: ShardSys> Security<S> {
+    pub(crate) fn new(shard: &Rc<Shard<S>>) -> Rc<Self> {
+        let token_keys = RefCell::new(shard.settings.token_keys.clone());
+        Rc::new(Self { shard: Rc::clone(shard), known_clients: KnownClients::default(), token_keys })
+    }
+
+    /// The rights of the client that sent a request.
+    pub(crate) fn access(&self, request: &Request) -> Access<'_> {
+        let asker = |rules| {
+            let acls = &self.shard.catalog().image.acls;
+            let known = self.known_clients.get(request.origin.peer, request.peer.principal(), acls);
+            Asker { rules, known, clients: &self.known_clients, now: self.shard.sys.now(), api: request.key }
+        };
+        Access(self.shard.settings.config.authorizer.as_ref().map(asker))
+    }
+
+    /// Whether the log shows what was allowed, so that a request must not rely on the decisions for an earlier one.
+    pub(crate) fn logs_each_decision(&self) -> bool {
+        self.shard.settings.config.authorizer.is_some() && tracing::enabled!(target: AUTHORIZER, tracing::Level::DEBUG)
+    }
 }
 
 /// The rights of one client, as they are when its request begins.
@@ -61,22 +93,7 @@ enum Logged {
     No,
 }
 
-impl<'a> Access<'a> {
-    /// The rights of the client that sent a request.
-    pub(crate) fn of<S: ShardSys>(shard: &'a Shard<S>, request: &Request) -> Self {
-        let asker = |rules| {
-            let acls = &shard.catalog().image.acls;
-            let known = shard.known_clients.get(request.origin.peer, request.peer.principal(), acls);
-            Asker { rules, known, clients: &shard.known_clients, now: shard.sys.now(), api: request.key }
-        };
-        Self(shard.settings.config.authorizer.as_ref().map(asker))
-    }
-
-    /// Whether the log shows what was allowed, so that a request must not rely on the decisions for an earlier one.
-    pub(crate) fn logs_each_decision<S: ShardSys>(shard: &Shard<S>) -> bool {
-        shard.settings.config.authorizer.is_some() && tracing::enabled!(target: AUTHORIZER, tracing::Level::DEBUG)
-    }
-
+impl Access<'_> {
     /// Whether anybody is asked at all.
     pub(crate) fn has_authorizer(&self) -> bool {
         self.0.is_some()

@@ -29,8 +29,8 @@ use crate::storage::files::checkpoints::{self, CheckpointOffsets, LogName, Lower
 use crate::task_sync::{GroupCommit, Mutex};
 
 /// What shard 0 knows of the checkpoint files.
-#[derive(Default)]
-pub(crate) struct CheckpointWriter {
+pub(crate) struct CheckpointWriter<S: ShardSys> {
+    shard: Rc<Shard<S>>,
     /// One task at a time writes the files.
     pub(crate) mutex: Mutex,
     /// Shards that ask during a write share the next one.
@@ -39,7 +39,12 @@ pub(crate) struct CheckpointWriter {
     highest: RefCell<BTreeMap<LogName, Offset>>,
 }
 
-impl CheckpointWriter {
+impl<S: ShardSys> CheckpointWriter<S> {
+    pub(super) fn new(shard: &Rc<Shard<S>>) -> Self {
+        let (mutex, writes, highest) = Default::default();
+        Self { shard: Rc::clone(shard), mutex, writes, highest }
+    }
+
     /// Notes offsets that the files have, or are about to get.
     pub(crate) fn note(&self, offsets: impl Iterator<Item = (LogName, Offset)>) {
         let mut highest = self.highest.borrow_mut();
@@ -51,58 +56,58 @@ impl CheckpointWriter {
     fn may_be_beyond(&self, name: &LogName, end: Offset) -> bool {
         self.highest.borrow().get(name).is_some_and(|highest| *highest > end)
     }
-}
 
-impl<S: ShardSys> Shard<S> {
     /// Writes down where all logs stand. When this ends well, what was true when it began is on the device.
-    pub(crate) async fn write_checkpoints(self: &Rc<Self>) -> Result<(), String> {
-        self.checkpoint_writer.writes.share(|| self.gather_and_write()).await
+    pub(crate) async fn write(&self) -> Result<(), String> {
+        self.writes.share(|| self.gather_and_write()).await
     }
 
-    async fn gather_and_write(self: &Rc<Self>) -> Result<(), String> {
-        let writer = &self.checkpoint_writer;
+    async fn gather_and_write(&self) -> Result<(), String> {
         // Order: offsets that are gathered after the wait are not older than those that were written before.
-        let _guard = writer.mutex.lock().await;
-        if self.stopping.get() {
+        let _guard = self.mutex.lock().await;
+        if self.shard.stopping.get() {
             return Err("the broker is stopping".to_owned());
         }
-        let checkpoint_offsets = self.checkpoint_offsets(self.everybody()).await;
+        let checkpoint_offsets = self.shard.checkpoint_offsets(self.shard.everybody()).await;
         let highest: Vec<_> = checkpoint_offsets.iter().map(CheckpointOffsets::highest).collect();
-        let start = Arc::clone(&self.catalog().start);
-        let written = start.directories.write_checkpoints(&self.sys, &self.open_files, checkpoint_offsets).await;
+        let start = Arc::clone(&self.shard.catalog().start);
+        let written =
+            start.directories.write_checkpoints(&self.shard.sys, &self.shard.open_files, checkpoint_offsets).await;
         // After a failure, some files may still have the old entries.
         if written.is_ok() {
-            writer.highest.take();
+            self.highest.take();
         }
-        writer.note(highest.into_iter());
+        self.note(highest.into_iter());
         written.map_err(|error| error.to_string())
     }
 
-    /// The way in which a log of this shard has shard 0 lower its entries.
-    pub(crate) fn lower_entries(self: &Rc<Self>) -> LowerEntries {
-        let weak = Rc::downgrade(self);
-        Rc::new(move |name, end| {
-            let shard = weak.upgrade();
-            Box::pin(async move {
-                let shard = shard.ok_or_else(|| io::Error::other("the broker has stopped"))?;
-                shard.call(CONTROLLER_SHARD, LowerCheckpoints(vec![(name, end)])).await
-            })
-        })
-    }
-
     /// Lowers the entries that lie beyond the ends of these logs. Touches no file if there are none.
-    pub(crate) async fn lower_checkpoints(&self, mut ends: Vec<(LogName, Offset)>) -> io::Result<()> {
-        let writer = &self.checkpoint_writer;
-        let _guard = writer.mutex.lock().await;
-        ends.retain(|(name, end)| writer.may_be_beyond(name, *end));
+    pub(crate) async fn lower(&self, mut ends: Vec<(LogName, Offset)>) -> io::Result<()> {
+        let _guard = self.mutex.lock().await;
+        ends.retain(|(name, end)| self.may_be_beyond(name, *end));
         if ends.is_empty() {
             return Ok(());
         }
-        let start = Arc::clone(&self.catalog().start);
+        let start = Arc::clone(&self.shard.catalog().start);
         for (_, directory) in start.directories.of_partitions() {
-            self.open_files.retry(&self.sys, || checkpoints::lower(&self.sys, &directory.path, &ends)).await?;
+            self.shard
+                .open_files
+                .retry(&self.shard.sys, || checkpoints::lower(&self.shard.sys, &directory.path, &ends))
+                .await?;
         }
-        writer.highest.borrow_mut().extend(ends);
+        self.highest.borrow_mut().extend(ends);
         Ok(())
     }
+}
+
+/// The way in which a log of this shard has shard 0 lower its entries.
+pub(crate) fn lower_entries<S: ShardSys>(shard: &Rc<Shard<S>>) -> LowerEntries {
+    let weak = Rc::downgrade(shard);
+    Rc::new(move |name, end| {
+        let shard = weak.upgrade();
+        Box::pin(async move {
+            let shard = shard.ok_or_else(|| io::Error::other("the broker has stopped"))?;
+            shard.call(CONTROLLER_SHARD, LowerCheckpoints(vec![(name, end)])).await
+        })
+    })
 }

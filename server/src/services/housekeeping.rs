@@ -9,45 +9,48 @@ use std::sync::Arc;
 use corelane_core::config::LogCleanupConfig;
 use corelane_core::limits::CLEANINGS_AT_ONCE_MAX;
 
+use super::Services;
 use crate::logging::loggers;
-use crate::shard::Shard;
-use crate::shard::ShardSys;
 use crate::shard::calls::WriteCheckpoints;
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
 use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog};
 
 /// Takes away, now and then, the segments that are too old, too many, or below their log's start.
-pub(crate) async fn retain<S: ShardSys>(shard: Rc<Shard<S>>) {
+pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>) {
+    let shard = &services.shard;
     let LogCleanupConfig { initial_delay_ms, retention_interval_ms, .. } = shard.settings.config.log_cleanup();
     shard.sys.sleep_until(shard.sys.now().plus_ms(initial_delay_ms)).await;
     while !shard.stopping.get() {
         for log in shard.partitions.all() {
-            retain_log(&shard, &log).await;
+            retain_log(&services, &log).await;
         }
         shard.sys.sleep_until(shard.sys.now().plus_ms(retention_interval_ms)).await;
     }
 }
 
-async fn retain_log<S: ShardSys>(shard: &Shard<S>, log: &Rc<PartitionLog<S>>) {
+async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S>>) {
     if let Err(error) = log.apply_retention().await {
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "old segments could not be deleted");
     }
-    shard.following.set_log_start(log.key, log.machine.borrow().log_start());
+    services.following.set_log_start(log.key, log.machine.borrow().log_start());
 }
 
 /// Compacts what is to be compacted, the dirtiest log first.
-pub(crate) async fn clean<S: ShardSys>(shard: Rc<Shard<S>>) {
+pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>) {
+    let shard = &services.shard;
     while !shard.stopping.get() {
         let care = shard.catalog().broker.log_cleanup();
-        if !(care.cleans && clean_dirtiest(&shard, &care).await) {
+        if !(care.cleans && clean_dirtiest(&services, &care).await) {
             shard.sys.sleep_until(shard.sys.now().plus_ms(care.cleaner_backoff_ms.max(1))).await;
         }
     }
 }
 
 /// Whether a log was cleaned, so that another may be looked for at once.
-async fn clean_dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, care: &LogCleanupConfig) -> bool {
+async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, care: &LogCleanupConfig) -> bool {
+    let shard = &services.shard;
     if dirtiest(shard).await.is_none() {
         return false;
     }
@@ -67,7 +70,7 @@ async fn clean_dirtiest<S: ShardSys>(shard: &Rc<Shard<S>>, care: &LogCleanupConf
     };
     let cleaned = log.clean(dirty.cleanable.end, limits).await;
     // Retention passes over a log that is being cleaned.
-    retain_log(shard, &log).await;
+    retain_log(services, &log).await;
     match cleaned {
         Ok(was_cleaned) => was_cleaned,
         Err(error) => {

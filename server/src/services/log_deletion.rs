@@ -7,10 +7,11 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
+use super::Services;
 use super::slow_logs::while_progressing;
 use crate::catalog::Catalog;
+use crate::shard::ShardSys;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
-use crate::shard::{Shard, ShardSys};
 use crate::storage::files::directory::{remove_tree, retire_refused};
 use crate::storage::{PartitionKey, PartitionLog};
 
@@ -28,22 +29,22 @@ enum Files<S: ShardSys> {
     Refused { root: PathBuf, topic: String },
 }
 
-impl<S: ShardSys> Shard<S> {
+impl<S: ShardSys> Services<S> {
     /// Deletes the logs of partitions that `before` still has.
     pub(crate) async fn delete_logs(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
         // Order: all leave before anything waits, so that none gets into the checkpoints after its successor was opened.
         let gone = keys.into_iter().filter_map(|key| self.begin_deletion(before, key)).collect();
         let this = Rc::clone(self);
-        while_progressing(&self.sys, "deletions", gone, move |deletion| Rc::clone(&this).delete(deletion)).await;
+        while_progressing(&self.shard.sys, "deletions", gone, move |deletion| Rc::clone(&this).delete(deletion)).await;
     }
 
     fn begin_deletion(&self, before: &Catalog, key: PartitionKey) -> Option<Deletion<S>> {
-        let (log, start) = (self.partitions.remove(key)?, &before.start);
+        let (log, start) = (self.shard.partitions.remove(key)?, &before.start);
         start.refused_logs.remove(&key);
         let (name, files) = match log {
             Ok(log) => {
                 self.give_up_roles(&log);
-                self.directories[start.directories.index_of(&log)].remove_log();
+                self.shard.directories[start.directories.index_of(&log)].remove_log();
                 log.close_as_deleted();
                 (log.name.clone(), Files::Open(log))
             }
@@ -54,28 +55,28 @@ impl<S: ShardSys> Shard<S> {
             }
             Err(_) => return None,
         };
-        self.partitions.deletions.begin(key);
+        self.shard.partitions.deletions.begin(key);
         start.names_in_deletion.add(name.clone());
         Some(Deletion { key, name, files })
     }
 
     async fn delete(self: Rc<Self>, Deletion { key, name, files }: Deletion<S>) {
         // Order: a change of role may still replace a file by its path.
-        self.partitions.role_changes.ended(&key).await;
+        self.shard.partitions.role_changes.ended(&key).await;
         let renamed = match files {
             Files::Open(log) => Some(log.retire().await),
-            Files::Refused { root, topic } => retire_refused(&self.sys, &root, &topic, key).await.transpose(),
+            Files::Refused { root, topic } => retire_refused(&self.shard.sys, &root, &topic, key).await.transpose(),
         };
-        self.catalog().start.names_in_deletion.remove(&name);
-        self.partitions.deletions.end(key);
+        self.shard.catalog().start.names_in_deletion.remove(&name);
+        self.shard.partitions.deletions.end(key);
         if let Some(renamed) = renamed {
             self.remove_files(name, renamed);
         }
     }
 
     fn remove_files(&self, name: String, renamed: io::Result<PathBuf>) {
-        let sys = self.sys.clone();
-        self.sys.spawn("delete log", async move {
+        let sys = self.shard.sys.clone();
+        self.shard.sys.spawn("delete log", async move {
             if let Err(error) = async { remove_tree(&sys, renamed?).await }.await {
                 tracing::error!(target: LOGGER, partition = %name, %error, "files of a deleted topic could not be removed");
             }

@@ -4,19 +4,18 @@ use std::io;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use corelane_core::base::Offset;
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
-use corelane_core::metadata::{MetadataDelta, MetadataImage};
+use corelane_core::metadata::MetadataDelta;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
-use crate::catalog::{Catalog, Topic, broker_resource};
+use super::Services;
+use super::checkpoint_writer::lower_entries;
+use crate::catalog::{Catalog, Topic};
 use crate::error_hints::{WithRemedy, lacks_descriptors};
-use crate::metadata::first_publication;
-use crate::shard::Shard;
 use crate::shard::ShardSys;
-use crate::shard::calls::{DeleteLogs, LowerCheckpoints, Publish};
+use crate::shard::calls::LowerCheckpoints;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::{CONTROLLER_SHARD, owner_of};
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
@@ -28,96 +27,66 @@ use crate::task_sync::all_of;
 
 const LOGGER: &str = "corelane_server::shard::metadata_updates";
 
-impl<S: ShardSys> Shard<S> {
-    /// Hands an image to every shard, with what is different in it, and waits until all have taken it over.
-    pub(crate) async fn publish(self: &Rc<Self>, image: Arc<MetadataImage>, delta: Arc<MetadataDelta>) {
-        let before = self.catalog();
-        crate::metadata::warn_of_ignored_settings(&before.image, &image, &delta);
-        let mut catalog = Catalog::next(&before, image, &delta, &self.settings.config);
-        let is_start = before.image.position.end_offset == Offset(0);
-        if is_start {
-            first_publication::prepare_directories(self, &catalog).await;
-        }
-        if delta.configs.contains(&broker_resource(self.settings.config.node_id.to_string())) {
-            // As in Kafka, each change of this broker's settings has it look whether its certificates are renewed.
-            let (listeners, is_accepted) = before.tls.renewed(&self.sys, &catalog.broker, is_start).await;
-            catalog.tls = listeners;
-            // A certificate that a listener refuses, for example for its subject, must not be shown to other nodes.
-            if is_accepted {
-                catalog.access.renew(&self.sys, &catalog.broker).await;
-            }
-            if let Some(cluster) = &*self.cluster.borrow() {
-                cluster.access.replace(catalog.access.controllers.clone());
-            }
-        }
-        let catalog = Arc::new(catalog);
-        let mut deleted = delta.topics.iter().filter(|change| change.after.is_none());
-        if deleted.any(|gone| catalog.topic_by_name(&gone.name).is_some()) {
-            // Order: a partition of the new topic may lie on another shard than the old one whose directory it gets.
-            let delete = |to| Box::pin(self.call(to, DeleteLogs(Arc::clone(&catalog), Arc::clone(&delta))));
-            all_of(self.everybody().map(delete).collect()).await;
-        }
-        // Boxed: this shard takes the image over too, within the call that changes it.
-        let applied =
-            self.everybody().map(|to| Box::pin(self.call(to, Publish(Arc::clone(&catalog), Arc::clone(&delta)))));
-        all_of(applied.collect()).await;
-    }
-
+impl<S: ShardSys> Services<S> {
     /// Deletes the logs that are gone in a new state of the metadata, ahead of [`apply`](Self::apply).
     pub(crate) async fn delete_ahead(self: &Rc<Self>, catalog: &Catalog, delta: &MetadataDelta) {
         let _guard = self.publishing.lock().await;
-        self.delete_logs(&self.catalog(), self.gone_and_new(catalog, delta).0).await;
+        self.delete_logs(&self.shard.catalog(), self.gone_and_new(catalog, delta).0).await;
     }
 
     /// Takes over a new state of the metadata: opens or makes the partitions that are now here, drops those that are
     /// gone, and only then shows it to requests. Looks at nothing but what `delta` says is different.
     pub(crate) async fn apply(self: &Rc<Self>, catalog: Arc<Catalog>, delta: &Arc<MetadataDelta>) {
         let _guard = self.publishing.lock().await;
-        let before = self.catalog();
+        let before = self.shard.catalog();
         // First what goes, so that a topic made anew under an old name finds the name free.
         let (gone, new) = self.gone_and_new(&catalog, delta);
         self.delete_logs(&before, gone).await;
         self.apply_settings(&before, &catalog, delta);
-        let unopened = &self.partitions.unopened_logs;
+        let unopened = &self.shard.partitions.unopened_logs;
         unopened.set(new.len());
         for part in new.chunks(LOGS_AT_ONCE_MAX) {
             self.open_logs(&catalog, part).await;
             unopened.set(unopened.get() - part.len());
         }
-        let roles = if self.is_in_cluster() { self.changed_roles(&before, &catalog, delta) } else { Vec::new() };
+        let roles = if self.shard.is_in_cluster() { self.changed_roles(&before, &catalog, delta) } else { Vec::new() };
         let may_have_settings =
             !Arc::ptr_eq(&before.broker, &catalog.broker) || before.image.features != catalog.image.features;
         self.quotas.set(!catalog.image.quotas.is_empty());
         let metadata = Arc::clone(&catalog.image);
-        *self.catalog.borrow_mut() = Rc::new(Arc::clone(&catalog));
+        self.shard.set_catalog(Arc::clone(&catalog));
         if may_have_settings || !delta.topics.is_empty() || !Arc::ptr_eq(&before.image.acls, &catalog.image.acls) {
-            self.subscriptions.reroute();
+            self.fetches.subscriptions.reroute();
         }
-        self.connection_limits_changed(&catalog);
-        if self.is_in_cluster() {
-            self.marker_peers.metadata_changed(&metadata);
-            self.verification_peers.metadata_changed(&metadata);
-            if catalog.is_registered() && metadata.broker(self.settings.config.node_id).is_some_and(|it| !it.fenced) {
+        if let Some(node) = &self.node {
+            node.connection_quotas.limits_changed(&catalog);
+        }
+        if self.shard.is_in_cluster() {
+            self.coordination.marker_peers.metadata_changed(&metadata);
+            self.coordination.verification_peers.metadata_changed(&metadata);
+            if catalog.is_registered()
+                && metadata.broker(self.shard.settings.config.node_id).is_some_and(|it| !it.fenced)
+            {
                 // New producers then get their ids even if the controllers go away.
-                self.producer_ids.fetch_ahead(self);
+                self.coordination.producer_ids.fetch_ahead();
             }
             // Requests see the new leaders first: they are refused here until the logs have followed.
             self.change_roles(&roles).await;
         } else {
             new.iter().for_each(|(key, topic)| self.start_coordinator(*key, topic));
         }
-        for coordinator in self.groups.all() {
+        for coordinator in self.coordination.groups.all() {
             coordinator.metadata_changed(&metadata, delta);
         }
         if may_have_settings {
-            self.transactions.refresh();
-            self.groups.refresh();
+            self.coordination.transactions.refresh();
+            self.coordination.groups.refresh();
         }
         let topics_gone = delta.topics.iter().filter(|change| change.after.is_none());
-        let topics_gone = topics_gone.inspect(|gone| self.traffic.forget(gone.id));
+        let topics_gone = topics_gone.inspect(|gone| self.shard.counters.traffic.forget(gone.id));
         let topics_gone: Vec<_> = topics_gone.map(|gone| (KafkaString::copied(&gone.name), gone.id)).collect();
         if !topics_gone.is_empty() {
-            for coordinator in self.groups.all() {
+            for coordinator in self.coordination.groups.all() {
                 coordinator.topics_deleted(&topics_gone);
             }
         }
@@ -135,10 +104,10 @@ impl<S: ShardSys> Shard<S> {
             let keys = change.partitions.iter().map(|index| PartitionKey { topic: change.id, index: *index });
             for key in keys {
                 match topic.filter(|_| catalog.holds(key)) {
-                    None => gone.extend((self.owner_of(key) == self.sys.shard()).then_some(key)),
-                    Some(_) if owner_of(catalog, key, self.sys.shards()) != self.sys.shard() => {}
-                    Some(_) if self.partitions.open_failure(key) == Some(OpenFailure::Content) => {}
-                    Some(topic) if self.partitions.get(key).is_none() => new.push((key, Arc::clone(topic))),
+                    None => gone.extend((self.shard.owner_of(key) == self.shard.sys.shard()).then_some(key)),
+                    Some(_) if owner_of(catalog, key, self.shard.sys.shards()) != self.shard.sys.shard() => {}
+                    Some(_) if self.shard.partitions.open_failure(key) == Some(OpenFailure::Content) => {}
+                    Some(topic) if self.shard.partitions.get(key).is_none() => new.push((key, Arc::clone(topic))),
                     Some(_) => {}
                 }
             }
@@ -156,7 +125,7 @@ impl<S: ShardSys> Shard<S> {
                 return;
             }
             for (index, _) in topic.image.partitions() {
-                if let Some(log) = self.partitions.get(PartitionKey { topic: topic.image.id, index }) {
+                if let Some(log) = self.shard.partitions.get(PartitionKey { topic: topic.image.id, index }) {
                     if is_tiered {
                         log.refuse(&refusal::tiered_storage());
                         self.give_up_roles(&log);
@@ -188,11 +157,11 @@ impl<S: ShardSys> Shard<S> {
         let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
         let ends = logs.iter().map(|log| ((log.topic.clone(), log.key.index), end_of(log))).collect();
         // One call for all of them is enough, unless it fails.
-        if self.call(CONTROLLER_SHARD, LowerCheckpoints(ends)).await.is_err() {
+        if self.shard.call(CONTROLLER_SHARD, LowerCheckpoints(ends)).await.is_err() {
             all_of(logs.iter().map(PartitionLog::lower_checkpoints_or_pause).collect()).await;
         }
         for log in logs {
-            let had_failed = self.partitions.opened(Rc::clone(&log));
+            let had_failed = self.shard.partitions.opened(Rc::clone(&log));
             if had_failed {
                 tracing::warn!(target: LOGGER, partition = %log.name, "log opened after all");
             }
@@ -206,7 +175,7 @@ impl<S: ShardSys> Shard<S> {
         key: PartitionKey,
         topic: &Topic,
     ) -> Result<Rc<PartitionLog<S>>, (usize, io::Error)> {
-        let node = self.settings.config.node_id;
+        let node = self.shard.settings.config.node_id;
         let wanted = topic.image.partition(key.index).and_then(|partition| {
             let replica = partition.replicas.iter().position(|id| *id == node)?;
             partition.directories.get(replica).copied()
@@ -216,30 +185,30 @@ impl<S: ShardSys> Shard<S> {
             let message = "the log of a deleted topic still has this name; the broker tries again each second";
             return Err((0, io::Error::new(io::ErrorKind::ResourceBusy, message)));
         }
-        let place = directories.choose(&self.sys, &self.directories, &name, wanted).await?;
+        let place = directories.choose(&self.shard.sys, &self.shard.directories, &name, wanted).await?;
         if topic.settings.is_tiered {
             return Err((place, refusal::tiered_storage()));
         }
-        let (directory, of_shard) = (&directories.0[place], &self.directories[place]);
+        let (directory, of_shard) = (&directories.0[place], &self.shard.directories[place]);
         let (root, root_syncs) = (&directory.path, &of_shard.syncs);
-        let was_tried = self.partitions.open_failure(key).is_some();
+        let was_tried = self.shard.partitions.open_failure(key).is_some();
         // It may have been the sync of the new folder's name that failed, and a folder that is found is taken for certain.
         if was_tried {
-            root_syncs.share(|| self.sys.sync_directory(root.clone())).await.map_err(|error| (place, error))?;
+            root_syncs.share(|| self.shard.sys.sync_directory(root.clone())).await.map_err(|error| (place, error))?;
         }
         of_shard.add_log();
-        let weak: Weak<Self> = Rc::downgrade(self);
+        let weak = Rc::downgrade(&self.fetches);
         let notify = Rc::new(move |watch| {
-            if let Some(this) = weak.upgrade() {
-                this.log_changed(watch);
+            if let Some(fetches) = weak.upgrade() {
+                fetches.log_changed(watch);
             }
         });
-        let weak: Weak<Self> = Rc::downgrade(self);
+        let weak = Rc::downgrade(&self.coordination);
         let verify_with_coordinator: VerifyWithCoordinator = Rc::new(move |verification, partition| {
-            let shard = weak.upgrade();
+            let coordination = weak.upgrade();
             Box::pin(async move {
-                match shard {
-                    Some(shard) => shard.verify_partition(verification, partition).await,
+                match coordination {
+                    Some(coordination) => coordination.verify_partition(verification, partition).await,
                     None => Err(ErrorCode::NOT_COORDINATOR),
                 }
             })
@@ -251,25 +220,28 @@ impl<S: ShardSys> Shard<S> {
             key,
             settings: topic.settings.log.clone(),
             leadership: catalog.leadership(key),
-            node: self.settings.config.node_id,
+            node: self.shard.settings.config.node_id,
             checkpoints: &directory.checkpoints,
             is_cache: false,
-            lower_entries: self.lower_entries(),
-            stages: Rc::clone(&self.stages),
-            traffic: self.traffic.of(key.topic),
-            may_use_direct_io: self.settings.config.append_engine.goes_past_the_cache(),
-            write_batcher: Rc::clone(&self.write_batcher),
-            open_files: Rc::clone(&self.open_files),
+            lower_entries: lower_entries(&self.shard),
+            stages: Rc::clone(&self.shard.counters.stages),
+            traffic: self.shard.counters.traffic.of(key.topic),
+            may_use_direct_io: self.shard.settings.config.append_engine.goes_past_the_cache(),
+            write_batcher: Rc::clone(&self.shard.write_batcher),
+            open_files: Rc::clone(&self.shard.open_files),
             notify,
             verify_with_coordinator,
-            on_progress: self.is_in_cluster().then(|| self.on_progress()),
+            on_progress: self.shard.is_in_cluster().then(|| self.on_progress()),
         };
-        open::open(&self.sys, options).await.inspect_err(|_| of_shard.remove_log()).map_err(|error| (place, error))
+        open::open(&self.shard.sys, options)
+            .await
+            .inspect_err(|_| of_shard.remove_log())
+            .map_err(|error| (place, error))
     }
 
     /// Says it once. Unless the log is refused, it is tried again every second.
     fn log_not_opened(&self, key: PartitionKey, name: &str, place: usize, error: &io::Error) {
-        self.open_files.close_files_after(error);
+        self.shard.open_files.close_files_after(error);
         let cause = match error {
             error if is_refusal(error) => OpenFailure::Content,
             error if lacks_descriptors(error) => OpenFailure::Busy,
@@ -277,10 +249,10 @@ impl<S: ShardSys> Shard<S> {
             error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
             _ => OpenFailure::Device,
         };
-        let is_first = self.partitions.not_opened(key, UnopenedLog { place, cause });
+        let is_first = self.shard.partitions.not_opened(key, UnopenedLog { place, cause });
         if cause == OpenFailure::Content {
             log_refusal(name, error);
-            self.catalog().start.refused_logs.add(key);
+            self.shard.catalog().start.refused_logs.add(key);
         } else if is_first {
             let error = WithRemedy(error);
             tracing::error!(target: LOGGER, partition = %name, %error, "log could not be opened");
@@ -292,31 +264,31 @@ impl<S: ShardSys> Shard<S> {
         let weak: Weak<Self> = Rc::downgrade(self);
         Rc::new(move |key| {
             if let Some(this) = weak.upgrade()
-                && let Some(log) = this.partitions.get(key)
+                && let Some(log) = this.shard.partitions.get(key)
             {
-                this.advance(&log);
+                this.leading.advance(&log);
             }
         })
     }
 
     /// Tries again to open what could not be opened.
     pub(crate) async fn open_unopened(self: &Rc<Self>) {
-        if self.partitions.open_failures().iter().all(|log| log.cause == OpenFailure::Content) {
+        if self.shard.partitions.open_failures().iter().all(|log| log.cause == OpenFailure::Content) {
             return;
         }
         let _guard = self.publishing.lock().await;
-        if self.stopping.get() {
+        if self.shard.stopping.get() {
             return;
         }
-        let catalog = self.catalog();
-        let unopened = self.partitions.unopened().into_iter();
-        let unopened = unopened.filter(|key| self.partitions.open_failure(*key) != Some(OpenFailure::Content));
+        let catalog = self.shard.catalog();
+        let unopened = self.shard.partitions.unopened().into_iter();
+        let unopened = unopened.filter(|key| self.shard.partitions.open_failure(*key) != Some(OpenFailure::Content));
         let unopened = unopened.filter_map(|key| Some((key, Arc::clone(catalog.topic_by_id(key.topic)?))));
         let unopened: Vec<_> = unopened.collect();
         for one in unopened.chunks(1) {
             self.open_logs(&catalog, one).await;
         }
-        if self.is_in_cluster() {
+        if self.shard.is_in_cluster() {
             self.change_roles(&unopened.iter().map(|(key, _)| *key).collect::<Vec<_>>()).await;
         } else {
             unopened.iter().for_each(|(key, topic)| self.start_coordinator(*key, topic));
@@ -326,10 +298,10 @@ impl<S: ShardSys> Shard<S> {
     pub(crate) async fn close_logs(&self) -> Result<Vec<CheckpointOffsets>, String> {
         // Behind a log that is just being opened.
         let _guard = self.publishing.lock().await;
-        self.partitions.role_changes.all_ended().await;
-        self.partitions.deletions.all_ended().await;
-        let logs = self.partitions.all();
-        self.open_files.close_unneeded();
+        self.shard.partitions.role_changes.all_ended().await;
+        self.shard.partitions.deletions.all_ended().await;
+        let logs = self.shard.partitions.all();
+        self.shard.open_files.close_unneeded();
         // A log that is fenced or refused must not keep the others from being synced.
         let mut all_closed = Ok(());
         for part in logs.chunks(LOGS_AT_ONCE_MAX) {
@@ -339,9 +311,9 @@ impl<S: ShardSys> Shard<S> {
             }
         }
         all_closed?;
-        let catalog = self.catalog();
+        let catalog = self.shard.catalog();
         let mut clean = Vec::new();
-        for checkpoint_offsets in self.partitions.checkpoint_offsets(&catalog) {
+        for checkpoint_offsets in self.shard.partitions.checkpoint_offsets(&catalog) {
             if !self.needs_recovery(&catalog, &checkpoint_offsets).await {
                 clean.push(checkpoint_offsets);
             }
@@ -362,7 +334,7 @@ impl<S: ShardSys> Shard<S> {
                 let path = directory
                     .path
                     .join(PartitionDirectory::live(&checkpoint_offsets.topic, checkpoint_offsets.index).name());
-                !self.sys.list(path).await.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+                !self.shard.sys.list(path).await.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
             }
         }
     }

@@ -1,8 +1,98 @@
-//! x
+//! The services of one shard, and the flows that involve several of them.
+//!
+//! Each service owns its state. This module builds them, and applies changes of the metadata to logs, replication and
+//! coordinators in the right order. Request handlers get [`Services`], and use the parts that they need.
 
 pub(crate) mod checkpoint_writer;
 pub(crate) mod housekeeping;
-pub(crate) mod log_deletion;
-pub(crate) mod metadata_updates;
-pub(crate) mod role_changes;
-pub(crate) mod slow_logs;
+mod log_deletion;
+mod metadata_updates;
+pub(crate) mod node;
+mod role_changes;
+mod slow_logs;
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use corelane_core::base::ShardId;
+
+use self::node::NodeServices;
+use crate::coordination::Coordination;
+use crate::metrics::Metrics;
+use crate::metrics::queries::MetricsInbox;
+use crate::quota::state::Quotas;
+use crate::replication::roles::{Following, Leading};
+use crate::security::Security;
+use crate::shard::calls::Append;
+use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
+use crate::storage::append::AppendResult;
+use crate::subscription::state::Fetches;
+use crate::task_sync::Mutex;
+
+/// The services of one shard.
+pub(crate) struct Services<S: ShardSys> {
+    pub(crate) shard: Rc<Shard<S>>,
+    pub(crate) leading: Rc<Leading<S>>,
+    pub(crate) following: Following<S>,
+    pub(crate) fetches: Rc<Fetches<S>>,
+    pub(crate) coordination: Rc<Coordination<S>>,
+    pub(crate) quotas: Rc<Quotas<S>>,
+    pub(crate) security: Rc<Security<S>>,
+    pub(crate) metrics: Metrics,
+    /// Only shard 0 has these.
+    pub(crate) node: Option<NodeServices<S>>,
+    /// Images of the metadata are applied one after the other.
+    publishing: Mutex,
+}
+
+impl<S: ShardSys> Services<S> {
+    pub(crate) fn new(shard: Rc<Shard<S>>, queries: Option<Arc<MetricsInbox>>) -> Rc<Self> {
+        let (leading, security) = (Leading::new(&shard), Security::new(&shard));
+        Rc::new(Self {
+            following: Following::new(&shard),
+            fetches: Fetches::new(&shard, &leading),
+            coordination: Coordination::new(&shard, &leading),
+            quotas: Quotas::new(&shard),
+            metrics: Metrics::new(&shard.settings.config, queries),
+            node: (shard.sys.shard() == CONTROLLER_SHARD).then(|| NodeServices::new(&shard, &security)),
+            publishing: Mutex::default(),
+            leading,
+            security,
+            shard,
+        })
+    }
+
+    /// The services of the node, for code that runs on shard 0.
+    pub(crate) fn node(&self) -> &NodeServices<S> {
+        self.node.as_ref().expect("only shard 0 is asked for this")
+    }
+
+    /// Appends on the owner. Unlike other calls, this one allocates no future if the owner is this shard.
+    pub(crate) async fn append_on(&self, owner: ShardId, append: Append) -> Vec<AppendResult> {
+        if owner == self.shard.sys.shard() { self.append(append).await } else { self.shard.call(owner, append).await }
+    }
+
+    /// Appends to partitions of this shard.
+    pub(crate) async fn append(&self, Append(items, deadline): Append) -> Vec<AppendResult> {
+        let are_coordinators_in_place = self.shard.catalog().start.is_in_place();
+        let timeout = async {
+            match deadline {
+                Some(deadline) => self.shard.sys.sleep_until(deadline).await,
+                None => std::future::pending().await,
+            }
+        };
+        let results = self.shard.partitions.append(items, are_coordinators_in_place, timeout).await;
+        // Consumers get new records before their producer gets its response.
+        self.fetches.send_due_notices();
+        results
+    }
+
+    /// Ends the requests that wait for something other than a write: long polls, and members that wait for their group.
+    pub(crate) fn stop(&self) {
+        self.shard.stopping.set(true);
+        self.fetches.subscriptions.wake_all();
+        self.coordination.groups.resign();
+        self.coordination.transactions.resign();
+    }
+}

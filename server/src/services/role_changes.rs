@@ -19,15 +19,16 @@ use corelane_core::metadata::MetadataDelta;
 use corelane_core::partition::Leadership;
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
+use super::Services;
 use super::slow_logs::while_progressing;
 use crate::catalog::{Catalog, Topic};
+use crate::shard::ShardSys;
 use crate::shard::topology::owner_of;
-use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionKey, PartitionLog};
 
 const LOGGER: &str = "corelane_server::shard::role_changes";
 
-impl<S: ShardSys> Shard<S> {
+impl<S: ShardSys> Services<S> {
     /// The partitions here whose place in the cluster has changed, those that this node leads first.
     pub(crate) fn changed_roles(
         &self,
@@ -38,7 +39,7 @@ impl<S: ShardSys> Shard<S> {
         let mut changed = Vec::new();
         let mut add = |topic: &Topic, index| {
             let key = PartitionKey { topic: topic.image.id, index };
-            if owner_of(catalog, key, self.sys.shards()) == self.sys.shard() && catalog.holds(key) {
+            if owner_of(catalog, key, self.shard.sys.shards()) == self.shard.sys.shard() && catalog.holds(key) {
                 changed.push(key);
             }
         };
@@ -59,29 +60,29 @@ impl<S: ShardSys> Shard<S> {
 
     /// Has these logs take the roles that the shard's catalog gives them. Slow ones do so after this has returned.
     pub(crate) async fn change_roles(self: &Rc<Self>, keys: &[PartitionKey]) {
-        let (catalog, mut logs) = (self.catalog(), Vec::new());
-        for log in keys.iter().filter_map(|key| self.partitions.get(*key)) {
+        let (catalog, mut logs) = (self.shard.catalog(), Vec::new());
+        for log in keys.iter().filter_map(|key| self.shard.partitions.get(*key)) {
             // Order: no former leader takes records while another log waits for its disk.
             if matches!(catalog.leadership(log.key), Leadership::Theirs(_)) && log.step_down() {
                 self.give_up_roles(&log);
             }
-            if !self.partitions.role_changes.begin(log.key) {
+            if !self.shard.partitions.role_changes.begin(log.key) {
                 continue;
             }
             if log.is_being_truncated() {
                 // A cut may read a whole segment.
-                self.sys.spawn("role after cut", Rc::clone(self).change_role(log));
+                self.shard.sys.spawn("role after cut", Rc::clone(self).change_role(log));
             } else {
                 logs.push(log);
             }
         }
         let this = Rc::clone(self);
-        while_progressing(&self.sys, "changes of role", logs, move |log| Rc::clone(&this).change_role(log)).await;
+        while_progressing(&self.shard.sys, "changes of role", logs, move |log| Rc::clone(&this).change_role(log)).await;
     }
 
     async fn change_role(self: Rc<Self>, log: Rc<PartitionLog<S>>) {
         self.take_role(&log).await;
-        while !self.partitions.role_changes.end(log.key) {
+        while !self.shard.partitions.role_changes.end(log.key) {
             self.take_role(&log).await;
         }
     }
@@ -91,9 +92,12 @@ impl<S: ShardSys> Shard<S> {
         if log.is_refused() {
             return self.give_up_roles(log);
         }
-        let (key, leadership) = (log.key, self.catalog().leadership(log.key));
-        let is_current =
-            || self.catalog().leadership(key) == leadership && self.partitions.get(key).is_some() && !log.is_refused();
+        let (key, leadership) = (log.key, self.shard.catalog().leadership(log.key));
+        let is_current = || {
+            self.shard.catalog().leadership(key) == leadership
+                && self.shard.partitions.get(key).is_some()
+                && !log.is_refused()
+        };
         if !is_current() {
             return;
         }
@@ -113,14 +117,14 @@ impl<S: ShardSys> Shard<S> {
         let may_follow = matches!(leadership, Leadership::Theirs(_))
             && self.has_leader_to_follow(key)
             && (is_followed || log.can_be_continued().await);
-        let catalog = self.catalog();
+        let catalog = self.shard.catalog();
         let Some(topic) = catalog.topic_by_id(key.topic).filter(|_| is_current()) else { return };
         let Some(partition) = topic.image.partition(key.index) else { return };
         match leadership {
             Leadership::Ours(_) => {
-                self.lead(log, partition);
+                self.leading.lead(log, partition);
                 let is_led = matches!(log.machine.borrow().leadership(), Leadership::Ours(_));
-                if is_led && !self.stopping.get() {
+                if is_led && !self.shard.stopping.get() {
                     self.start_coordinator(key, topic);
                 }
             }
@@ -128,7 +132,7 @@ impl<S: ShardSys> Shard<S> {
                 self.leading.resign(key);
                 match partition.leader.filter(|_| may_follow && catalog.is_registered()) {
                     Some(_) if is_followed => {}
-                    Some(leader) => self.follow(log, leader, epoch),
+                    Some(leader) => self.following.follow(log, leader, epoch),
                     None => self.following.unfollow(key),
                 }
             }
@@ -136,7 +140,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     fn has_leader_to_follow(&self, key: PartitionKey) -> bool {
-        let catalog = self.catalog();
+        let catalog = self.shard.catalog();
         let partition = catalog.topic_by_id(key.topic).and_then(|topic| topic.image.partition(key.index));
         catalog.is_registered() && partition.is_some_and(|partition| partition.leader.is_some())
     }
@@ -160,7 +164,7 @@ impl<S: ShardSys> Shard<S> {
             return;
         }
         let _guard = self.publishing.lock().await;
-        if !self.stopping.get() {
+        if !self.shard.stopping.get() {
             let delayed: Vec<PartitionKey> = self.leading.delayed.borrow().iter().copied().collect();
             self.change_roles(&delayed).await;
         }
@@ -177,18 +181,18 @@ impl<S: ShardSys> Shard<S> {
     /// Has a partition coordinate if it is of an internal topic.
     pub(crate) fn start_coordinator(self: &Rc<Self>, key: PartitionKey, topic: &Arc<Topic>) {
         // One that could not be opened is tried again.
-        let Some(log) = self.partitions.get(key) else { return };
+        let Some(log) = self.shard.partitions.get(key) else { return };
         match &*topic.image.name {
-            OFFSETS_TOPIC_NAME => self.groups.start(self, log, topic),
-            TRANSACTION_TOPIC_NAME => self.transactions.start(self, log, topic),
+            OFFSETS_TOPIC_NAME => self.coordination.groups.start(&self.coordination, log, topic),
+            TRANSACTION_TOPIC_NAME => self.coordination.transactions.start(&self.coordination, log, topic),
             _ => {}
         }
     }
 
     fn stop_coordinating(&self, log: &PartitionLog<S>) {
         match log.topic.as_str() {
-            OFFSETS_TOPIC_NAME => self.groups.remove(log.key.index),
-            TRANSACTION_TOPIC_NAME => self.transactions.remove(log.key.index),
+            OFFSETS_TOPIC_NAME => self.coordination.groups.remove(log.key.index),
+            TRANSACTION_TOPIC_NAME => self.coordination.transactions.remove(log.key.index),
             _ => {}
         }
     }

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use corelane_core::config::BrokerConfig;
 
 use self::token_keys::TokenKeys;
-pub use crate::inter_node::access::ClusterAccess;
 use crate::logging::Logging;
-use crate::metrics::queries::MetricsInbox;
 use crate::tls::TlsListeners;
+
+pub use crate::inter_node::access::ClusterAccess;
 
 /// Settings of one node, the same on every shard.
 #[derive(Clone, Debug)]
@@ -39,8 +39,6 @@ pub struct Settings {
     pub log: Arc<Logging>,
     /// Names this boot of the machine: if it is the same at the next start, the page cache has survived.
     pub boot_id: String,
-    /// What the admin plane asks, if there is one.
-    pub queries: Option<Arc<MetricsInbox>>,
 }
 
 impl Settings {
@@ -48,11 +46,6 @@ impl Settings {
     pub(crate) fn directories(&self) -> impl Iterator<Item = &PathBuf> {
         let others = self.log_directories.iter().filter(|directory| **directory != self.data_directory);
         std::iter::once(&self.data_directory).chain(others)
-    }
-
-    /// Where the metrics that clients push go, if they are served. The console alone asks questions but takes no metrics.
-    pub(crate) fn telemetry(&self) -> Option<&Arc<MetricsInbox>> {
-        self.queries.as_ref().filter(|_| self.config.admin_address.is_some())
     }
 
     /// Largest request frame.

@@ -1,10 +1,8 @@
 //! The keys by which bearer tokens are checked on each listener. Every shard has them; `key_renewal` keeps them current.
 
-use std::cell::{Cell, RefCell};
 use std::io;
 use std::sync::Arc;
 
-use corelane_core::base::Monotonic;
 use corelane_core::config::{BrokerConfig, ConfigError, KeyLocation, KeySource};
 use corelane_core::limits::{KEY_DOCUMENT_BYTES_MAX, KEY_DOWNLOAD_MS_MAX};
 use corelane_core::security::oauth::KeySet;
@@ -56,14 +54,6 @@ impl TokenKeys {
             *place = Some(keys);
         }
     }
-}
-
-/// When somebody last asked for new keys because a token names an unknown one.
-#[derive(Default)]
-pub(crate) struct KeyRenewals {
-    pub(crate) last: Cell<Option<Monotonic>>,
-    /// The last failure that was logged, so that it stands there once.
-    pub(crate) told: RefCell<Option<String>>,
 }
 
 /// The document with the keys, as it is to be fetched.

@@ -7,7 +7,7 @@
 //! Bounds: a ring holds `limits::mailbox_messages` each way. A shard reads a request from a socket only while every ring has room.
 //! Messages that still find none wait in the [outbox](crate::outbox).
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
@@ -37,12 +37,13 @@ use corelane_core::security::oauth::KeySet;
 use corelane_core::transaction::{self, ListFilter};
 use corelane_core::typed_request::TypedRequest;
 
-use super::notices::{Notice, Subscribe, SubscriptionId};
-use super::{Shard, ShardSys};
+use super::ShardSys;
+use super::notices::{Notice, Subscribe};
 use crate::catalog::Catalog;
-use crate::connection::placement::Handover;
 use crate::outbox::Outbox;
+use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestPool;
+use crate::request::peer::{Origin, SubscriptionId};
 use crate::storage::PartitionKey;
 use crate::storage::append::{AppendItem, AppendResult, MarkerItem};
 use crate::storage::cleanup::retention::DeleteRecordsItem;
@@ -55,17 +56,6 @@ use crate::task_sync::Slot;
 /// Names a call among those of the shard that made it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ticket(u64);
-
-/// How a connection came.
-#[derive(Clone, Copy, Debug)]
-pub struct Origin {
-    /// Which of the node's listeners accepted it: answers name addresses of that one.
-    pub listener: usize,
-    /// Address of the client.
-    pub peer: IpAddr,
-    /// Port on its side.
-    pub port: u16,
-}
 
 /// A message from one shard to another. `File` and `Socket` are those of [`Sys`](crate::sys::Sys).
 pub enum Mail<File, Socket> {
@@ -114,7 +104,7 @@ pub struct TransactionCall {
 }
 
 /// Makes [`Call`], [`Reply`] and a type for each call from one table. A call's type names its reply, so a reply of another
-/// call does not compile. [`Serve`] says how the owner answers it.
+/// call does not compile. `node::serve` has the code for each.
 macro_rules! calls {
     (<$file:ident> $($(#[$doc:meta])* $name:ident $(($($argument:ty),+))? -> $reply:ty;)*) => {
         $($(#[$doc])* pub struct $name $(($(pub $argument),+))?;)*
@@ -144,23 +134,8 @@ macro_rules! calls {
             }
         })*
 
-        impl Call {
-            /// Answers it here, and posts the reply to shard `from`. Each call has a future of its own, so one that waits takes
-            /// the memory that it needs, not what the largest one would.
-            pub(crate) fn answer<S: ShardSys>(self, shard: Rc<Shard<S>>, from: ShardId, ticket: Ticket) -> Answering {
-                match self {
-                    $(Self::$name(call) => Box::pin(async move {
-                        let reply = Reply::$name(call.serve(&shard, from).await);
-                        shard.outbox.post(from, Mail::Reply(ticket, reply));
-                    }),)*
-                }
-            }
-        }
     };
 }
-
-/// A call of another shard that is being answered.
-type Answering = Pin<Box<dyn Future<Output = ()>>>;
 
 /// What comes of a change of the metadata; the error says why it could not be recorded, and then nothing has changed.
 pub type Changed<T> = Result<T, String>;
@@ -255,25 +230,32 @@ calls! { <File>
     CloseLogs -> Result<Vec<CheckpointOffsets>, String>;
 }
 
-/// How the shard that owns something answers a call.
-pub(crate) trait Serve<S: ShardSys>: TypedRequest<Call, Reply<S::File>> {
-    /// Answers it; `from` is the shard whose connection it serves.
-    fn serve(self, shard: &Rc<Shard<S>>, from: ShardId) -> impl Future<Output = Self::Answer>;
-}
+/// A call that is being served.
+pub(crate) type ServingCall<File> = Pin<Box<dyn Future<Output = Reply<File>>>>;
 
 /// Gets the reply to a call that is in progress.
 type ReplySlot<File> = Rc<Slot<Reply<File>>>;
 
-/// The calls of one shard that are in progress.
-pub(crate) struct PendingCalls<S: ShardSys> {
+/// Serves the calls of a shard to itself.
+type LocalServer<File> = Box<dyn Fn(Call) -> ServingCall<File>>;
+
+/// The calls that one shard makes.
+pub(crate) struct Calls<S: ShardSys> {
+    own: ShardId,
     outbox: Rc<Outbox<S>>,
+    local_server: OnceCell<LocalServer<S::File>>,
     next: Cell<u64>,
     calls: RefCell<BTreeMap<u64, ReplySlot<S::File>>>,
 }
 
-impl<S: ShardSys> PendingCalls<S> {
-    pub(crate) fn new(outbox: Rc<Outbox<S>>) -> Self {
-        Self { outbox, next: Cell::new(0), calls: RefCell::default() }
+impl<S: ShardSys> Calls<S> {
+    pub(crate) fn new(own: ShardId, outbox: Rc<Outbox<S>>) -> Self {
+        Self { own, outbox, local_server: OnceCell::new(), next: Cell::new(0), calls: RefCell::default() }
+    }
+
+    /// The services that answer calls are built on the shard, so the node sets this afterwards.
+    pub(crate) fn serve_locally_with(&self, server: impl Fn(Call) -> ServingCall<S::File> + 'static) {
+        assert!(self.local_server.set(Box::new(server)).is_ok(), "a shard is set up once");
     }
 
     fn number(&self) -> u64 {
@@ -282,12 +264,16 @@ impl<S: ShardSys> PendingCalls<S> {
         number
     }
 
-    /// Asks another shard. The call is posted at the first poll.
-    pub(crate) async fn call<Q: Serve<S>>(&self, to: ShardId, question: Q) -> Q::Answer {
+    /// Begins at the first poll.
+    pub(super) async fn call<Q: TypedRequest<Call, Reply<S::File>>>(&self, to: ShardId, call: Q) -> Q::Answer {
+        if to == self.own {
+            let serve = self.local_server.get().expect("a shard is set up before its first call");
+            return Q::response_from(serve(call.into_request()).await);
+        }
         let ticket = self.number();
         let slot = Rc::new(Slot::default());
         self.calls.borrow_mut().insert(ticket, Rc::clone(&slot));
-        self.outbox.post(to, Mail::Call(Ticket(ticket), question.into_request()));
+        self.outbox.post(to, Mail::Call(Ticket(ticket), call.into_request()));
         Q::response_from(slot.take().await)
     }
 

@@ -10,9 +10,8 @@ use corelane_core::limits::SHARDS_MAX;
 use corelane_core::metadata::{BrokerRegistration, Partition};
 use corelane_core::protocol::ErrorCode;
 
-use crate::shard::Shard;
-use crate::shard::ShardSys;
-use crate::shard::calls::Origin;
+use super::{Shard, ShardSys};
+use crate::request::peer::Origin;
 use crate::storage::PartitionKey;
 
 /// The broker id of a shard is this, plus ten thousand times the node id, plus the number of the shard.

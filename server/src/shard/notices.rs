@@ -7,12 +7,9 @@ use corelane_core::base::{BrokerEpoch, Monotonic, NodeId, Offset, ShardId};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::protocol::KafkaString;
 
+use crate::request::peer::SubscriptionId;
 use crate::storage::PartitionKey;
 use crate::storage::read::ReadResult;
-
-/// Names a subscription among those of the reader's shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SubscriptionId(pub(crate) u64);
 
 /// The fields of a request that hold for all its partitions. A request with other ones gets a new subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]

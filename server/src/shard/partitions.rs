@@ -4,12 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::ErrorCode;
 
 use super::ShardSys;
 use crate::catalog::{Catalog, StartFacts};
-use crate::coordination::relocation;
-use crate::storage::append::{AppendError, AppendItem, AppendResult};
+use crate::storage::append::{AppendError, AppendItem, AppendResult, Incoming};
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{InProgress, all_until};
@@ -147,7 +147,7 @@ impl<S: ShardSys> Partitions<S> {
             // The place in the partition's queue, or among its claims, is taken here, before anything waits.
             let appended = self.served(partition).map(|log| {
                 if !are_coordinators_in_place {
-                    relocation::trust(&log, &batch);
+                    trust_relocated(&log, &batch);
                 }
                 // A follower must not add the partition to a transaction.
                 log.check_leads().map(|()| log.append_verified(batch, verification, acks))
@@ -165,5 +165,15 @@ impl<S: ShardSys> Partitions<S> {
         });
         let late = || Err(AppendError::new(ErrorCode::REQUEST_TIMED_OUT, "not durable within the request's timeout"));
         all_until(appends.collect(), timeout).await.into_iter().map(|result| result.unwrap_or_else(late)).collect()
+    }
+}
+
+/// Lets an open transaction go on in the partition that its offsets are moved to. Ordinarily its coordinator is asked first,
+/// but that one does not serve yet.
+fn trust_relocated<S: ShardSys>(log: &PartitionLog<S>, batch: &Incoming) {
+    if log.topic == OFFSETS_TOPIC_NAME
+        && let Some(header) = batch.header().filter(|header| header.attributes().is_transactional())
+    {
+        log.machine.borrow_mut().verify(header.producer_id(), header.producer_epoch());
     }
 }

@@ -53,7 +53,7 @@ pub(crate) mod cleanup;
 pub(crate) mod files;
 pub(crate) mod read;
 pub(crate) mod recovery;
-mod report;
+pub(crate) mod report;
 mod sync;
 pub(crate) mod transactions;
 

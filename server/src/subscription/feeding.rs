@@ -11,10 +11,12 @@ use corelane_core::fetch_session::Wanted;
 use corelane_core::limits::NOTICES_PER_FETCH_MAX;
 use corelane_core::replication::FollowerFetch;
 
-use super::state::{EntryState, Feed, FeedEntry};
+use super::state::{EntryState, Feed, FeedEntry, Fetches};
+use crate::replication::throttling;
+use crate::request::peer::SubscriptionId;
+use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
-use crate::shard::notices::{Change, Finding, Found, Notice, Reader, RowId, Subscribe, SubscriptionId};
-use crate::shard::{Shard, ShardSys};
+use crate::shard::notices::{Change, Finding, Found, Notice, Reader, RowId, Subscribe};
 use crate::storage::read::watches::{Interest, WatchId};
 use crate::storage::read::{self, ReadItem, ReadResult};
 
@@ -37,7 +39,7 @@ impl Feed {
     }
 }
 
-impl<S: ShardSys> Shard<S> {
+impl<S: ShardSys> Fetches<S> {
     /// Changes the feed of a subscription of shard `from`, or opens it.
     pub(crate) fn subscribe(self: &Rc<Self>, from: ShardId, Subscribe { id, board, changes, is_fresh }: Subscribe) {
         let open = || Rc::new(Feed::new((from, id), board));
@@ -63,7 +65,7 @@ impl<S: ShardSys> Shard<S> {
             before.inspect(|before| self.unwatch(&feed, row, before));
         }
         feed.unanswered.set(feed.unanswered.get() + usize::from(has_read));
-        if has_read && from != self.sys.shard() && !feed.is_active.replace(true) {
+        if has_read && from != self.shard.sys.shard() && !feed.is_active.replace(true) {
             self.send_notices(feed);
         }
     }
@@ -76,7 +78,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     fn unwatch(&self, feed: &Feed, row: u32, entry: &FeedEntry) {
-        if let (EntryState::Watched(_), Some(log)) = (entry.state, self.partitions.get(entry.partition)) {
+        if let (EntryState::Watched(_), Some(log)) = (entry.state, self.shard.partitions.get(entry.partition)) {
             log.unwatch(feed.watch_id(row));
             self.count_idle_fetches(feed, entry);
         }
@@ -101,7 +103,7 @@ impl<S: ShardSys> Shard<S> {
             entry.state = EntryState::Changed(lasts);
         }
         feed.due.borrow_mut().push(watch.row);
-        if watch.shard == self.sys.shard() {
+        if watch.shard == self.shard.sys.shard() {
             if let Some(subscription) = self.subscriptions.get(feed.key.1).filter(|it| it.is_in_use.get()) {
                 self.feeds.has_woken_readers.set(true);
                 subscription.news.raise();
@@ -109,7 +111,7 @@ impl<S: ShardSys> Shard<S> {
             return;
         }
         feed.announced.set(feed.announced.get() + 1);
-        feed.board.set_announced(self.sys.shard(), feed.announced.get());
+        feed.board.set_announced(self.shard.sys.shard(), feed.announced.get());
         if !feed.is_active.replace(true) {
             self.feeds.due.borrow_mut().push_back(feed);
             self.feeds.has_due.raise();
@@ -138,13 +140,13 @@ impl<S: ShardSys> Shard<S> {
         let mut sending = Box::pin(async move {
             while feed.has_news() {
                 let notice = this.collect(&feed).await;
-                this.outbox.post(feed.key.0, Mail::Notice(notice));
-                this.outbox.flushed(feed.key.0).await;
+                this.shard.outbox.post(feed.key.0, Mail::Notice(notice));
+                this.shard.outbox.flushed(feed.key.0).await;
             }
             feed.is_active.set(false);
         });
         if sending.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
-            self.sys.spawn("notices", sending);
+            self.shard.sys.spawn("notices", sending);
         }
     }
 
@@ -184,7 +186,7 @@ impl<S: ShardSys> Shard<S> {
     /// Whether only the offsets of a log have changed since it was watched. After any other change the reader has to ask, because
     /// a follower's fetch may have to be counted again.
     fn has_same_role(&self, entry: &FeedEntry) -> bool {
-        let now = self.partitions.get(entry.partition).map(|log| log.view(Interest::HighWatermark));
+        let now = self.shard.partitions.get(entry.partition).map(|log| log.view(Interest::HighWatermark));
         now.zip(entry.seen).is_some_and(|(now, seen)| now.has_role_of(&seen))
     }
 
@@ -193,7 +195,7 @@ impl<S: ShardSys> Shard<S> {
         let mut entries = feed.entries.borrow_mut();
         let Some(known) = entries.get_mut(&row).filter(|known| known.stamp == entry.stamp) else { return false };
         *known = entry;
-        if let (EntryState::Watched(_), Some(log)) = (entry.state, self.partitions.get(entry.partition)) {
+        if let (EntryState::Watched(_), Some(log)) = (entry.state, self.shard.partitions.get(entry.partition)) {
             known.seen = Some(log.watch(feed.watch_id(row), feed.board.reader.interest(&entry.wanted)));
         }
         true
@@ -209,9 +211,9 @@ impl<S: ShardSys> Shard<S> {
             committed_only: reader.committed_only,
             from_any_replica: reader.from_any_replica,
             follower,
-            is_held_back: follower.is_some_and(|fetch| self.holds_back(partition, fetch.replica)),
+            is_held_back: follower.is_some_and(|fetch| throttling::holds_back(&self.shard, partition, fetch.replica)),
         };
-        let (log, interest) = (self.partitions.served(partition), reader.interest(&wanted));
+        let (log, interest) = (self.shard.partitions.served(partition), reader.interest(&wanted));
         let before = log.as_ref().ok().map(|log| (Rc::clone(log), log.view(interest)));
         let mut result = read::find(log, &item).await;
         let is_stale = before.is_some_and(|(log, view)| {
@@ -221,10 +223,10 @@ impl<S: ShardSys> Shard<S> {
         let mut lasts = !item.is_held_back;
         // Only a follower's own request says how far it is.
         if let (Some(fetch), EntryState::Asked(is_fresh)) = (follower, entry.state) {
-            lasts &= self.followed(partition, fetch, is_fresh, &mut result);
+            lasts &= self.leading.followed(partition, fetch, is_fresh, &mut result);
         }
         if let Some(rack) = &reader.rack {
-            lasts &= !self.redirect_to_rack(&item, rack, &mut result);
+            lasts &= !self.leading.redirect_to_rack(&item, rack, &mut result);
         }
         let lasts_at = lasting_offset(&item, interest, &result).filter(|_| lasts);
         (Found { offset: wanted.offset, result, lasts_at }, is_stale)

@@ -6,40 +6,40 @@ use std::sync::Arc;
 use corelane_core::base::{Monotonic, ShardId};
 use corelane_core::limits::{SUBSCRIPTION_FREE_ROWS_MAX, SUBSCRIPTION_IDLE_MS, SUBSCRIPTION_ROWS_MAX};
 
-use super::state::Subscription;
+use super::state::{Fetches, Subscription};
 use super::table::Router;
-use crate::connection::Peer;
+use crate::request::peer::{Peer, SubscriptionId};
+use crate::shard::ShardSys;
 use crate::shard::calls::Mail;
-use crate::shard::notices::{Change, Reader, Subscribe, SubscriptionId};
-use crate::shard::{Shard, ShardSys};
+use crate::shard::notices::{Change, Reader, Subscribe};
 use crate::task_sync::{Either, first_of};
 
 /// A subscription while one request uses it. It ends if the request is dropped.
 pub(crate) struct Lease<'a, S: ShardSys> {
-    shard: &'a Rc<Shard<S>>,
+    fetches: &'a Rc<Fetches<S>>,
     peer: &'a Peer,
     pub(crate) subscription: Rc<Subscription<S::File>>,
 }
 
 impl<'a, S: ShardSys> Lease<'a, S> {
     /// The subscription of a connection, or a new one if that is in use or is for another kind of request.
-    pub(crate) fn take(shard: &'a Rc<Shard<S>>, peer: &'a Peer, reader: Reader) -> Self {
-        let kept = peer.subscription.get().and_then(|id| shard.subscriptions.get(id));
+    pub(crate) fn take(fetches: &'a Rc<Fetches<S>>, peer: &'a Peer, reader: Reader) -> Self {
+        let kept = peer.subscription.get().and_then(|id| fetches.subscriptions.get(id));
         let subscription = match kept.filter(|kept| !kept.is_in_use.get()) {
             Some(kept) if kept.board.reader == reader => kept,
             other => {
-                other.inspect(|other| shard.end_subscription(other));
-                shard.subscriptions.open(reader, shard.sys.shards())
+                other.inspect(|other| fetches.end_subscription(other));
+                fetches.subscriptions.open(reader, fetches.shard.sys.shards())
             }
         };
         subscription.is_in_use.set(true);
-        subscription.board.begin_request(shard.sys.now());
-        Self { shard, peer, subscription }
+        subscription.board.begin_request(fetches.shard.sys.now());
+        Self { fetches, peer, subscription }
     }
 
     /// Leaves the subscription to the connection's next request, if it is worth that and the shard has room for it.
     pub(crate) fn end(self, is_worth_keeping: bool) {
-        let (all, subscription) = (&self.shard.subscriptions, &self.subscription);
+        let (all, subscription) = (&self.fetches.subscriptions, &self.subscription);
         let has_other = self.peer.subscription.get().is_some_and(|id| id != subscription.id && all.get(id).is_some());
         let (rows, used) = (subscription.table.borrow().capacity(), subscription.table.borrow().len());
         if !is_worth_keeping || has_other || subscription.is_abandoned.get() || self.peer.has_ended() {
@@ -47,7 +47,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         }
         let of_others = || all.kept_rows(subscription).get() - subscription.kept_rows.get();
         if of_others() + rows > SUBSCRIPTION_ROWS_MAX {
-            self.shard.end_idle_subscriptions();
+            self.fetches.end_idle_subscriptions();
         }
         if of_others() + rows <= SUBSCRIPTION_ROWS_MAX && rows - used <= used.max(SUBSCRIPTION_FREE_ROWS_MAX) {
             all.kept_rows(subscription).set(of_others() + rows);
@@ -66,27 +66,27 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         bytes_min: u64,
         deadline: Monotonic,
     ) {
-        let Self { shard, peer, subscription } = self;
+        let Self { fetches, peer, subscription } = self;
         self.await_announced().await;
         self.collect_here().await;
         let mut is_fresh = true;
         loop {
-            let routing = shard.subscriptions.routing.get();
+            let routing = fetches.subscriptions.routing.get();
             let again = std::mem::take(&mut routes_all) | (subscription.routing.replace(routing) != routing);
             if again || subscription.table.borrow().needs_route() {
                 subscription.table.borrow_mut().route(&router(), again);
             }
             self.ask_owners(std::mem::take(&mut is_fresh)).await;
-            let may_wait = shard.sys.now() < deadline && !shard.stopping.get() && !peer.has_ended();
+            let may_wait = fetches.shard.sys.now() < deadline && !fetches.shard.stopping.get() && !peer.has_ended();
             if !may_wait || subscription.table.borrow().is_enough(bytes_min) {
                 return;
             }
             if subscription.table.borrow().has_stale_rows() || self.has_news_here() {
                 // A log that changes all the time must not keep the shard from its other tasks.
-                shard.sys.yield_now().await;
+                fetches.shard.sys.yield_now().await;
             } else {
                 let news = first_of(subscription.news.next(), peer.ended());
-                if let Either::Second(()) = first_of(news, shard.sys.sleep_until(deadline)).await {
+                if let Either::Second(()) = first_of(news, fetches.shard.sys.sleep_until(deadline)).await {
                     return;
                 }
             }
@@ -106,7 +106,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
 
     /// Sends the owners what has changed, and waits for the results that the table lacks.
     async fn ask_owners(&self, is_fresh: bool) {
-        let Self { shard, subscription, .. } = self;
+        let Self { fetches, subscription, .. } = self;
         let changes = subscription.table.borrow_mut().take_changes();
         let mut is_asked_here = false;
         for (owner, changes) in changes {
@@ -115,11 +115,11 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             subscription.feeds.borrow_mut().insert(owner);
             let subscribe =
                 Subscribe { id: subscription.id, board: Arc::clone(&subscription.board), changes, is_fresh };
-            if owner == shard.sys.shard() {
-                shard.subscribe(owner, subscribe);
+            if owner == fetches.shard.sys.shard() {
+                fetches.subscribe(owner, subscribe);
                 is_asked_here = true;
             } else {
-                shard.outbox.post(owner, Mail::Subscribe(subscribe));
+                fetches.shard.outbox.post(owner, Mail::Subscribe(subscribe));
             }
         }
         if is_asked_here {
@@ -131,14 +131,17 @@ impl<'a, S: ShardSys> Lease<'a, S> {
     }
 
     fn has_news_here(&self) -> bool {
-        self.shard.feeds.get((self.shard.sys.shard(), self.subscription.id)).is_some_and(|feed| feed.has_news())
+        self.fetches
+            .feeds
+            .get((self.fetches.shard.sys.shard(), self.subscription.id))
+            .is_some_and(|feed| feed.has_news())
     }
 
     /// Takes the news of the partitions that this shard owns. Their feed sends none, so nothing is read that nobody asks for.
     async fn collect_here(&self) {
-        let here = self.shard.sys.shard();
-        if let Some(feed) = self.shard.feeds.get((here, self.subscription.id)).filter(|feed| feed.has_news()) {
-            let notice = self.shard.collect(&feed).await;
+        let here = self.fetches.shard.sys.shard();
+        if let Some(feed) = self.fetches.feeds.get((here, self.subscription.id)).filter(|feed| feed.has_news()) {
+            let notice = self.fetches.collect(&feed).await;
             self.subscription.take_notice(here, notice);
         }
     }
@@ -147,12 +150,12 @@ impl<'a, S: ShardSys> Lease<'a, S> {
 impl<S: ShardSys> Drop for Lease<'_, S> {
     fn drop(&mut self) {
         if self.subscription.is_in_use.get() {
-            self.shard.end_subscription(&self.subscription);
+            self.fetches.end_subscription(&self.subscription);
         }
     }
 }
 
-impl<S: ShardSys> Shard<S> {
+impl<S: ShardSys> Fetches<S> {
     /// Ends the subscription of a connection that has ended or moves to another shard.
     pub(crate) fn abandon_subscription(self: &Rc<Self>, id: SubscriptionId) {
         let Some(subscription) = self.subscriptions.get(id) else { return };
@@ -163,7 +166,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     fn end_idle_subscriptions(self: &Rc<Self>) {
-        let now = self.sys.now();
+        let now = self.shard.sys.now();
         let is_idle = |it: &&Rc<Subscription<S::File>>| {
             !it.is_in_use.get() && it.board.requested_at().plus_ms(SUBSCRIPTION_IDLE_MS) <= now
         };
@@ -175,12 +178,12 @@ impl<S: ShardSys> Shard<S> {
         let all = &self.subscriptions;
         all.all.borrow_mut().remove(&subscription.id);
         all.kept_rows(subscription).set(all.kept_rows(subscription).get() - subscription.kept_rows.take());
-        let here: ShardId = self.sys.shard();
+        let here: ShardId = self.shard.sys.shard();
         for owner in subscription.feeds.take() {
             if owner == here {
                 self.unsubscribe(here, subscription.id);
             } else {
-                self.outbox.post(owner, Mail::Unsubscribe(subscription.id));
+                self.shard.outbox.post(owner, Mail::Unsubscribe(subscription.id));
             }
         }
     }

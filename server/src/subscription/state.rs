@@ -6,13 +6,43 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::ShardId;
-use corelane_core::fetch_session::{SessionVersion, Wanted};
+use corelane_core::fetch_session::{SessionCache, SessionVersion, Wanted};
 
 use super::table::Table;
-use crate::shard::notices::{Board, Notice, Reader, SubscriptionId};
+use crate::replication::roles::Leading;
+use crate::request::handover::SessionKey;
+use crate::request::memory_budget::ResponseBudget;
+use crate::request::peer::SubscriptionId;
+use crate::shard::notices::{Board, Notice, Reader};
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::read::watches::LogView;
 use crate::task_sync::Signal;
+
+/// Serves fetches on one shard: as the reader for its connections, and as the owner of its partitions.
+pub(crate) struct Fetches<S: ShardSys> {
+    pub(super) shard: Rc<Shard<S>>,
+    pub(super) leading: Rc<Leading<S>>,
+    pub(crate) sessions: RefCell<SessionCache<SessionKey>>,
+    pub(crate) subscriptions: Subscriptions<S::File>,
+    pub(crate) feeds: Feeds,
+    /// Bounds the memory of responses that are not sent yet.
+    pub(crate) response_budget: ResponseBudget,
+}
+
+impl<S: ShardSys> Fetches<S> {
+    pub(crate) fn new(shard: &Rc<Shard<S>>, leading: &Rc<Leading<S>>) -> Rc<Self> {
+        let (settings, shards) = (&shard.settings, usize::from(shard.sys.shards()));
+        Rc::new(Self {
+            shard: Rc::clone(shard),
+            leading: Rc::clone(leading),
+            sessions: RefCell::new(SessionCache::new(settings.fetch_sessions_max().div_ceil(shards))),
+            subscriptions: Subscriptions::default(),
+            feeds: Feeds::default(),
+            response_budget: ResponseBudget::new(settings.answer_memory_bytes_max / shards),
+        })
+    }
+}
 
 /// One subscription, on the shard of its reader.
 pub(crate) struct Subscription<File> {

@@ -10,12 +10,10 @@ use corelane_core::base::{ShardId, TopicId};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::protocol::ErrorCode;
 
+use crate::request::handover::SessionKey;
 use crate::shard::notices::{Change, Finding, Found, RowId};
 use crate::storage::PartitionKey;
 use crate::storage::read::{self, ReadResult};
-
-/// A partition as a client names it: by the name of its topic before Fetch 13, by the id from then on.
-pub(crate) type SessionKey = (Option<Arc<str>>, PartitionKey);
 
 /// Whether two partitions belong to one topic. A name that they share is not compared, however long it is.
 pub(crate) fn is_same_topic((a_name, a): &SessionKey, (b_name, b): &SessionKey) -> bool {

@@ -14,11 +14,11 @@ use corelane_core::security::Principal;
 use corelane_tls::Session;
 
 use self::encrypted::Encrypted;
-use crate::shard::ShardSys;
+use crate::sys::Sys;
 use crate::tls::TlsListener;
 
 /// The transport of one connection.
-pub(crate) struct Transport<S: ShardSys> {
+pub(crate) struct Transport<S: Sys> {
     sys: S,
     connection: S::Connection,
     /// Set by the handshake, if there is one.
@@ -39,7 +39,7 @@ impl<Socket> Released<Socket> {
     }
 }
 
-impl<S: ShardSys> Transport<S> {
+impl<S: Sys> Transport<S> {
     /// Makes a connection this shard's own.
     pub(crate) fn adopt(sys: &S, Released { socket, tls }: Released<S::Socket>) -> io::Result<Self> {
         let connection = sys.adopt(socket)?;

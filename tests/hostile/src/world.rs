@@ -83,7 +83,7 @@ fn run<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, settings: Setti
                     clock.sleep_until(clock.now().plus_ms(LOOK_MS)).await;
                 }
             };
-            let ended = node::run(sys, settings, stop, |_ready| {}).await;
+            let ended = node::run(sys, settings, None, stop, |_ready| {}).await;
             assert!(!leads || ended.is_ok(), "the node ended: {ended:?}");
         }
     });
@@ -114,7 +114,6 @@ fn settings(configured: &[(&str, &str)]) -> Settings {
         answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX,
         log: Arc::new(Logging::new(LogLevels::new(LogLevel::Warn, []), |_| {})),
         boot_id: "boot".into(),
-        queries: None,
     }
 }
 

@@ -366,6 +366,5 @@ pub fn settings(machine: &Machine, address: SocketAddr, further: &[(&str, &str)]
         answer_memory_bytes_max: ANSWER_MEMORY_BYTES_MAX,
         log: Arc::new(Logging::new(LogLevels::new(LogLevel::Warn, []), |_| {})),
         boot_id: Uuid::from_random(u128::from(machine.boot())).to_string(),
-        queries: None,
     }
 }

@@ -12,7 +12,10 @@ use std::path::Path;
 
 use bytes::Bytes;
 
-use crate::shard::ShardSys;
+use crate::sys::Sys;
+
+/// Kafka's record of a clean stop, in each data directory.
+pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 
 const NAME: &str = ".corelane_run";
 
@@ -52,7 +55,7 @@ impl RunFile {
     ///
     /// # Errors
     /// It cannot be read.
-    pub(crate) async fn read<S: ShardSys>(sys: &S, root: &Path) -> io::Result<Self> {
+    pub(crate) async fn read<S: Sys>(sys: &S, root: &Path) -> io::Result<Self> {
         let bytes = sys.read_file(root.join(NAME)).await?;
         Ok(bytes.map(|bytes| Self::parse(&String::from_utf8_lossy(&bytes))).unwrap_or_default())
     }
@@ -61,7 +64,7 @@ impl RunFile {
     ///
     /// # Errors
     /// It cannot be written.
-    pub(crate) async fn write<S: ShardSys>(&self, sys: &S, root: &Path) -> io::Result<()> {
+    pub(crate) async fn write<S: Sys>(&self, sys: &S, root: &Path) -> io::Result<()> {
         sys.replace_file(&root.join(NAME), Bytes::from(self.to_text())).await
     }
 }

@@ -9,10 +9,10 @@ use corelane_core::base::{Monotonic, Offset};
 use corelane_core::limits::UNSYNCED_BYTES_MAX;
 use corelane_core::log::names::SegmentFileKind;
 
-use crate::metrics::report::UnsyncedReport;
 use crate::storage::files::log_files::LogFiles;
 use crate::storage::files::open_files::{OpenFiles, Permit};
 use crate::storage::files::segments::{path_of, sync_file};
+use crate::storage::report::UnsyncedReport;
 use crate::sys::{OpenMode, Sys};
 
 /// Files of a log's directory, by the offset that names them.

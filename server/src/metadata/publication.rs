@@ -1,0 +1,54 @@
+//! Hands a new image of the metadata to every shard.
+
+use std::sync::Arc;
+
+use corelane_core::base::Offset;
+use corelane_core::metadata::{MetadataDelta, MetadataImage};
+
+use super::{first_publication, warn_of_ignored_settings};
+use crate::catalog::{Catalog, broker_resource};
+use crate::shard::calls::{DeleteLogs, Publish};
+use crate::shard::{Shard, ShardSys};
+use crate::task_sync::all_of;
+
+/// The catalog for a new image. Before the first one, this also prepares the data directories.
+pub(crate) async fn next_catalog<S: ShardSys>(
+    shard: &Shard<S>,
+    image: Arc<MetadataImage>,
+    delta: &MetadataDelta,
+) -> Arc<Catalog> {
+    let before = shard.catalog();
+    warn_of_ignored_settings(&before.image, &image, delta);
+    let mut catalog = Catalog::next(&before, image, delta, &shard.settings.config);
+    let is_start = is_first(shard);
+    if is_start {
+        first_publication::prepare_directories(shard, &catalog).await;
+    }
+    if delta.configs.contains(&broker_resource(shard.settings.config.node_id.to_string())) {
+        // As in Kafka, each change of this broker's settings has it look whether its certificates are renewed.
+        let (listeners, is_accepted) = before.tls.renewed(&shard.sys, &catalog.broker, is_start).await;
+        catalog.tls = listeners;
+        // A certificate that a listener refuses, for example for its subject, must not be shown to other nodes.
+        if is_accepted {
+            catalog.access.renew(&shard.sys, &catalog.broker).await;
+        }
+    }
+    Arc::new(catalog)
+}
+
+/// Whether no image was published yet.
+pub(crate) fn is_first<S: ShardSys>(shard: &Shard<S>) -> bool {
+    shard.catalog().image.position.end_offset == Offset(0)
+}
+
+/// Returns when every shard has applied the catalog.
+pub(crate) async fn publish<S: ShardSys>(shard: &Shard<S>, catalog: Arc<Catalog>, delta: Arc<MetadataDelta>) {
+    let mut deleted = delta.topics.iter().filter(|change| change.after.is_none());
+    if deleted.any(|gone| catalog.topic_by_name(&gone.name).is_some()) {
+        // Order: a partition of the new topic may lie on another shard than the old one whose directory it gets.
+        let delete = |to| shard.call(to, DeleteLogs(Arc::clone(&catalog), Arc::clone(&delta)));
+        all_of(shard.everybody().map(delete).collect()).await;
+    }
+    let apply = |to| shard.call(to, Publish(Arc::clone(&catalog), Arc::clone(&delta)));
+    all_of(shard.everybody().map(apply).collect()).await;
+}

@@ -1,0 +1,201 @@
+//! The client of a connection, as its requests see it.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use corelane_core::base::{Monotonic, ShardId};
+use corelane_core::limits::{LOGIN_RENEWAL_MS_MIN, MOVE_AFTER_REQUESTS};
+use corelane_core::security::Principal;
+use corelane_core::security::sasl::Mechanism;
+use corelane_core::telemetry::ClientSoftware;
+
+/// How a connection came.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin {
+    /// Which of the node's listeners accepted it: answers name addresses of that one.
+    pub listener: usize,
+    /// Address of the client.
+    pub peer: IpAddr,
+    /// Port on its side.
+    pub port: u16,
+}
+
+/// The client of a connection.
+pub(crate) struct Peer {
+    pub(crate) origin: Origin,
+    principal: Arc<Principal>,
+    software: RefCell<ClientSoftware>,
+    /// Its login, if it has logged in by SASL.
+    pub(crate) login: Cell<Option<LoginSession>>,
+    has_ended: Cell<bool>,
+    /// Tasks that wait for the end, by number. There are at most as many as requests in progress.
+    waiting: RefCell<BTreeMap<u64, Waker>>,
+    next: Cell<u64>,
+    /// The shards that its requests ask.
+    pub(crate) affinity: ShardAffinity,
+    /// The fetch session that it used last; 0 is none.
+    pub(crate) fetch_session: Cell<i32>,
+    /// The subscription that its last fetch has left.
+    pub(crate) subscription: Cell<Option<SubscriptionId>>,
+    /// Until when nothing is read from it, because it is over a quota.
+    pub(crate) muted_until: Cell<Option<Monotonic>>,
+}
+
+impl Peer {
+    pub(crate) fn new(origin: Origin, principal: Arc<Principal>, login: Option<LoginSession>) -> Self {
+        Self {
+            origin,
+            principal,
+            software: RefCell::default(),
+            login: Cell::new(login),
+            has_ended: Cell::new(false),
+            waiting: RefCell::default(),
+            next: Cell::new(0),
+            affinity: ShardAffinity::default(),
+            fetch_session: Cell::new(0),
+            subscription: Cell::new(None),
+            muted_until: Cell::new(None),
+        }
+    }
+
+    /// As whom the client acts.
+    pub(crate) fn principal(&self) -> Arc<Principal> {
+        Arc::clone(&self.principal)
+    }
+
+    /// What the client has said of its software.
+    pub(crate) fn software(&self) -> ClientSoftware {
+        self.software.borrow().clone()
+    }
+
+    pub(crate) fn set_software(&self, software: ClientSoftware) {
+        self.software.replace(software);
+    }
+
+    /// Has the connection not be read for a while.
+    pub(crate) fn mute(&self, now: Monotonic, wait_ms: u64) {
+        if wait_ms > 0 {
+            self.muted_until.set(self.muted_until.get().max(Some(now.plus_ms(wait_ms))));
+        }
+    }
+
+    /// Whether the client has closed the connection, or at least its sending side.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_ended.get()
+    }
+
+    /// Resolves when the client does so.
+    pub(crate) fn ended(&self) -> PeerEnds<'_> {
+        let number = self.next.replace(self.next.get() + 1);
+        PeerEnds { peer: self, number }
+    }
+
+    pub(crate) fn end(&self) {
+        self.has_ended.set(true);
+        self.waiting.take().into_values().for_each(Waker::wake);
+    }
+}
+
+/// Future of [`Peer::ended`].
+pub(crate) struct PeerEnds<'a> {
+    peer: &'a Peer,
+    number: u64,
+}
+
+impl Future for PeerEnds<'_> {
+    type Output = ();
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        if self.peer.has_ended() {
+            return Poll::Ready(());
+        }
+        self.peer.waiting.borrow_mut().insert(self.number, context.waker().clone());
+        Poll::Pending
+    }
+}
+
+impl Drop for PeerEnds<'_> {
+    fn drop(&mut self) {
+        self.peer.waiting.borrow_mut().remove(&self.number);
+    }
+}
+
+/// The time since a client has logged in by SASL.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LoginSession {
+    pub(crate) mechanism: Mechanism,
+    /// When the client must have logged in anew, if it must.
+    pub(crate) ends_at: Option<Monotonic>,
+    /// When it last began to do so.
+    pub(crate) renewed_at: Option<Monotonic>,
+}
+
+impl LoginSession {
+    /// Whether the client may log in anew now. As in Kafka, it may not do so all the time.
+    pub(crate) fn is_renewable(&self, now: Monotonic) -> bool {
+        let is_early = |at: Monotonic| now < at.plus_ms(LOGIN_RENEWAL_MS_MIN);
+        self.ends_at.is_some() && !self.renewed_at.is_some_and(is_early)
+    }
+
+    /// Whether a request that came at `at` came too late.
+    pub(crate) fn has_ended(&self, at: Monotonic) -> bool {
+        self.ends_at.is_some_and(|ends_at| at > ends_at)
+    }
+}
+
+/// The shard whose partitions a connection asks for.
+#[derive(Default)]
+pub(crate) struct ShardAffinity {
+    /// A shard, and how many requests in a row needed that shard alone.
+    only: Cell<Option<(ShardId, u32)>>,
+}
+
+impl ShardAffinity {
+    /// Notes the shards that own the partitions of one request.
+    pub(crate) fn note(&self, owners: impl IntoIterator<Item = ShardId>) {
+        let mut owners = owners.into_iter();
+        let Some(first) = owners.next() else { return };
+        self.only.set(match (owners.next(), self.only.get()) {
+            (Some(_), _) => None,
+            (None, Some((only, times))) if only == first => Some((only, times.saturating_add(1))),
+            (None, _) => Some((first, 1)),
+        });
+    }
+
+    /// The shard that the connection should move to.
+    pub(crate) fn destination(&self) -> Option<ShardId> {
+        self.only.get().filter(|(_, times)| *times >= MOVE_AFTER_REQUESTS).map(|(only, _)| only)
+    }
+}
+
+/// Names a subscription among those of the reader's shard.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SubscriptionId(pub(crate) u64);
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use super::*;
+
+    #[test]
+    fn the_end_wakes_tasks_that_wait_for_it_and_dropped_ones_are_forgotten() {
+        let origin = Origin { listener: 0, peer: std::net::IpAddr::from([127, 0, 0, 1]), port: 1 };
+        let peer = Peer::new(origin, Arc::new(Principal::anonymous()), None);
+        let mut context = Context::from_waker(Waker::noop());
+        let mut waits = pin!(peer.ended());
+        assert!(waits.as_mut().poll(&mut context).is_pending());
+        for _ in 0..10 {
+            assert!(pin!(peer.ended()).poll(&mut context).is_pending());
+        }
+        assert_eq!(peer.waiting.borrow().len(), 1);
+        peer.end();
+        assert!(waits.as_mut().poll(&mut context).is_ready());
+        assert!(pin!(peer.ended()).poll(&mut context).is_ready());
+    }
+}

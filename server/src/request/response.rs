@@ -1,0 +1,34 @@
+//! The result of a handler.
+
+use std::future::Future;
+use std::pin::Pin;
+
+use bytes::Bytes;
+use corelane_core::base::FilePosition;
+
+use super::Postponed;
+use super::memory_budget::ResponseMemory;
+use crate::sys::Sys;
+
+/// A part of a response.
+pub(crate) enum Piece<F> {
+    /// Bytes in memory.
+    Bytes(Bytes),
+    /// Bytes that the kernel sends from a file.
+    File { file: F, position: FilePosition, len: u32 },
+}
+
+/// The response to a request.
+pub(crate) enum Response<F> {
+    /// A complete frame with its size in front, and the memory that it holds until it is sent.
+    Frame(Vec<Piece<F>>, Option<ResponseMemory>),
+    /// No response: a Produce with acks=0.
+    Nothing,
+    /// The connection is closed after all earlier responses. Kafka does so with requests that it cannot parse.
+    Close,
+    /// None yet: the request is to be served again when it has memory.
+    Postponed(Box<Postponed>),
+}
+
+/// A request that is being served.
+pub(crate) type Serving<S> = Pin<Box<dyn Future<Output = Response<<S as Sys>::File>>>>;

@@ -1,0 +1,100 @@
+//! The services that a node has once. They run on shard 0.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::rc::Rc;
+
+use corelane_core::base::ShardId;
+use corelane_core::limits::CONNECTIONS_MAX;
+
+use super::checkpoint_writer::CheckpointWriter;
+use crate::cluster::membership::Cluster;
+use crate::controller::Controller;
+use crate::controller::decisions::Change;
+use crate::metrics::queries::Phase;
+use crate::quota::state::ConnectionQuotas;
+use crate::request::peer::Origin;
+use crate::security::Security;
+use crate::security::key_renewal::KeyRenewal;
+use crate::shard::calls::Changed;
+use crate::shard::{Shard, ShardSys};
+
+/// The services that only shard 0 has.
+pub(crate) struct NodeServices<S: ShardSys> {
+    shard: Rc<Shard<S>>,
+    /// Decides on the metadata of a single node. Set once it has read its log.
+    pub(crate) controller: OnceCell<Rc<Controller<S>>>,
+    /// The membership of a broker in a cluster.
+    pub(crate) cluster: Option<Rc<Cluster<S>>>,
+    pub(crate) checkpoint_writer: CheckpointWriter<S>,
+    pub(crate) key_renewal: Rc<KeyRenewal<S>>,
+    pub(crate) connection_quotas: Rc<ConnectionQuotas<S>>,
+    pub(crate) connection_counts: ConnectionsPerShard,
+    pub(crate) phase: Cell<Phase>,
+}
+
+impl<S: ShardSys> NodeServices<S> {
+    pub(super) fn new(shard: &Rc<Shard<S>>, security: &Rc<Security<S>>) -> Self {
+        let settings = &shard.settings;
+        let join = |config| Cluster::new(&shard.sys, settings.config.node_id, config, &settings.access.controllers);
+        Self {
+            shard: Rc::clone(shard),
+            controller: OnceCell::new(),
+            cluster: settings.config.cluster.clone().map(join),
+            checkpoint_writer: CheckpointWriter::new(shard),
+            key_renewal: KeyRenewal::new(security),
+            connection_quotas: ConnectionQuotas::new(shard),
+            connection_counts: ConnectionsPerShard(RefCell::new(vec![0; shard.sys.shards().into()])),
+            phase: Cell::default(),
+        }
+    }
+
+    /// Changes the metadata: by the controllers of the cluster, or by this node's own.
+    pub(crate) async fn change<C: Change<S>>(&self, change: C) -> Changed<C::Outcome> {
+        if let Some(cluster) = &self.cluster {
+            return change.ask_controllers(cluster, &self.shard).await;
+        }
+        self.controller.get().expect("a single node has a controller").change(&self.shard, &change).await
+    }
+
+    /// Notes that a connection of a shard has ended.
+    pub(crate) fn connection_ended(&self, on: ShardId, origin: Origin) {
+        self.connection_counts.ended_on(on);
+        self.connection_quotas.connection_left(origin);
+    }
+}
+
+/// The number of connections that each shard serves.
+pub(crate) struct ConnectionsPerShard(RefCell<Vec<usize>>);
+
+impl ConnectionsPerShard {
+    /// The shard that has the fewest connections.
+    pub(crate) fn least_connected(&self) -> ShardId {
+        let counts = self.0.borrow();
+        let least = counts.iter().enumerate().min_by_key(|(_, count)| **count);
+        let (shard, _) = least.expect("at least one shard");
+        ShardId(u16::try_from(shard).expect("as many as shards"))
+    }
+
+    /// Counts a new connection for a shard, unless that one has as many as it may.
+    pub(crate) fn accepted_for(&self, shard: ShardId) -> bool {
+        let count = &mut self.0.borrow_mut()[usize::from(shard.0)];
+        let has_capacity = *count < CONNECTIONS_MAX;
+        *count += usize::from(has_capacity);
+        has_capacity
+    }
+
+    /// Notes that a connection of a shard has ended.
+    pub(crate) fn ended_on(&self, shard: ShardId) {
+        self.0.borrow_mut()[usize::from(shard.0)] -= 1;
+    }
+
+    /// Counts a connection for `to` that `from` has served, and gives the shard that really gets it: `from` again, if
+    /// the other has as many as it may.
+    pub(crate) fn moved(&self, from: ShardId, to: ShardId) -> ShardId {
+        let mut counts = self.0.borrow_mut();
+        let to = if counts[usize::from(to.0)] < CONNECTIONS_MAX { to } else { from };
+        counts[usize::from(from.0)] -= 1;
+        counts[usize::from(to.0)] += 1;
+        to
+    }
+}
