@@ -14,7 +14,8 @@ WARMING_RATIO = 1.25
 
 
 def origin(record: Record) -> str:
-    return f"Measured on {record.date} at commit {record.commit}, on {record.machine}."
+    caveat = "" if record.method.kafka_warm_seconds else " This quick run with a cold Kafka is no measurement."
+    return f"Measured on {record.date} at commit {record.commit}, on {record.machine}.{caveat}"
 
 
 def still_warming(record: Record) -> list[str]:
