@@ -16,6 +16,7 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::{CreateInternalTopic, Group, GroupCall};
+use crate::shard::errors::{ChangeError, Changed};
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::storage::PartitionKey;
 
@@ -58,13 +59,13 @@ pub(super) async fn find<S: ShardSys>(
     services: &Rc<Services<S>>,
     topic: &'static str,
     id: &str,
-) -> Result<(PartitionIndex, ShardId), String> {
+) -> Changed<(PartitionIndex, ShardId)> {
     if services.shard.coordinator_of(topic, id).is_none()
         && let Err(why) = services.shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
     {
         return Err(why);
     }
-    services.shard.coordinator_of(topic, id).ok_or_else(|| format!("{topic} is not there yet"))
+    services.shard.coordinator_of(topic, id).ok_or(ChangeError::TopicPending(topic))
 }
 
 /// Asks the coordinator of a group, if the client may do something with the group.

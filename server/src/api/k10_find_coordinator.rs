@@ -89,7 +89,8 @@ async fn locate<S: ShardSys>(
         other => return Err((ErrorCode::INVALID_REQUEST, format!("{other} is no kind of coordinator"))),
     };
     let unavailable = |why: String| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
-    let (index, owner) = coordinator::find(services, topic, key).await.map_err(unavailable)?;
+    let (index, owner) =
+        coordinator::find(services, topic, key).await.map_err(|error| unavailable(error.to_string()))?;
     let endpoint = services.shard.view(request.origin).coordinator(topic, index, owner);
     endpoint
         .ok_or_else(|| unavailable("no broker coordinates it now, or this listener has no address to tell".to_owned()))

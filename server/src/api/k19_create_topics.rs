@@ -103,7 +103,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             let failed = asked.topics.iter().map(|topic| CreatableTopicResult {
                 name: topic.name.clone(),
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR,
-                error_message: Some(why.clone().into()),
+                error_message: Some(why.to_string().into()),
                 ..Default::default()
             });
             failed.collect()

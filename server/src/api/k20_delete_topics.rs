@@ -60,7 +60,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                     error_message: deletion.outcome.err().map(|refusal| refusal.message.into()),
                 })
                 .collect(),
-            Err(why) => failed(ErrorCode::KAFKA_STORAGE_ERROR, &why),
+            Err(why) => failed(ErrorCode::KAFKA_STORAGE_ERROR, &why.to_string()),
         }
     };
     responses.extend(refusals);

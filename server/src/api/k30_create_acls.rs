@@ -40,7 +40,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                         Err(refusal) => result((refusal.code, Some(refusal.message.into()))),
                     })
                     .collect(),
-                Err(why) => vec![result((ErrorCode::KAFKA_STORAGE_ERROR, Some(why.into()))); count],
+                Err(why) => vec![result((ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into()))); count],
             }
         }
     };

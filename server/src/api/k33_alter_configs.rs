@@ -16,7 +16,8 @@ use crate::request::Request;
 use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
-use crate::shard::calls::{AlterConfigs, Changed};
+use crate::shard::calls::AlterConfigs;
+use crate::shard::errors::Changed;
 use crate::shard::topology::CONTROLLER_SHARD;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
@@ -131,6 +132,6 @@ pub(super) fn outcomes(
                 Err(refusal) => (refusal.code, Some(refusal.message.into())),
             })
             .collect(),
-        Err(why) => vec![(ErrorCode::KAFKA_STORAGE_ERROR, Some(why.into())); asked],
+        Err(why) => vec![(ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into())); asked],
     }
 }

@@ -27,8 +27,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         Ok(()) => {
             let mut answers = take_unresolvable(services, &mut asked).await;
             let altered = services.shard.call(CONTROLLER_SHARD, AlterClientQuotas(asked.clone())).await;
-            answers
-                .extend(altered.unwrap_or_else(|why| refuse_all(&asked, ErrorCode::KAFKA_STORAGE_ERROR, why.as_str())));
+            answers.extend(
+                altered.unwrap_or_else(|why| refuse_all(&asked, ErrorCode::KAFKA_STORAGE_ERROR, &why.to_string())),
+            );
             answers
         }
     };

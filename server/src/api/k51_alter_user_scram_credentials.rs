@@ -28,7 +28,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         return request.respond(&AlterUserScramCredentialsResponse { results, ..Default::default() });
     }
     let answers = services.shard.call(CONTROLLER_SHARD, AlterScramCredentials(asked)).await.unwrap_or_else(|why| {
-        let failed = |user| (user, Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, why.as_str())));
+        let failed = |user| (user, Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, why.to_string())));
         users.into_iter().map(failed).collect()
     });
     let results = answers.into_iter().map(|(user, answer)| {

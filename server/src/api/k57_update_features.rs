@@ -47,7 +47,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             Err(why) => {
                 return request.respond(&UpdateFeaturesResponse {
                     error_code: ErrorCode::FEATURE_UPDATE_FAILED,
-                    error_message: Some(why.into()),
+                    error_message: Some(why.to_string().into()),
                     ..Default::default()
                 });
             }

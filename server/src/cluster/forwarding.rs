@@ -9,7 +9,9 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{AllocateProducerIdsRequest, EnvelopeRequest};
 
 use super::membership::Cluster;
-use crate::shard::calls::{Changed, Forward};
+use crate::shard::calls::Forward;
+use crate::shard::errors::ChangeError;
+use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 
 impl<S: ShardSys> Cluster<S> {
@@ -39,12 +41,12 @@ impl<S: ShardSys> Cluster<S> {
             broker_epoch: self.broker_epoch.get(),
         };
         let answered = self.producer_ids.ask(&request, FORWARDED_MS_MAX, |response| response.error_code).await;
-        let response = answered.map_err(|error| error.to_string())?;
+        let response = answered.map_err(|error| ChangeError::Unanswered(error.into()))?;
         match response.error_code {
             ErrorCode::NONE => {
                 Ok(ProducerIdBlock::new(response.producer_id_start, i64::from(response.producer_id_len)))
             }
-            error => Err(format!("the controllers gave no producer ids: {error}")),
+            error => Err(ChangeError::ProducerIdsDenied(error)),
         }
     }
 }

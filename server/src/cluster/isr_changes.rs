@@ -10,9 +10,10 @@ use std::rc::Rc;
 use corelane_core::limits::ALTER_PARTITION_CHANGES_MAX;
 use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
+use crate::shard::errors::{ChangeError, Changed};
 use crate::task_sync::Mutex;
 
-type Answer = Result<AlterPartitionResponse, String>;
+type Answer = Changed<AlterPartitionResponse>;
 type AnswerCell = Rc<RefCell<Option<Answer>>>;
 
 /// The requests that wait for the one connection.
@@ -36,7 +37,7 @@ impl IsrChanges {
             if let Some(answer) = own.take() {
                 return answer;
             }
-            let (merged, cells) = self.next_batch().ok_or("the request was given up")?;
+            let (merged, cells) = self.next_batch().ok_or(ChangeError::Abandoned)?;
             let answer = send(&merged).await;
             cells.iter().for_each(|cell| *cell.borrow_mut() = Some(answer.clone()));
         }

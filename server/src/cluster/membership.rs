@@ -14,6 +14,7 @@ use super::controllers::{ControllerChannel, QuorumLeader};
 use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
 use crate::inter_node::access::NodeAccess;
+use crate::shard::errors::{ChangeError, Changed};
 use crate::storage::files::log_directories::LogDirectories;
 use crate::sys::Sys;
 use crate::task_sync::Signal;
@@ -71,13 +72,10 @@ impl<S: Sys> Cluster<S> {
     }
 
     /// Has the controllers change in-sync replicas.
-    pub(crate) async fn alter_partition(
-        &self,
-        request: AlterPartitionRequest,
-    ) -> Result<AlterPartitionResponse, String> {
+    pub(crate) async fn alter_partition(&self, request: AlterPartitionRequest) -> Changed<AlterPartitionResponse> {
         let send = async |request: &AlterPartitionRequest| {
             let answered = self.alter_partition.ask(request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code);
-            answered.await.map_err(|error| error.to_string())
+            answered.await.map_err(|error| ChangeError::Unanswered(error.into()))
         };
         self.isr_changes.ask(request, send).await
     }

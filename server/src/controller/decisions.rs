@@ -18,9 +18,11 @@ use crate::cluster::membership::Cluster;
 use crate::metadata::internal_topics;
 use crate::shard::calls::{
     AllocateProducerIds, AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken,
-    Changed, CreateAcls, CreateInternalTopic, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics,
-    IncrementalAlterConfigs, UpdateFeatures,
+    CreateAcls, CreateInternalTopic, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, IncrementalAlterConfigs,
+    UpdateFeatures,
 };
+use crate::shard::errors::ChangeError;
+use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 
 /// A change of the metadata that shard 0 is asked for.
@@ -39,7 +41,7 @@ pub(crate) trait Change<S: ShardSys> {
     /// Has the controllers of the cluster make the change. What is missing here goes on to them as clients have asked for it,
     /// and never gets here.
     async fn ask_controllers(&self, _: &Rc<Cluster<S>>, _: &Shard<S>) -> Changed<Self::Outcome> {
-        Err("the controllers of the cluster decide on this".to_owned())
+        Err(ChangeError::NotController)
     }
 }
 
@@ -109,7 +111,7 @@ impl<S: ShardSys> Change<S> for CreateInternalTopic {
             }
         };
         match answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
-            Some(refusal) => Err(refusal.message),
+            Some(refusal) => Err(ChangeError::Rejected(refusal)),
             None => Ok((records, ())),
         }
     }
@@ -120,7 +122,7 @@ impl<S: ShardSys> Change<S> for CreateInternalTopic {
         }
         let answers = cluster.create_topics(shard, &[self.0.to_owned()]).await;
         match answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
-            Some(refusal) => Err(refusal.message),
+            Some(refusal) => Err(ChangeError::Rejected(refusal)),
             None => Ok(()),
         }
     }
@@ -243,7 +245,7 @@ impl<S: ShardSys> Change<S> for ChangeToken {
     type Outcome = Result<DelegationTokenRecord, ErrorCode>;
 
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        let rules = shard.settings.config.token_rules().ok_or("there are no delegation tokens")?;
+        let rules = shard.settings.config.token_rules().ok_or(ChangeError::TokensDisabled)?;
         let mut random = || shard.random_bits();
         Ok(metadata::change_token(image, &self.0, &rules, shard.sys.wall(), &mut random))
     }
@@ -257,7 +259,7 @@ impl<S: ShardSys> Change<S> for AllocateProducerIds {
         let broker_epoch = image.broker(id).map(|broker| broker.broker_epoch).unwrap_or_default();
         match metadata::allocate_producer_ids(image, BrokerId { id, broker_epoch }) {
             Some((record, block)) => Ok((vec![record], block)),
-            None => Err("all producer ids are taken".to_owned()),
+            None => Err(ChangeError::ProducerIdsExhausted),
         }
     }
 

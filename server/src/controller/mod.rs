@@ -46,7 +46,8 @@ use crate::logging::loggers;
 use crate::metadata::log_options::metadata_log;
 use crate::metadata::snapshots::{self, Contents, ReadMetadata, Snapshots};
 use crate::metadata::{METADATA_PARTITION, publication};
-use crate::shard::calls::Changed;
+use crate::shard::errors::ChangeError;
+use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::append::Incoming;
 use crate::storage::files::checkpoints::CheckpointOffsets;
@@ -182,7 +183,7 @@ impl<S: ShardSys> Controller<S> {
         };
         recorded.map_err(|error| {
             tracing::error!(target: loggers::CONTROLLER, %error, "metadata change could not be recorded");
-            format!("the change could not be recorded: {error}")
+            ChangeError::NotRecorded(Arc::new(error))
         })?;
         Ok(outcome)
     }

@@ -12,6 +12,7 @@ use crate::shard::calls::{
     LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys, Reply, Segments, ServingCall, TakeTokenKeys,
     Transaction, WriteMarkers,
 };
+use crate::shard::errors::ChangeError;
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
 use crate::storage::read::segment_times::{SegmentsItem, segment_offsets};
@@ -79,7 +80,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, call: Call) ->
         },
         AlterPartition(AlterPartition(request)) => match &services.node().cluster {
             Some(cluster) => cluster.alter_partition(request).await,
-            None => Err("this node is in no cluster".to_owned()),
+            None => Err(ChangeError::NoCluster),
         },
         DeleteLogs(DeleteLogs(catalog, delta)) => services.delete_ahead(&catalog, &delta).await,
         Publish(Publish(catalog, delta)) => services.apply(catalog, &delta).await,

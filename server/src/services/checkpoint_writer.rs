@@ -23,6 +23,7 @@ use std::sync::Arc;
 use corelane_core::base::Offset;
 
 use crate::shard::calls::LowerCheckpoints;
+use crate::shard::errors::CheckpointError;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{self, CheckpointOffsets, LogName, LowerEntries};
@@ -58,15 +59,15 @@ impl<S: ShardSys> CheckpointWriter<S> {
     }
 
     /// Writes down where all logs stand. When this ends well, what was true when it began is on the device.
-    pub(crate) async fn write(&self) -> Result<(), String> {
+    pub(crate) async fn write(&self) -> Result<(), CheckpointError> {
         self.writes.share(|| self.gather_and_write()).await
     }
 
-    async fn gather_and_write(&self) -> Result<(), String> {
+    async fn gather_and_write(&self) -> Result<(), CheckpointError> {
         // Order: offsets that are gathered after the wait are not older than those that were written before.
         let _guard = self.mutex.lock().await;
         if self.shard.stopping.get() {
-            return Err("the broker is stopping".to_owned());
+            return Err(CheckpointError::Stopping);
         }
         let checkpoint_offsets = self.shard.checkpoint_offsets(self.shard.everybody()).await;
         let highest: Vec<_> = checkpoint_offsets.iter().map(CheckpointOffsets::highest).collect();
@@ -78,7 +79,7 @@ impl<S: ShardSys> CheckpointWriter<S> {
             self.highest.take();
         }
         self.note(highest.into_iter());
-        written.map_err(|error| error.to_string())
+        written.map_err(|error| CheckpointError::Io(Arc::new(error)))
     }
 
     /// Lowers the entries that lie beyond the ends of these logs. Touches no file if there are none.

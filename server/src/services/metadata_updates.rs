@@ -16,6 +16,7 @@ use crate::catalog::{Catalog, Topic};
 use crate::error_hints::{WithRemedy, lacks_descriptors};
 use crate::shard::ShardSys;
 use crate::shard::calls::LowerCheckpoints;
+use crate::shard::errors::CloseError;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::{CONTROLLER_SHARD, owner_of};
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
@@ -295,7 +296,7 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    pub(crate) async fn close_logs(&self) -> Result<Vec<CheckpointOffsets>, String> {
+    pub(crate) async fn close_logs(&self) -> Result<Vec<CheckpointOffsets>, CloseError> {
         // Behind a log that is just being opened.
         let _guard = self.publishing.lock().await;
         self.shard.partitions.role_changes.all_ended().await;
@@ -307,7 +308,8 @@ impl<S: ShardSys> Services<S> {
         for part in logs.chunks(LOGS_AT_ONCE_MAX) {
             let closed = all_of(part.iter().map(|log| log.close()).collect()).await;
             for (log, result) in part.iter().zip(closed) {
-                all_closed = all_closed.and(result.map_err(|error| format!("{}: {error}", log.name)));
+                all_closed =
+                    all_closed.and(result.map_err(|source| CloseError { partition: log.name.clone(), source }));
             }
         }
         all_closed?;

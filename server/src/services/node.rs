@@ -15,7 +15,7 @@ use crate::quota::state::ConnectionQuotas;
 use crate::request::peer::Origin;
 use crate::security::Security;
 use crate::security::key_renewal::KeyRenewal;
-use crate::shard::calls::Changed;
+use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 
 /// The services that only shard 0 has.

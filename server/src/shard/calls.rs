@@ -38,6 +38,7 @@ use corelane_core::transaction::{self, ListFilter};
 use corelane_core::typed_request::TypedRequest;
 
 use super::ShardSys;
+use super::errors::{Changed, CheckpointError, CloseError};
 use super::notices::{Notice, Subscribe};
 use crate::catalog::Catalog;
 use crate::outbox::Outbox;
@@ -137,9 +138,6 @@ macro_rules! calls {
     };
 }
 
-/// What comes of a change of the metadata; the error says why it could not be recorded, and then nothing has changed.
-pub type Changed<T> = Result<T, String>;
-
 calls! { <File>
     /// Appends batches, in order. One result for each; a timeout for those that are not acknowledged by the deadline.
     Append(Vec<AppendItem>, Option<Monotonic>) -> Vec<AppendResult>;
@@ -219,7 +217,7 @@ calls! { <File>
     /// Asks where the logs stand.
     GetCheckpointOffsets -> Vec<CheckpointOffsets>;
     /// Writes down where all logs stand; asked of shard 0. The error says why that failed.
-    WriteCheckpoints -> Result<(), String>;
+    WriteCheckpoints -> Result<(), CheckpointError>;
     /// Lowers the checkpoints that lie beyond the ends of these logs; asked of shard 0.
     LowerCheckpoints(Vec<(LogName, Offset)>) -> io::Result<()>;
     /// Logs what the shard has done so far.
@@ -227,7 +225,7 @@ calls! { <File>
     /// Answers the requests in progress, then ends every connection.
     StopServing -> ();
     /// Finishes all appends, syncs everything and closes the logs. The error names what could not be synced.
-    CloseLogs -> Result<Vec<CheckpointOffsets>, String>;
+    CloseLogs -> Result<Vec<CheckpointOffsets>, CloseError>;
 }
 
 /// A call that is being served.

@@ -3,6 +3,7 @@
 //! Each [service](crate::services) holds a [`Shard`], and the shard knows none of them.
 
 pub mod calls;
+pub mod errors;
 pub(crate) mod listener_view;
 pub(crate) mod notices;
 pub(crate) mod partitions;

@@ -1,0 +1,54 @@
+//! The failures that replies carry from one shard to another.
+
+use std::io;
+use std::sync::Arc;
+
+use corelane_core::protocol::{ApiError, ErrorCode};
+
+/// The result of a change of the metadata.
+pub type Changed<T> = Result<T, ChangeError>;
+
+/// A change of the metadata failed as a whole.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ChangeError {
+    #[error("the controllers of the cluster decide on this")]
+    NotController,
+    #[error("this node is in no cluster")]
+    NoCluster,
+    #[error("there are no delegation tokens")]
+    TokensDisabled,
+    #[error("all producer ids are taken")]
+    ProducerIdsExhausted,
+    #[error("the controllers gave no producer ids: {0}")]
+    ProducerIdsDenied(ErrorCode),
+    #[error("{0} is not there yet")]
+    TopicPending(&'static str),
+    /// The creation of an internal topic was rejected.
+    #[error("{}", .0.message)]
+    Rejected(ApiError),
+    /// The metadata log did not take the change. The kind of the cause tells a full disk from other failures.
+    #[error("the change could not be recorded: {0}")]
+    NotRecorded(#[source] Arc<io::Error>),
+    /// No controller answered, so the change may still be made. The kind of the cause tells a timeout from other failures.
+    #[error(transparent)]
+    Unanswered(Arc<io::Error>),
+    #[error("the request was given up")]
+    Abandoned,
+}
+
+/// The checkpoint files were not written.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum CheckpointError {
+    #[error("the broker is stopping")]
+    Stopping,
+    #[error(transparent)]
+    Io(Arc<io::Error>),
+}
+
+/// A log could not be synced and closed.
+#[derive(Debug, thiserror::Error)]
+#[error("{partition}: {source}")]
+pub struct CloseError {
+    pub(crate) partition: String,
+    pub(crate) source: io::Error,
+}
