@@ -53,7 +53,7 @@ impl Access {
         let text = value(JAAS).ok_or_else(|| {
             wrong(JAAS, format!("it is not set, and says as whom to log in: {}", Credentials::example(mechanism)))
         })?;
-        let credentials = Credentials::read(mechanism, JAAS, text).map_err(|why| wrong(JAAS, why))?;
+        let credentials = Credentials::read(mechanism, JAAS, text).map_err(|why| wrong(JAAS, why.to_string()))?;
         Ok(Self { security, credentials: Some(Arc::new(credentials)) })
     }
 }
@@ -133,7 +133,7 @@ impl Reader {
         match Credentials::read(&mechanism, &key, text) {
             Ok(credentials) => Some(credentials),
             Err(why) => {
-                self.errors.push(security.error(&name, &why));
+                self.errors.push(security.error(&name, &why.to_string()));
                 None
             }
         }

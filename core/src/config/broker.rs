@@ -29,7 +29,8 @@ const TIERED_REMEDY: &str = "partitions of topics with remote.storage.enable=tru
                              on this node, or turn tiered storage off for every topic with Kafka before you remove the line";
 
 /// A setting that cannot be accepted.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{place}: {message}")]
 pub struct ConfigError {
     /// Where it was given.
     pub place: SettingSource,
@@ -42,14 +43,6 @@ impl ConfigError {
         Self { place, message }
     }
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.place, self.message)
-    }
-}
-
-impl std::error::Error for ConfigError {}
 
 /// A setting that was accepted and that the user should know has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -437,8 +430,8 @@ impl Reader {
             );
             self.notice("default.replication.factor", message);
         }
-        if let Err(message) = connections::hosts(self.text(connections::OF_HOSTS)) {
-            self.fail(connections::OF_HOSTS, message);
+        if let Err(error) = connections::hosts(self.text(connections::OF_HOSTS)) {
+            self.fail(connections::OF_HOSTS, error.to_string());
         }
         let mut config = BrokerConfig {
             set: self.shown(node_id),
@@ -718,7 +711,7 @@ impl Reader {
                     self.fail(name, format!("{} is named twice; give each listener a name of its own", listener.name));
                 }
                 Ok(listener) => listeners.push(listener),
-                Err(message) => self.fail(name, message),
+                Err(error) => self.fail(name, error.to_string()),
             }
         }
         listeners

@@ -26,14 +26,21 @@ pub(super) fn limits(config: &BrokerConfig) -> ConnectionLimits {
     }
 }
 
-/// Takes `host:count,…` apart. An address of IPv6 has colons too.
-pub(super) fn hosts(text: &str) -> Result<Vec<(String, usize)>, String> {
+/// A malformed element of `max.connections.per.ip.overrides`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{element}` is not of the form host:count")]
+pub struct InvalidHostLimit {
+    element: String,
+}
+
+/// Parses `host:count,…`. It splits at the last colon, because IPv6 addresses contain colons too.
+pub(super) fn hosts(text: &str) -> Result<Vec<(String, usize)>, InvalidHostLimit> {
     let host = |element: &str| {
         let (host, count) = element.rsplit_once(':')?;
         let host = host.trim().trim_start_matches('[').trim_end_matches(']');
         Some((host.to_owned(), count.trim().parse().ok()?)).filter(|(host, _)| !host.is_empty())
     };
-    let wrong = |element: &str| format!("`{element}` is not of the form host:count");
+    let wrong = |element: &str| InvalidHostLimit { element: element.to_owned() };
     elements(text).map(|element| host(element).ok_or_else(|| wrong(element))).collect()
 }
 

@@ -99,14 +99,24 @@ pub struct Definition {
     pub effect_in_cluster: Option<Effect>,
 }
 
-/// A value that a setting does not take.
-struct Misfit {
-    /// The part of it that is wrong.
+/// A value of the wrong type or out of range. It displays as a clause that follows "must be".
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{expected}")]
+pub struct InvalidValue {
+    /// The invalid part of the value.
     value: String,
-    /// What is wrong, beginning with Kafka's words.
+    /// The explanation for clients. It begins with Kafka's wording.
     reason: String,
-    /// What is expected instead, as a clause that follows "must be".
     expected: String,
+}
+
+/// A value that a client may not set at run time. The text begins with Kafka's wording, which programs match.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidUpdate {
+    #[error("Configuration '{name}' values must not be empty. Take the extra comma out.")]
+    EmptyElement { name: &'static str },
+    #[error("Invalid value {value} for configuration {name}: {reason}")]
+    Value { name: &'static str, value: String, reason: String },
 }
 
 macro_rules! constructors {
@@ -236,41 +246,36 @@ impl Definition {
         self.effect_in_cluster.filter(|_| in_cluster).unwrap_or(self.effect)
     }
 
-    /// Checks `text` and returns it as Kafka would show it.
-    ///
-    /// # Errors
-    /// What is expected instead, as a clause that follows "must be".
-    pub fn check(&self, text: &str) -> Result<String, String> {
-        self.fit(text).map_err(|misfit| misfit.expected)
-    }
-
     /// Checks `text`, which a client sets at run time, as [`check`](Self::check) does. It refuses as well what Kafka
     /// refuses at run time and what older versions of this broker stored: an empty element in a list of words.
     ///
     /// # Errors
-    /// The message for the client. It begins with Kafka's words, which programs look for.
-    pub(super) fn check_new(&self, text: &str) -> Result<String, String> {
+    /// The value has the wrong type, is out of range, or has an empty element.
+    pub(super) fn check_new(&self, text: &str) -> Result<String, InvalidUpdate> {
         let name = self.name;
         let is_gap = |element: &str| element.trim().is_empty();
         let is_list_of_words = self.kind == ConfigType::List && matches!(self.allowed, Allowed::OneOf(_));
         if is_list_of_words && !text.trim().is_empty() && text.split(',').any(is_gap) {
-            return Err(format!("Configuration '{name}' values must not be empty. Take the extra comma out."));
+            return Err(InvalidUpdate::EmptyElement { name });
         }
-        self.fit(text)
-            .map_err(|Misfit { value, reason, .. }| format!("Invalid value {value} for configuration {name}: {reason}"))
+        self.check(text).map_err(|InvalidValue { value, reason, .. }| InvalidUpdate::Value { name, value, reason })
     }
 
-    fn fit(&self, text: &str) -> Result<String, Misfit> {
+    /// Checks `text` and returns it as Kafka would show it.
+    ///
+    /// # Errors
+    /// The value has the wrong type or is out of range.
+    pub fn check(&self, text: &str) -> Result<String, InvalidValue> {
         let text = if self.kind == ConfigType::Password { text } else { text.trim() };
         let value = self.fit_type(text)?;
         self.fit_range(&value)?;
         Ok(value)
     }
 
-    fn fit_type(&self, text: &str) -> Result<String, Misfit> {
+    fn fit_type(&self, text: &str) -> Result<String, InvalidValue> {
         let no_number = |kind: &str, expected: String| {
             let reason = format!("Not a number of type {kind}; it must be {expected}");
-            Misfit { value: text.to_owned(), reason, expected }
+            InvalidValue { value: text.to_owned(), reason, expected }
         };
         let integer = |kind: &str, min: i64, max: i64| match text.parse::<i64>() {
             Ok(n) if (min..=max).contains(&n) => Ok(n.to_string()),
@@ -280,7 +285,7 @@ impl Definition {
             ConfigType::Boolean => match text.to_ascii_lowercase().as_str() {
                 "true" => Ok("true".to_owned()),
                 "false" => Ok("false".to_owned()),
-                _ => Err(Misfit {
+                _ => Err(InvalidValue {
                     value: text.to_owned(),
                     reason: "Expected value to be either true or false".to_owned(),
                     expected: "true or false".to_owned(),
@@ -299,7 +304,7 @@ impl Definition {
         }
     }
 
-    fn fit_range(&self, value: &str) -> Result<(), Misfit> {
+    fn fit_range(&self, value: &str) -> Result<(), InvalidValue> {
         let number = || value.parse::<i64>().unwrap_or_default();
         let holds = match self.allowed {
             Allowed::Any => true,
@@ -322,20 +327,26 @@ impl Definition {
     }
 
     /// `note` follows "one of" in Kafka's words.
-    fn fit_words(&self, value: &str, words: &[&str], note: &str, same: fn(&str, &str) -> bool) -> Result<(), Misfit> {
+    fn fit_words(
+        &self,
+        value: &str,
+        words: &[&str],
+        note: &str,
+        same: fn(&str, &str) -> bool,
+    ) -> Result<(), InvalidValue> {
         let is_unknown = |element: &&str| !words.iter().any(|word| same(word, element));
         let is_list = self.kind == ConfigType::List;
         let unknown = if is_list { elements(value).find(is_unknown) } else { Some(value).filter(is_unknown) };
         let Some(unknown) = unknown else { return Ok(()) };
         let words = words.join(", ");
-        Err(Misfit {
+        Err(InvalidValue {
             value: unknown.to_owned(),
             reason: format!("String must be one of{note}: {words}"),
             expected: format!("{} {words}", if is_list { "a list of" } else { "one of" }),
         })
     }
 
-    fn out_of_range(&self, value: &str) -> Misfit {
+    fn out_of_range(&self, value: &str) -> InvalidValue {
         let expected = match self.allowed {
             Allowed::Ratio(min, max) => format!("a number from {min} to {max}"),
             Allowed::NonEmpty => "given, not empty".to_owned(),
@@ -371,7 +382,7 @@ impl Definition {
             ConfigType::List => format!("[{}]", elements(value).collect::<Vec<_>>().join(", ")),
             _ => value.to_owned(),
         };
-        Misfit { value, reason, expected }
+        InvalidValue { value, reason, expected }
     }
 
     fn range_text(&self, type_min: i64, type_max: i64) -> String {

@@ -6,24 +6,33 @@
 
 use super::broker::BrokerConfig;
 use super::broker_table::{BROKER, THROTTLES};
-use super::connections;
-use super::definition::{Definition, Dynamic, Effect, find, normalize};
+use super::connections::{self, InvalidHostLimit};
+use super::definition::{Definition, Dynamic, Effect, InvalidUpdate, find, normalize};
 use super::foreign;
 use super::security::{SecurityProtocol, definition_of};
 use super::tls::{STORES, is_of_store};
-use std::fmt;
 
 /// Why a broker setting cannot be changed at run time; goes to the client with INVALID_REQUEST, as Kafka has it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidBrokerConfig(String);
-
-impl fmt::Display for InvalidBrokerConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidBrokerConfig {
+    #[error("These security configs can be dynamically updated only per-listener using the listener prefix: [{0}]")]
+    NeedsListenerPrefix(String),
+    #[error("Cannot update these configs dynamically: [{0}]; set it in the broker's file and restart")]
+    ReadOnly(String),
+    #[error("Cannot update these configs at default cluster level, broker id must be specified: [{0}]")]
+    NeedsBrokerId(String),
+    /// Kafka can change it at run time, but this broker cannot.
+    #[error("{0} cannot change while this broker runs; set it in its file and restart")]
+    NeedsRestart(String),
+    #[error("{name} has no effect in this version; only its default {default} is accepted")]
+    DefaultOnly { name: &'static str, default: &'static str },
+    #[error(transparent)]
+    Value(#[from] InvalidUpdate),
+    #[error("{name}: {0}", name = connections::OF_HOSTS)]
+    HostLimit(#[from] InvalidHostLimit),
+    #[error("{name} must be {comparison} than or equal to {limit}, which is {allowed}")]
+    OutOfBounds { name: &'static str, comparison: &'static str, limit: &'static str, allowed: i64 },
 }
-
-impl std::error::Error for InvalidBrokerConfig {}
 
 /// Limits on connections, which one listener may have for itself, and which change while it runs.
 const OF_CONNECTIONS: &[&str] = &[connections::COUNT, connections::RATE];
@@ -56,35 +65,24 @@ pub fn validate_broker_config(
     value: &str,
     for_all: bool,
 ) -> Result<(), InvalidBrokerConfig> {
-    let refuse = |message: String| Err(InvalidBrokerConfig(message));
     let Some(definition) = known(name) else { return check_of_listener(broker, name, value, for_all) };
     if STORES.contains(&name) {
-        return refuse(format!(
-            "These security configs can be dynamically updated only per-listener using the listener prefix: [{name}]"
-        ));
+        return Err(InvalidBrokerConfig::NeedsListenerPrefix(name.to_owned()));
     }
     match definition.dynamic {
-        Dynamic::No => {
-            return refuse(format!(
-                "Cannot update these configs dynamically: [{name}]; set it in the broker's file and restart"
-            ));
-        }
-        Dynamic::PerBroker if for_all => {
-            return refuse(format!(
-                "Cannot update these configs at default cluster level, broker id must be specified: [{name}]"
-            ));
-        }
+        Dynamic::No => return Err(InvalidBrokerConfig::ReadOnly(name.to_owned())),
+        Dynamic::PerBroker if for_all => return Err(InvalidBrokerConfig::NeedsBrokerId(name.to_owned())),
         Dynamic::PerBroker | Dynamic::ClusterWide => {}
     }
-    let value = definition.check_new(value).map_err(InvalidBrokerConfig)?;
+    let value = definition.check_new(value)?;
     let at_default = definition.default.is_some_and(|default| normalize(definition, default) == value);
     match definition.effect_on(broker.cluster.is_some()) {
         Effect::Acts if definition.dynamic == Dynamic::ClusterWide => check_bounds(broker, name, &value),
-        Effect::Acts => refuse(format!("{name} cannot change while this broker runs; set it in its file and restart")),
-        Effect::DefaultOnly if !at_default => refuse(format!(
-            "{name} has no effect in this version; only its default {} is accepted",
-            definition.default.unwrap_or("null")
-        )),
+        Effect::Acts => Err(InvalidBrokerConfig::NeedsRestart(name.to_owned())),
+        Effect::DefaultOnly if !at_default => Err(InvalidBrokerConfig::DefaultOnly {
+            name: definition.name,
+            default: definition.default.unwrap_or("null"),
+        }),
         Effect::Idle(_) | Effect::DefaultOnly => Ok(()),
     }
 }
@@ -94,23 +92,18 @@ pub fn validate_broker_config(
 fn check_of_listener(broker: &BrokerConfig, name: &str, value: &str, for_all: bool) -> Result<(), InvalidBrokerConfig> {
     if broker.listener_of_store(name).is_some() {
         if for_all {
-            return Err(InvalidBrokerConfig(format!(
-                "Cannot update these configs at default cluster level, broker id must be specified: [{name}]"
-            )));
+            return Err(InvalidBrokerConfig::NeedsBrokerId(name.to_owned()));
         }
         let checked = definition_of(name).map_or(Ok(()), |definition| definition.check_new(value).map(drop));
-        return checked.map_err(InvalidBrokerConfig);
+        return Ok(checked?);
     }
     let is_secure =
         |listener: usize| broker.security.get(listener).is_some_and(|it| it.protocol != SecurityProtocol::Plaintext);
     let of_listener = broker.listeners.iter().position(|listener| name.starts_with(&listener.settings_prefix()));
     match definition_of(name) {
-        Some(definition) if OF_CONNECTIONS.contains(&definition.name) => {
-            definition.check_new(value).map(drop).map_err(InvalidBrokerConfig)
-        }
+        Some(definition) if OF_CONNECTIONS.contains(&definition.name) => Ok(definition.check_new(value).map(drop)?),
         Some(definition) if of_listener.is_some_and(is_secure) && definition.effect == Effect::Acts => {
-            let message = format!("{name} cannot change while this broker runs; set it in its file and restart");
-            Err(InvalidBrokerConfig(message))
+            Err(InvalidBrokerConfig::NeedsRestart(name.to_owned()))
         }
         _ => Ok(()),
     }
@@ -131,7 +124,7 @@ pub fn why_idle(table: &'static [Definition], name: &str, in_cluster: bool) -> O
 fn check_bounds(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidBrokerConfig> {
     const INTERVAL: &str = "group.consumer.assignment.interval.ms";
     if name == connections::OF_HOSTS {
-        return connections::hosts(value).map(drop).map_err(|error| InvalidBrokerConfig(format!("{name}: {error}")));
+        return Ok(connections::hosts(value).map(drop)?);
     }
     if name != INTERVAL {
         return Ok(());
@@ -139,11 +132,9 @@ fn check_bounds(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), In
     let (min, max) = ("group.consumer.min.assignment.interval.ms", "group.consumer.max.assignment.interval.ms");
     let bound = |name: &str| -> i64 { broker.value(name).and_then(|text| text.parse().ok()).unwrap_or_default() };
     let Ok(value) = value.parse::<i64>() else { return Ok(()) };
-    for (limit, is_beyond, word) in [(min, value < bound(min), "greater"), (max, value > bound(max), "less")] {
+    for (limit, is_beyond, comparison) in [(min, value < bound(min), "greater"), (max, value > bound(max), "less")] {
         if is_beyond {
-            let allowed = bound(limit);
-            let message = format!("{name} must be {word} than or equal to {limit}, which is {allowed}");
-            return Err(InvalidBrokerConfig(message));
+            return Err(InvalidBrokerConfig::OutOfBounds { name: INTERVAL, comparison, limit, allowed: bound(limit) });
         }
     }
     Ok(())

@@ -1,26 +1,26 @@
 //! Kafka's configurations of groups and of client metrics. Those of groups of the consumer protocol act.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use super::broker::BrokerConfig;
 use super::broker_table::GROUPS;
-use super::definition::{Definition, boolean, find, int, list, long, string};
+use super::definition::{Definition, InvalidUpdate, boolean, find, int, list, long, string};
 
 /// What was set for one group, by name.
 pub type GroupOverrides = BTreeMap<String, String>;
 
 /// Why a group configuration is refused; goes to the client with INVALID_CONFIG.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidGroupConfig(String);
-
-impl fmt::Display for InvalidGroupConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidGroupConfig {
+    #[error("Unknown group config name: {0}")]
+    UnknownName(String),
+    #[error(transparent)]
+    Value(#[from] InvalidUpdate),
+    #[error("{name} must be {comparison} than or equal to {limit}, which is {allowed}")]
+    OutOfBounds { name: &'static str, comparison: &'static str, limit: String, allowed: i64 },
+    #[error("consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms")]
+    SessionTooShort,
 }
-
-impl std::error::Error for InvalidGroupConfig {}
 
 /// Every group configuration, sorted by name.
 pub static GROUP: &[Definition] = &[
@@ -66,7 +66,7 @@ pub static CLIENT_METRICS: &[Definition] =
 /// A name is unknown, or a value does not fit.
 pub fn validate_group_configs(broker: &BrokerConfig, all: &GroupOverrides) -> Result<(), InvalidGroupConfig> {
     for (name, value) in all {
-        validate_group_config(broker, name, value).map_err(InvalidGroupConfig)?;
+        validate_group_config(broker, name, value)?;
     }
     let in_force = |name: &str| -> Option<i64> {
         let value = all.get(name).map(String::as_str).or_else(|| broker.value(&format!("group.{name}")))?;
@@ -74,26 +74,26 @@ pub fn validate_group_configs(broker: &BrokerConfig, all: &GroupOverrides) -> Re
     };
     let (session, heartbeat) = ("consumer.session.timeout.ms", "consumer.heartbeat.interval.ms");
     if in_force(session) <= in_force(heartbeat) {
-        return Err(InvalidGroupConfig(format!("{session} must be greater than {heartbeat}")));
+        return Err(InvalidGroupConfig::SessionTooShort);
     }
     Ok(())
 }
 
-fn validate_group_config(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), String> {
+fn validate_group_config(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidGroupConfig> {
     let known = find(GROUP, name).filter(|definition| !definition.since_4_4);
-    let definition = known.ok_or_else(|| format!("Unknown group config name: {name}"))?;
+    let definition = known.ok_or_else(|| InvalidGroupConfig::UnknownName(name.to_owned()))?;
     let value = definition.check_new(value)?;
     // `consumer.x` is bounded by `group.consumer.min.x` and `group.consumer.max.x`.
     let Some((protocol, rest)) = name.split_once('.') else { return Ok(()) };
     let number = |text: &str| text.trim().parse::<i64>().ok();
-    for (bound, is_within, word) in
+    for (bound, is_within, comparison) in
         [("min", i64::ge as fn(&i64, &i64) -> bool, "greater"), ("max", i64::le as fn(&i64, &i64) -> bool, "less")]
     {
         let limit = format!("group.{protocol}.{bound}.{rest}");
         if let (Some(value), Some(allowed)) = (number(&value), broker.value(&limit).and_then(number))
             && !is_within(&value, &allowed)
         {
-            return Err(format!("{name} must be {word} than or equal to {limit}, which is {allowed}"));
+            return Err(InvalidGroupConfig::OutOfBounds { name: definition.name, comparison, limit, allowed });
         }
     }
     Ok(())

@@ -14,17 +14,25 @@ pub struct Listener {
     pub port: u16,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidListener {
+    #[error("`{text}` is not of the form NAME://host:port")]
+    Malformed { text: String },
+    #[error("`{text}`: `{port}` is not a port")]
+    Port { text: String, port: String },
+}
+
 impl Listener {
     /// Parses one element of `listeners` or `advertised.listeners`. An IPv6 address may stand without brackets, as in
     /// Kafka: the last colon is before the port.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("`{text}` is not of the form NAME://host:port");
+    pub fn parse(text: &str) -> Result<Self, InvalidListener> {
+        let wrong = || InvalidListener::Malformed { text: text.to_owned() };
         let (name, address) = text.split_once("://").ok_or_else(wrong)?;
         let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
-        let port = port.parse().map_err(|_| format!("`{text}`: `{port}` is not a port"))?;
+        let port = port.parse().map_err(|_| InvalidListener::Port { text: text.to_owned(), port: port.to_owned() })?;
         let host = parse_host(host).filter(|_| !name.is_empty()).ok_or_else(wrong)?;
         Ok(Self { name: name.to_ascii_uppercase(), host, port })
     }

@@ -34,7 +34,11 @@ pub use access::Access;
 pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigError, FetchPath, IoEngine, Notice};
 pub use broker_table::BROKER;
 pub use cluster::{ClusterConfig, ReplicaFetchConfig};
-pub use definition::{Allowed, ConfigType, Definition, Dynamic, Effect, elements as list_elements, find, normalize};
+pub use connections::InvalidHostLimit;
+pub use definition::{
+    Allowed, ConfigType, Definition, Dynamic, Effect, InvalidUpdate, InvalidValue, elements as list_elements, find,
+    normalize,
+};
 pub use describe::{
     ConfigRow, ConfigSource, ConfigSynonym, describe_all_brokers, describe_broker, describe_client_metrics,
     describe_group, describe_topic,
@@ -42,7 +46,7 @@ pub use describe::{
 pub use dynamic::{InvalidBrokerConfig, validate_broker_config, why_idle};
 pub use environment::{Environment, MOUNTED_CONFIG};
 pub use group_table::{CLIENT_METRICS, GROUP, GroupOverrides, InvalidGroupConfig, validate_group_configs};
-pub use listener::Listener;
+pub use listener::{InvalidListener, Listener};
 pub use log_cleanup::LogCleanupConfig;
 pub use log_levels::{LogLevel, LogLevelChange, LogLevels, ROOT_LOGGER};
 pub use oauth::{KeyLocation, KeySource, OauthConfig, TrustStore};

@@ -118,7 +118,7 @@ pub fn parse_properties(path: &str, text: &str) -> Result<Vec<Setting>, Vec<Conf
         let place = SettingSource::File { path: path.clone(), line };
         match split_setting(&logical) {
             Ok((name, value)) => settings.push(Setting { name, value: value.trim_end().to_owned(), place }),
-            Err(message) => errors.push(ConfigError::new(place, message)),
+            Err(error) => errors.push(ConfigError::new(place, error.to_string())),
         }
     }
     if errors.is_empty() { Ok(settings) } else { Err(errors) }
@@ -158,7 +158,17 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
 }
 
-fn split_setting(line: &str) -> Result<(String, String), String> {
+#[derive(Debug, thiserror::Error)]
+enum SyntaxError {
+    #[error("`{line}` has no name before the `=`")]
+    MissingName { line: String },
+    #[error("`\\u{digits}` is not `\\u` and four hexadecimal digits")]
+    UnicodeEscape { digits: String },
+    #[error("`{text}` has half of a surrogate pair")]
+    LoneSurrogate { text: String },
+}
+
+fn split_setting(line: &str) -> Result<(String, String), SyntaxError> {
     let mut escaped = false;
     let mut end = line.len();
     for (i, c) in line.char_indices() {
@@ -173,12 +183,12 @@ fn split_setting(line: &str) -> Result<(String, String), String> {
     let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(BLANKS);
     let name = unescape(name)?;
     if name.is_empty() {
-        return Err(format!("`{line}` has no name before the `=`"));
+        return Err(SyntaxError::MissingName { line: line.to_owned() });
     }
     Ok((name, unescape(value)?))
 }
 
-fn unescape(text: &str) -> Result<String, String> {
+fn unescape(text: &str) -> Result<String, SyntaxError> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut characters = text.chars();
     let mut buffer = [0u16; 2];
@@ -196,13 +206,13 @@ fn unescape(text: &str) -> Result<String, String> {
                 let digits: String = characters.by_ref().take(4).collect();
                 let is_number = digits.len() == 4 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
                 let unit = is_number.then(|| u16::from_str_radix(&digits, 16).ok()).flatten();
-                units.push(unit.ok_or_else(|| format!("`\\u{digits}` is not `\\u` and four hexadecimal digits"))?);
+                units.push(unit.ok_or(SyntaxError::UnicodeEscape { digits })?);
             }
             Some(other) => units.extend_from_slice(other.encode_utf16(&mut buffer)),
             None => {}
         }
     }
-    String::from_utf16(&units).map_err(|_| format!("`{text}` has half of a surrogate pair"))
+    String::from_utf16(&units).map_err(|_| SyntaxError::LoneSurrogate { text: text.to_owned() })
 }
 
 #[cfg(test)]

@@ -159,7 +159,7 @@ impl Reader {
                 let what = if entry.module.ends_with("Krb5LoginModule") { " (Kerberos)" } else { "" };
                 format!("{}{what} cannot run here; the login module of {} is {module}", entry.module, mechanism.name())
             }
-            Err(error) => error,
+            Err(error) => error.to_string(),
         };
         self.errors.push(security.error_of_mechanism(&prefix, JAAS, &error));
         None

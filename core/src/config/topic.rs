@@ -1,27 +1,31 @@
 //! The configuration of one topic: checks of what a client asks for, and the values that result.
 
 use super::broker::BrokerConfig;
-use super::definition::{Effect, find, nearest, normalize};
+use super::definition::{Effect, InvalidUpdate, find, nearest, normalize};
 use super::topic_table::TOPIC;
 use crate::log::{CompactionRules, RetentionRules};
 use crate::record::{AppendRules, Codec, Compression, CompressionRule, TimestampType};
 use std::collections::BTreeMap;
-use std::fmt;
 
 /// What was set for one topic, by name.
 pub type TopicOverrides = BTreeMap<String, String>;
 
 /// Why a topic configuration is refused; goes to the client with INVALID_CONFIG.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidTopicConfig(String);
-
-impl fmt::Display for InvalidTopicConfig {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidTopicConfig {
+    #[error("Unknown topic config name: {name}{}", suggestion(*.nearest))]
+    UnknownName { name: String, nearest: Option<&'static str> },
+    #[error(transparent)]
+    Value(#[from] InvalidUpdate),
+    #[error("Configuration {name} has no effect in this version; only its default {default} is accepted")]
+    DefaultOnly { name: &'static str, default: &'static str },
+    #[error("Configuration min.compaction.lag.ms is {min_ms}, more than max.compaction.lag.ms, which is {max_ms}")]
+    CompactionLag { min_ms: i64, max_ms: i64 },
 }
 
-impl std::error::Error for InvalidTopicConfig {}
+fn suggestion(nearest: Option<&str>) -> String {
+    nearest.map_or_else(String::new, |name| format!("; did you mean {name}?"))
+}
 
 /// Checks one configuration that a client sets on a topic.
 ///
@@ -32,19 +36,16 @@ impl std::error::Error for InvalidTopicConfig {}
 /// The name is unknown, the value does not fit, or the configuration would change what becomes of the data.
 pub fn validate_topic_config(name: &str, value: &str) -> Result<(), InvalidTopicConfig> {
     let Some(definition) = find(TOPIC, name) else {
-        let hint =
-            nearest(TOPIC.iter().map(|d| d.name), name).map_or(String::new(), |n| format!("; did you mean {n}?"));
-        return Err(InvalidTopicConfig(format!("Unknown topic config name: {name}{hint}")));
+        let nearest = nearest(TOPIC.iter().map(|definition| definition.name), name);
+        return Err(InvalidTopicConfig::UnknownName { name: name.to_owned(), nearest });
     };
-    let value = definition.check_new(value).map_err(InvalidTopicConfig)?;
+    let value = definition.check_new(value)?;
     let at_default = definition.default.is_some_and(|default| normalize(definition, default) == value);
     if definition.effect != Effect::DefaultOnly || at_default {
         return Ok(());
     }
     let default = definition.default.unwrap_or("null");
-    Err(InvalidTopicConfig(format!(
-        "Configuration {name} has no effect in this version; only its default {default} is accepted"
-    )))
+    Err(InvalidTopicConfig::DefaultOnly { name: definition.name, default })
 }
 
 /// Checks what is set for a topic, each of which is good by itself, together and with what the broker's settings add.
@@ -53,11 +54,9 @@ pub fn validate_topic_config(name: &str, value: &str) -> Result<(), InvalidTopic
 /// Two contradict each other.
 pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &TopicOverrides) -> Result<(), InvalidTopicConfig> {
     let config = TopicConfig::resolve(broker, overrides);
-    let (least, most) = (config.compaction_lag_min_ms, config.compaction_lag_max_ms);
-    if least > most {
-        return Err(InvalidTopicConfig(format!(
-            "Configuration min.compaction.lag.ms is {least}, more than max.compaction.lag.ms, which is {most}"
-        )));
+    let (min_ms, max_ms) = (config.compaction_lag_min_ms, config.compaction_lag_max_ms);
+    if min_ms > max_ms {
+        return Err(InvalidTopicConfig::CompactionLag { min_ms, max_ms });
     }
     Ok(())
 }

@@ -3,7 +3,6 @@
 //! A log that Kafka or we wrote never holds a record that contradicts those before it, so a contradiction means damage
 //! or a log of somebody else: it is refused, never guessed around.
 
-use std::fmt;
 use std::sync::Arc;
 
 use corelane_protocol::KafkaString;
@@ -21,59 +20,35 @@ use crate::quota::UnknownEntityType;
 use crate::security::acl::Acl;
 
 /// Why a record does not fit the image before it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// It creates a topic with a name that no topic can have.
+    #[error(transparent)]
     TopicName(TopicNameError),
-    /// It creates a topic whose name or id there already is.
+    /// The name or the id is already in use.
+    #[error("topic {0} is created twice")]
     TopicExists(String),
-    /// It is about a topic that there is not.
+    #[error("there is no topic with id {0}")]
     UnknownTopic(TopicId),
-    /// It is about a partition that there is not.
+    #[error("topic {0} has no partition {1}")]
     UnknownPartition(TopicId, PartitionIndex),
-    /// It creates a partition that there already is.
+    #[error("partition {1} of topic {0} is created twice")]
     PartitionExists(TopicId, PartitionIndex),
-    /// A partition number below 0.
+    #[error("topic {0} cannot have a partition {1}")]
     NegativePartition(TopicId, PartitionIndex),
-    /// A partition with another number of directories than of replicas.
+    #[error("partition {1} of topic {0} has not one directory for each replica")]
     DirectoriesMismatch(TopicId, PartitionIndex),
-    /// It is about a broker that is not registered.
+    #[error("broker {0} is not registered")]
     UnknownBroker(NodeId),
-    /// It is about another life of the broker than the registered one.
-    StaleBroker(BrokerId, BrokerEpoch),
-    /// It removes an access control list entry that there is not.
+    #[error("broker {} has epoch {}, not {}", .named.id, .registered.0, .named.broker_epoch.0)]
+    StaleBroker { named: BrokerId, registered: BrokerEpoch },
+    #[error("there is no ACL with id {0}")]
     UnknownAcl(Uuid),
-    /// It is about a quota of clients that are named in an unknown way.
+    #[error(transparent)]
     QuotaEntity(UnknownEntityType),
-    /// It marks the end of a transaction, or another begin, where there cannot be one. Whoever replays pairs them; an
-    /// image alone has no transactions.
+    /// A transaction marker is out of order. `Replay` pairs the markers; an image alone has no transactions.
+    #[error("{0}")]
     Transaction(&'static str),
 }
-
-impl fmt::Display for ApplyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TopicName(error) => error.fmt(f),
-            Self::TopicExists(name) => write!(f, "topic {name} is created twice"),
-            Self::UnknownTopic(id) => write!(f, "there is no topic with id {id}"),
-            Self::UnknownPartition(id, index) => write!(f, "topic {id} has no partition {index}"),
-            Self::PartitionExists(id, index) => write!(f, "partition {index} of topic {id} is created twice"),
-            Self::NegativePartition(id, index) => write!(f, "topic {id} cannot have a partition {index}"),
-            Self::DirectoriesMismatch(id, index) => {
-                write!(f, "partition {index} of topic {id} has not one directory for each replica")
-            }
-            Self::UnknownBroker(id) => write!(f, "broker {id} is not registered"),
-            Self::StaleBroker(broker, epoch) => {
-                write!(f, "broker {} has epoch {}, not {}", broker.id, epoch.0, broker.broker_epoch.0)
-            }
-            Self::UnknownAcl(id) => write!(f, "there is no ACL with id {id}"),
-            Self::QuotaEntity(error) => error.fmt(f),
-            Self::Transaction(what) => f.write_str(what),
-        }
-    }
-}
-
-impl std::error::Error for ApplyError {}
 
 /// Changes `image` as `record` says. On an error it may be half changed: drop it.
 ///
@@ -168,7 +143,8 @@ fn registered(
 ) -> Result<&mut BrokerRegistration, ApplyError> {
     let registration = Arc::make_mut(&mut image.brokers).get_mut(&id).ok_or(ApplyError::UnknownBroker(id))?;
     if registration.broker_epoch != broker_epoch {
-        return Err(ApplyError::StaleBroker(BrokerId { id, broker_epoch }, registration.broker_epoch));
+        let named = BrokerId { id, broker_epoch };
+        return Err(ApplyError::StaleBroker { named, registered: registration.broker_epoch });
     }
     Ok(Arc::make_mut(registration))
 }

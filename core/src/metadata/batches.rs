@@ -1,7 +1,5 @@
 //! Batches of the metadata log: records of the cluster in ordinary batches, records about the log in control batches.
 
-use std::fmt;
-
 use bytes::Bytes;
 use corelane_protocol::wire::EncodeError;
 
@@ -10,24 +8,14 @@ use crate::base::{LeaderEpoch, Offset, Timestamp};
 use crate::record::{Batch, BatchBuilder, BatchOptions, CodecError};
 
 /// Why records could not be written as a batch.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeBatchError {
-    /// One of them.
+    #[error(transparent)]
     Record(EncodeError),
-    /// All of them together are too much for one batch.
+    /// The records are too large for one batch.
+    #[error(transparent)]
     Batch(CodecError),
 }
-
-impl fmt::Display for EncodeBatchError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Record(error) => error.fmt(f),
-            Self::Batch(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for EncodeBatchError {}
 
 /// Encoded records of the cluster, each with its time, as one batch.
 pub(super) fn data_batch<'a>(

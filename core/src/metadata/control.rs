@@ -1,7 +1,5 @@
 //! Control records: what a metadata log and its snapshots say about themselves rather than about the cluster.
 
-use std::fmt;
-
 use bytes::Bytes;
 use corelane_protocol::wire::{DecodeError, EncodeError, Reader, Writer};
 use corelane_protocol::{KafkaString, Message, records as schema};
@@ -64,24 +62,13 @@ pub struct VoterEndpoint {
 }
 
 /// Why a record of a control batch cannot be understood.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControlRecordError {
-    /// The key names no control record that a metadata log holds.
+    #[error("a control record of unknown type")]
     UnknownType,
-    /// The value is malformed.
-    Malformed(&'static str, DecodeError),
+    #[error("malformed {0}: {1}")]
+    Malformed(&'static str, #[source] DecodeError),
 }
-
-impl fmt::Display for ControlRecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownType => f.write_str("a control record of unknown type"),
-            Self::Malformed(name, error) => write!(f, "malformed {name}: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for ControlRecordError {}
 
 impl ControlRecord {
     /// Reads key and value of one record of a control batch.

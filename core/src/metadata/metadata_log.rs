@@ -12,7 +12,6 @@
 //! is durable up to [`end_offset`](MetadataLog::end_offset) as of the decision.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -60,68 +59,33 @@ impl NodeIdentity {
 }
 
 /// Why a node cannot lead a metadata log alone.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LeadError {
-    /// The log names other voters: it is one of several that agree by vote.
+    #[error("the metadata log belongs to a quorum of the nodes {0:?}; only a single node is supported")]
     OtherVoters(Vec<NodeId>),
-    /// The log knows this node with another directory: this directory is not where its vote is.
+    #[error("the metadata log belongs to directory {0}, which is not the directory.id in meta.properties")]
     OtherDirectory(Uuid),
-    /// The last possible epoch is used up.
+    #[error("the metadata log has used up its leader epochs")]
     EpochsUsedUp,
 }
 
-impl fmt::Display for LeadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherVoters(voters) => {
-                write!(
-                    f,
-                    "the metadata log belongs to a quorum of the nodes {voters:?}; only a single node is supported"
-                )
-            }
-            Self::OtherDirectory(id) => {
-                write!(
-                    f,
-                    "the metadata log belongs to directory {id}, which is not the directory.id in meta.properties"
-                )
-            }
-            Self::EpochsUsedUp => f.write_str("the metadata log has used up its leader epochs"),
-        }
-    }
-}
-
-impl std::error::Error for LeadError {}
-
 /// Why a change was not taken. Nothing of it was.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// It contradicts the image. A decision made for this very image never does.
-    Contradiction(ApplyError),
-    /// It cannot be written.
+    /// This never happens to a decision that was made on the proposed image.
+    #[error("the change contradicts the cluster's state: {0}")]
+    Contradiction(#[source] ApplyError),
+    #[error(transparent)]
     Encode(EncodeError),
-    /// It is more than one batch may hold.
+    #[error("the change is too large for one batch of the metadata log")]
     TooLarge,
-    /// Too much waits for the disk; try again when something was synced.
+    /// The caller can retry after the next sync.
+    #[error("too many changes wait for the disk")]
     QueueFull,
-    /// A sync failed earlier, so that nobody knows what is on the device; nothing is taken until the log is read again.
+    /// A sync failed, so the contents of the device are unknown until the log is read again.
+    #[error("the metadata log takes no changes after a failed sync: start the broker again once its disk is in order")]
     Failed,
 }
-
-impl fmt::Display for ProposeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Contradiction(error) => write!(f, "the change contradicts the cluster's state: {error}"),
-            Self::Encode(error) => error.fmt(f),
-            Self::TooLarge => f.write_str("the change is too large for one batch of the metadata log"),
-            Self::QueueFull => f.write_str("too many changes wait for the disk"),
-            Self::Failed => f.write_str(
-                "the metadata log takes no changes after a failed sync: start the broker again once its disk is in order",
-            ),
-        }
-    }
-}
-
-impl std::error::Error for ProposeError {}
 
 /// One batch to write at the end of the log and to sync.
 #[derive(Clone, Debug, PartialEq, Eq)]

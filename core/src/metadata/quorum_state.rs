@@ -4,8 +4,6 @@
 //! never used twice whatever is lost. Version 1 goes with voters that are in the log itself; version 0, with voters from
 //! the configuration, is only read.
 
-use std::fmt;
-
 use crate::base::{LeaderEpoch, NodeId, Uuid};
 
 /// Contents of the file.
@@ -20,16 +18,19 @@ pub struct QuorumState {
 }
 
 /// Why a file is no quorum state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QuorumStateError(String);
-
-impl fmt::Display for QuorumStateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "quorum-state: {}", self.0)
-    }
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum QuorumStateError {
+    #[error("quorum-state: not one JSON object")]
+    NotAnObject,
+    #[error("quorum-state: {0} is missing")]
+    Missing(&'static str),
+    #[error("quorum-state: {name} {value} is not a number")]
+    NotANumber { name: &'static str, value: String },
+    #[error("quorum-state: data_version {0} is not known, only 0 and 1 are")]
+    UnknownVersion(i32),
+    #[error("quorum-state: leaderEpoch {0} is negative")]
+    NegativeEpoch(i32),
 }
-
-impl std::error::Error for QuorumStateError {}
 
 impl QuorumState {
     /// The contents for a node that leads alone.
@@ -54,19 +55,19 @@ impl QuorumState {
     /// # Errors
     /// What is missing or not JSON.
     pub fn parse(text: &str) -> Result<Self, QuorumStateError> {
-        let fields = Json { rest: text }.object().ok_or_else(|| QuorumStateError("not one JSON object".to_owned()))?;
+        let fields = Json { rest: text }.object().ok_or(QuorumStateError::NotAnObject)?;
         let find = |name: &str| fields.iter().rev().find(|(key, _)| *key == name).map(|(_, value)| *value);
-        let number = |name: &str| {
-            let value = find(name).ok_or_else(|| QuorumStateError(format!("{name} is missing")))?;
-            value.parse::<i32>().map_err(|_| QuorumStateError(format!("{name} {value} is not a number")))
+        let number = |name: &'static str| {
+            let value = find(name).ok_or(QuorumStateError::Missing(name))?;
+            value.parse::<i32>().map_err(|_| QuorumStateError::NotANumber { name, value: value.to_owned() })
         };
         let version = number("data_version")?;
         if !(0..=1).contains(&version) {
-            return Err(QuorumStateError(format!("data_version {version} is not known, only 0 and 1 are")));
+            return Err(QuorumStateError::UnknownVersion(version));
         }
         let epoch = number("leaderEpoch")?;
         if epoch < 0 {
-            return Err(QuorumStateError(format!("leaderEpoch {epoch} is negative")));
+            return Err(QuorumStateError::NegativeEpoch(epoch));
         }
         let node = |id: i32| (id >= 0).then_some(NodeId(id));
         let directory = find("votedDirectoryId").and_then(|quoted| Uuid::parse(quoted.trim_matches('"')));

@@ -15,6 +15,35 @@ use crate::quota::{CONNECTION_CREATION_RATE, ClientQuotas, EntityName, QuotaEnti
 /// How far a quota of bytes may be from a whole number, as in Kafka.
 const FRACTION_MAX: f64 = 1e-6;
 
+/// Why a change of quotas is rejected. The client gets the text with INVALID_REQUEST.
+#[derive(Debug, thiserror::Error)]
+enum QuotaError {
+    #[error("Ignoring duplicate entity: it can have one change in a request")]
+    DuplicateEntity,
+    #[error("Cannot change more than {METADATA_CHANGE_RECORDS_MAX} quotas in a single request.")]
+    TooManyChanges,
+    #[error(transparent)]
+    UnknownEntityType(#[from] UnknownEntityType),
+    #[error("Invalid empty client quota entity")]
+    EmptyEntity,
+    #[error("Invalid client quota entity, duplicate entity entry")]
+    DuplicateEntityType,
+    #[error("Empty {entity_type} not supported")]
+    EmptyName { entity_type: KafkaString },
+    #[error("Invalid quota entity combination, IP entity should not be combined with User or ClientId")]
+    CombinedWithIp,
+    #[error("Duplicate quota key {0} not updating quota for this entity")]
+    DuplicateKey(KafkaString),
+    #[error("Invalid configuration key {0}")]
+    UnknownKey(KafkaString),
+    #[error("Quota {0} must be greater than 0")]
+    NotPositive(KafkaString),
+    #[error("Proposed value for {key} is too large for {kind}.")]
+    TooLarge { key: KafkaString, kind: &'static str },
+    #[error("{0} cannot be a fractional value.")]
+    Fractional(KafkaString),
+}
+
 impl MetadataImage {
     pub(super) fn change_client_quota(&mut self, record: &ClientQuotaRecord) -> Result<(), UnknownEntityType> {
         let entity = QuotaEntity::new(record.entity.iter().map(|part| (&part.entity_type, &part.entity_name)))?;
@@ -55,34 +84,29 @@ pub fn alter_client_quotas(image: &MetadataImage, entries: &[EntryData]) -> Deci
         if !named.remove(&entity) {
             continue;
         }
-        let changed = if twice.contains(&entity) {
-            Err("Ignoring duplicate entity: it can have one change in a request".to_owned())
-        } else {
-            changes(&image.quotas, entry)
-        };
+        let changed =
+            if twice.contains(&entity) { Err(QuotaError::DuplicateEntity) } else { changes(&image.quotas, entry) };
         let changed = changed.and_then(|mut records| {
             if decision.records.len() + records.len() > METADATA_CHANGE_RECORDS_MAX {
-                return Err(format!(
-                    "Cannot change more than {METADATA_CHANGE_RECORDS_MAX} quotas in a single request."
-                ));
+                return Err(QuotaError::TooManyChanges);
             }
             decision.records.append(&mut records);
             Ok(())
         });
-        let answer = changed.map_err(|message| ApiError::new(ErrorCode::INVALID_REQUEST, message));
+        let answer = changed.map_err(|error| ApiError::new(ErrorCode::INVALID_REQUEST, error.to_string()));
         decision.answers.push((entry.entity.clone(), answer));
     }
     decision
 }
 
 /// The records that change the quotas of one entity, or what is wrong with the change.
-fn changes(quotas: &ClientQuotas, entry: &EntryData) -> Result<Vec<MetadataRecord>, String> {
+fn changes(quotas: &ClientQuotas, entry: &EntryData) -> Result<Vec<MetadataRecord>, QuotaError> {
     let entity = check_entity(&entry.entity)?;
     let mut keys = BTreeSet::new();
     let mut records = Vec::new();
     for OpData { key, value, remove } in &entry.ops {
         if !keys.insert(key) {
-            return Err(format!("Duplicate quota key {key} not updating quota for this entity"));
+            return Err(QuotaError::DuplicateKey(key.clone()));
         }
         let value = Some(*value).filter(|_| !remove);
         if let Some(value) = value {
@@ -95,26 +119,24 @@ fn changes(quotas: &ClientQuotas, entry: &EntryData) -> Result<Vec<MetadataRecor
     Ok(records)
 }
 
-fn check_entity(parts: &[EntityData]) -> Result<QuotaEntity, String> {
-    let entity = QuotaEntity::new(parts.iter().map(|part| (&part.entity_type, &part.entity_name)));
-    let entity = entity.map_err(|error| error.to_string())?;
+fn check_entity(parts: &[EntityData]) -> Result<QuotaEntity, QuotaError> {
+    let entity = QuotaEntity::new(parts.iter().map(|part| (&part.entity_type, &part.entity_name)))?;
     if entity == QuotaEntity::default() {
-        return Err("Invalid empty client quota entity".to_owned());
+        return Err(QuotaError::EmptyEntity);
     }
     if entity.parts().count() < parts.len() {
-        return Err("Invalid client quota entity, duplicate entity entry".to_owned());
+        return Err(QuotaError::DuplicateEntityType);
     }
     if let Some(part) = parts.iter().find(|part| part.entity_name.as_ref().is_some_and(|name| name.is_empty())) {
-        return Err(format!("Empty {} not supported", part.entity_type));
+        return Err(QuotaError::EmptyName { entity_type: part.entity_type.clone() });
     }
     if entity.ip.is_some() && parts.len() > 1 {
-        let message = "Invalid quota entity combination, IP entity should not be combined with User or ClientId";
-        return Err(message.to_owned());
+        return Err(QuotaError::CombinedWithIp);
     }
     Ok(entity)
 }
 
-fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), String> {
+fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), QuotaError> {
     // The largest value of a quota that is a whole number, and the type that Kafka has for it.
     let (whole, is_known) = match key {
         CONNECTION_CREATION_RATE => (Some((f64::from(i32::MAX), "an INT")), entity.ip.is_some()),
@@ -125,14 +147,14 @@ fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), String
         _ => (None, key == QuotaKind::RequestTime.key() || key == QuotaKind::ControllerMutation.key()),
     };
     if !is_known {
-        return Err(format!("Invalid configuration key {key}"));
+        return Err(QuotaError::UnknownKey(KafkaString::copied(key)));
     }
     if value.is_nan() || value <= 0.0 {
-        return Err(format!("Quota {key} must be greater than 0"));
+        return Err(QuotaError::NotPositive(KafkaString::copied(key)));
     }
     match whole {
-        Some((max, kind)) if value > max => Err(format!("Proposed value for {key} is too large for {kind}.")),
-        Some(_) if value % 1.0 > FRACTION_MAX => Err(format!("{key} cannot be a fractional value.")),
+        Some((max, kind)) if value > max => Err(QuotaError::TooLarge { key: KafkaString::copied(key), kind }),
+        Some(_) if value % 1.0 > FRACTION_MAX => Err(QuotaError::Fractional(KafkaString::copied(key))),
         _ => Ok(()),
     }
 }

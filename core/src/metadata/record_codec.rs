@@ -2,8 +2,6 @@
 //!
 //! Written are the versions that belong to `metadata.version` 30 to 33; read are all.
 
-use std::fmt;
-
 use bytes::Bytes;
 use corelane_protocol::wire::{DecodeError, EncodeError, Reader, Writer};
 use corelane_protocol::{Message, Record, records as schema};
@@ -15,30 +13,19 @@ use crate::base::ProducerId;
 const FRAME_VERSION: u32 = 1;
 
 /// Why bytes are no metadata record that this broker understands.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataRecordError {
-    /// A frame of another version.
+    #[error("record frame version {0} is not known, only 1 is")]
     FrameVersion(u32),
-    /// A type that Kafka has no record for.
+    #[error("record type {0} is not known")]
     UnknownType(u32),
     /// The frame or the record is malformed, or has a version that this broker does not know.
-    Malformed(&'static str, DecodeError),
-    /// A field has a value that it cannot have.
+    #[error("malformed {0}: {1}")]
+    Malformed(&'static str, #[source] DecodeError),
+    /// A field has an impossible value.
+    #[error("{0}: {1}")]
     Value(&'static str, &'static str),
 }
-
-impl fmt::Display for MetadataRecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::FrameVersion(version) => write!(f, "record frame version {version} is not known, only 1 is"),
-            Self::UnknownType(id) => write!(f, "record type {id} is not known"),
-            Self::Malformed(name, error) => write!(f, "malformed {name}: {error}"),
-            Self::Value(name, what) => write!(f, "{name}: {what}"),
-        }
-    }
-}
-
-impl std::error::Error for MetadataRecordError {}
 
 /// Reads one record.
 ///

@@ -4,8 +4,6 @@
 //! most one broken batch, and it is the last: that one is cut, as in any log. A broken batch with a whole one behind it
 //! is damage to what was promised: that is refused, by file and position, since going on would silently delete topics.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 use super::apply::{ApplyError, apply};
@@ -21,93 +19,57 @@ use crate::limits::METADATA_BATCH_BYTES_MAX;
 use crate::log::names::parse_metadata_snapshot_name;
 use crate::record::{Batch, BatchError, CodecError, RecordError};
 
-/// What is wrong in which file at which byte.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A fault, with the file and the position where it was found.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{file} at byte {position}: {fault}")]
 pub struct ReplayError {
-    /// Name of the file.
     pub file: String,
-    /// Start of the batch at fault.
+    /// Start of the faulty batch.
     pub position: FilePosition,
-    /// Its fault.
+    #[source]
     pub fault: ReplayFault,
 }
 
 /// A fault in a metadata log or snapshot.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayFault {
-    /// The bytes are no batch, although the log goes on behind them.
-    Batch(BatchError),
-    /// The checksum does not match, although the log goes on behind it.
+    #[error("damaged batch ({0}), and the log goes on behind it")]
+    Batch(#[source] BatchError),
+    #[error("damaged batch (wrong checksum), and the log goes on behind it")]
     Checksum,
-    /// The batch stands at another offset than the one before it ends at.
-    Offset {
-        /// Offset that would continue the log.
-        expected: Offset,
-        /// Offset that is there.
-        found: Offset,
-    },
+    #[error("the batch has offset {found} instead of {expected}")]
+    Offset { expected: Offset, found: Offset },
     /// The batch has an older leader epoch than the one before it.
-    Epoch {
-        /// Epoch of the batch before.
-        before: LeaderEpoch,
-        /// Epoch that is there.
-        found: LeaderEpoch,
-    },
+    #[error("the batch has leader epoch {found}, after {before}")]
+    Epoch { before: LeaderEpoch, found: LeaderEpoch },
     /// The payload cannot be decompressed.
+    #[error(transparent)]
     Codec(CodecError),
-    /// The payload is not the records that the batch promises.
+    /// The payload does not hold the records that the header announces.
+    #[error(transparent)]
     Records(RecordError),
-    /// The batch does not span as many offsets as it has records.
+    #[error("the batch does not span as many offsets as it has records")]
     Count,
-    /// A record has no value.
+    #[error("the record at offset {0} has no value")]
     NoValue(Offset),
-    /// A record cannot be understood.
-    Record(Offset, MetadataRecordError),
-    /// A control record cannot be understood.
-    Control(Offset, ControlRecordError),
+    #[error("record at offset {0}: {1}")]
+    Record(Offset, #[source] MetadataRecordError),
+    #[error("record at offset {0}: {1}")]
+    Control(Offset, #[source] ControlRecordError),
     /// A record contradicts those before it.
-    Contradiction(Offset, ApplyError),
-    /// The name of a snapshot does not say how far it goes.
+    #[error("record at offset {0}: {1}")]
+    Contradiction(Offset, #[source] ApplyError),
+    #[error("this is no name of a metadata snapshot")]
     SnapshotName,
-    /// A snapshot does not begin with its header or does not end with its footer.
+    #[error("the snapshot is not whole: its header or footer is missing")]
     SnapshotFrame,
-    /// The log is of a `metadata.version` that a single node does not work with.
+    #[error(
+        "the cluster's metadata.version is {0}; a single node of this version of Corelane works with \
+         {METADATA_VERSION_LEVEL} (4.3-IV0) to {METADATA_VERSION_LEVEL_MAX} (4.4-IV2). Raise a lower level with \
+         Kafka's kafka-features; a higher one needs a newer Corelane"
+    )]
     MetadataVersion(i16),
 }
-
-impl fmt::Display for ReplayError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at byte {}: {}", self.file, self.position, self.fault)
-    }
-}
-
-impl fmt::Display for ReplayFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Batch(error) => write!(f, "damaged batch ({error}), and the log goes on behind it"),
-            Self::Checksum => f.write_str("damaged batch (wrong checksum), and the log goes on behind it"),
-            Self::Offset { expected, found } => write!(f, "the batch has offset {found} instead of {expected}"),
-            Self::Epoch { before, found } => write!(f, "the batch has leader epoch {found}, after {before}"),
-            Self::Codec(error) => error.fmt(f),
-            Self::Records(error) => error.fmt(f),
-            Self::Count => f.write_str("the batch does not span as many offsets as it has records"),
-            Self::NoValue(offset) => write!(f, "the record at offset {offset} has no value"),
-            Self::Record(offset, error) => write!(f, "record at offset {offset}: {error}"),
-            Self::Control(offset, error) => write!(f, "record at offset {offset}: {error}"),
-            Self::Contradiction(offset, error) => write!(f, "record at offset {offset}: {error}"),
-            Self::SnapshotName => f.write_str("this is no name of a metadata snapshot"),
-            Self::SnapshotFrame => f.write_str("the snapshot is not whole: its header or footer is missing"),
-            Self::MetadataVersion(level) => write!(
-                f,
-                "the cluster's metadata.version is {level}; a single node of this version of Corelane works with \
-                 {METADATA_VERSION_LEVEL} (4.3-IV0) to {METADATA_VERSION_LEVEL_MAX} (4.4-IV2). Raise a lower level with \
-                 Kafka's kafka-features; a higher one needs a newer Corelane"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for ReplayError {}
 
 /// A log and its snapshot, read to the end.
 #[derive(Clone, Debug, Default)]

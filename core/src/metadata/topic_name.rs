@@ -1,7 +1,5 @@
 //! What a topic may be called. A name is also a directory's, so nothing else may ever reach the disk.
 
-use std::fmt;
-
 use crate::limits::TOPIC_NAME_BYTES_MAX;
 
 /// The topic of the metadata log, which is not in its own image and cannot be created.
@@ -17,35 +15,20 @@ pub fn is_internal_topic(name: &str) -> bool {
 }
 
 /// Why a name is no topic's. Its text is Kafka's own, which people look for.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
-    /// There is none.
+    #[error("Topic name is invalid: the empty string is not allowed")]
     Empty,
     /// `.` or `..`.
+    #[error("Topic name is invalid: '{0}' is not allowed")]
     Dots(String),
-    /// Longer than the limit.
+    #[error("Topic name is invalid: the length of '{0}' is longer than the max allowed length {TOPIC_NAME_BYTES_MAX}")]
     TooLong(String),
-    /// Something other than ASCII letters, digits, `.`, `_`, `-`.
+    #[error(
+        "Topic name is invalid: '{0}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'"
+    )]
     Character(String),
 }
-
-impl fmt::Display for TopicNameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Topic name is invalid: ")?;
-        match self {
-            Self::Empty => f.write_str("the empty string is not allowed"),
-            Self::Dots(name) => write!(f, "'{name}' is not allowed"),
-            Self::TooLong(name) => {
-                write!(f, "the length of '{name}' is longer than the max allowed length {TOPIC_NAME_BYTES_MAX}")
-            }
-            Self::Character(name) => {
-                write!(f, "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' and '-'")
-            }
-        }
-    }
-}
-
-impl std::error::Error for TopicNameError {}
 
 /// Checks a topic's name.
 ///

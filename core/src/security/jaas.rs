@@ -18,6 +18,25 @@ pub struct JaasEntry {
     pub options: BTreeMap<String, String>,
 }
 
+/// A syntax error in a JAAS entry. Options are numbered from 1.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum JaasError {
+    #[error("it is empty; name a login module")]
+    Empty,
+    #[error("it does not begin with the class of a login module")]
+    MissingModule,
+    #[error("the word `required` must follow the login module")]
+    MissingFlag,
+    #[error("it does not end with a semicolon")]
+    MissingSemicolon,
+    #[error("option {0} has no name; {FORM}")]
+    MissingOptionName(usize),
+    #[error("option {0} has no value; {FORM}")]
+    MissingOptionValue(usize),
+    #[error("text follows the first semicolon; a broker takes one login module")]
+    TrailingText,
+}
+
 /// How an option is written, for errors.
 const FORM: &str = "write each option as key=\"value\", and a quote in a value as \\\\\" in a properties file";
 /// Words that may follow the module. They make no difference to a single module.
@@ -28,33 +47,33 @@ impl JaasEntry {
     ///
     /// # Errors
     /// What is wrong with it, without any of its text.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, JaasError> {
         let mut tokens = Tokens { characters: text.chars().peekable() };
         let module = match tokens.next() {
             Some(Token::Text(module)) => module,
-            Some(_) => return Err("it does not begin with the class of a login module".to_owned()),
-            None => return Err("it is empty; name a login module".to_owned()),
+            Some(_) => return Err(JaasError::MissingModule),
+            None => return Err(JaasError::Empty),
         };
         match tokens.next() {
             Some(Token::Text(flag)) if FLAGS.iter().any(|known| flag.eq_ignore_ascii_case(known)) => {}
-            _ => return Err("the word `required` must follow the login module".to_owned()),
+            _ => return Err(JaasError::MissingFlag),
         }
         let mut options = BTreeMap::new();
         loop {
             let number = options.len() + 1;
             let key = match tokens.next() {
                 Some(Token::Sign(';')) => break,
-                None => return Err("it does not end with a semicolon".to_owned()),
+                None => return Err(JaasError::MissingSemicolon),
                 Some(Token::Text(key)) => key,
-                Some(_) => return Err(format!("option {number} has no name; {FORM}")),
+                Some(_) => return Err(JaasError::MissingOptionName(number)),
             };
             match (tokens.next(), tokens.next()) {
                 (Some(Token::Sign('=')), Some(Token::Text(value))) => drop(options.insert(key, value)),
-                _ => return Err(format!("option {number} has no value; {FORM}")),
+                _ => return Err(JaasError::MissingOptionValue(number)),
             }
         }
         if tokens.next().is_some() {
-            return Err("text follows the first semicolon; a broker takes one login module".to_owned());
+            return Err(JaasError::TrailingText);
         }
         Ok(Self { module, options })
     }
@@ -167,7 +186,7 @@ impl Tokens<'_> {
 mod tests {
     use super::*;
 
-    fn options(text: &str) -> Result<Vec<(String, String)>, String> {
+    fn options(text: &str) -> Result<Vec<(String, String)>, JaasError> {
         JaasEntry::parse(&format!("a.b.Module required {text}")).map(|entry| entry.options.into_iter().collect())
     }
 
@@ -212,6 +231,7 @@ mod tests {
             ("=M required;", "does not begin with the class"),
         ] {
             let Err(error) = JaasEntry::parse(text) else { panic!("{text} is accepted") };
+            let error = error.to_string();
             assert!(error.contains(expected) && !error.contains("Secret"), "{text}: {error}");
         }
     }

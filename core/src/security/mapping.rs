@@ -9,6 +9,20 @@ use crate::pattern::whole_match;
 #[derive(Clone, Debug)]
 pub struct MappingRules(Vec<Rule>);
 
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum MappingRuleError {
+    #[error("{0:?} is no rule; write DEFAULT or RULE:pattern/replacement/")]
+    NotARule(String),
+    #[error("there is {0:?} behind a rule; separate rules by commas")]
+    TrailingText(String),
+    #[error("RULE:{0} is incomplete; write RULE:pattern/replacement/")]
+    Incomplete(String),
+    #[error("the pattern {pattern:?} is not supported: {source}; look-around and references are not possible")]
+    Pattern { pattern: String, source: regex::Error },
+    #[error("the replacement {0:?} names a group that its pattern has not; write \\$ for a dollar")]
+    UnknownGroup(String),
+}
+
 #[derive(Clone, Debug)]
 enum Rule {
     /// The subject is the name.
@@ -48,7 +62,7 @@ impl MappingRules {
     ///
     /// # Errors
     /// What is wrong, and how rules look.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, MappingRuleError> {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
             let behind;
@@ -60,13 +74,13 @@ impl MappingRules {
                 rules.push(Rule::Default);
                 behind = after;
             } else {
-                return Err(format!("{rest:?} is no rule; write DEFAULT or RULE:pattern/replacement/"));
+                return Err(MappingRuleError::NotARule(rest.to_owned()));
             }
             let behind = behind.trim_start();
             rest = match behind.strip_prefix(',') {
                 Some(next) => next.trim_start(),
                 None if behind.is_empty() => behind,
-                None => return Err(format!("there is {behind:?} behind a rule; separate rules by commas")),
+                None => return Err(MappingRuleError::TrailingText(behind.to_owned())),
             };
         }
         Ok(if rules.is_empty() { Self::default() } else { Self(rules) })
@@ -89,8 +103,8 @@ impl MappingRules {
     }
 }
 
-fn parse_rule(text: &str) -> Result<(Rule, &str), String> {
-    let incomplete = || format!("RULE:{text} is incomplete; write RULE:pattern/replacement/");
+fn parse_rule(text: &str) -> Result<(Rule, &str), MappingRuleError> {
+    let incomplete = || MappingRuleError::Incomplete(text.to_owned());
     let (pattern, rest) = split_at_slash(text).ok_or_else(incomplete)?;
     let (replacement, rest) = split_at_slash(rest).ok_or_else(incomplete)?;
     let (case, rest) = match rest.as_bytes().first() {
@@ -98,9 +112,7 @@ fn parse_rule(text: &str) -> Result<(Rule, &str), String> {
         Some(b'U') => (Case::Upper, &rest[1..]),
         _ => (Case::AsIs, rest),
     };
-    let unsupported = |error| {
-        format!("the pattern {pattern:?} is not supported: {error}; look-around and references are not possible")
-    };
+    let unsupported = |source| MappingRuleError::Pattern { pattern: pattern.to_owned(), source };
     let anywhere = RegexBuilder::new(pattern).size_limit(MAPPING_RULE_BYTES_MAX).build().map_err(unsupported)?;
     let replacement = parse_replacement(replacement, anywhere.captures_len())?;
     let whole = whole_match(pattern, MAPPING_RULE_BYTES_MAX).map_err(unsupported)?;
@@ -122,7 +134,7 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// `$1` is a group, as long as the pattern has so many; a backslash takes the meaning from what follows.
-fn parse_replacement(text: &str, groups: usize) -> Result<Vec<Part>, String> {
+fn parse_replacement(text: &str, groups: usize) -> Result<Vec<Part>, MappingRuleError> {
     let (mut parts, mut plain) = (Vec::new(), String::new());
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
@@ -138,9 +150,7 @@ fn parse_replacement(text: &str, groups: usize) -> Result<Vec<Part>, String> {
                     group = Some(longer);
                     chars.next();
                 }
-                let group = group.ok_or_else(|| {
-                    format!("the replacement {text:?} names a group that its pattern has not; write \\$ for a dollar")
-                })?;
+                let group = group.ok_or_else(|| MappingRuleError::UnknownGroup(text.to_owned()))?;
                 parts.extend([Part::Text(std::mem::take(&mut plain)), Part::Group(group)]);
             }
             _ => plain.push(c),

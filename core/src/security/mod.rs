@@ -10,6 +10,6 @@ pub mod sasl;
 pub mod stores;
 pub mod tokens;
 
-pub use jaas::JaasEntry;
+pub use jaas::{JaasEntry, JaasError};
 pub use principal::Principal;
 pub mod acl;

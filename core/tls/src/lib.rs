@@ -14,4 +14,4 @@ pub use client::{PUBLIC_AUTHORITIES, TlsConnector};
 pub use parts::{Parts, key_setting};
 pub use session::{ClientSide, Engine, ServerSide, Session, TlsError};
 pub use stores::{ReadFile, trusted};
-pub use verifier::{ServerVerifier, authorities, check_dates};
+pub use verifier::{NoUsableCertificate, ServerVerifier, authorities, check_dates};

@@ -40,7 +40,7 @@ impl Parts {
             return Err(security.error(CIPHER_SUITES, message));
         }
         let key = stores::key_entry(security, read_file)?.map(|entry| certified_key(entry, &provider)).transpose();
-        let key = key.map_err(|why| security.error(key_setting(security), &why))?;
+        let key = key.map_err(|why| security.error(key_setting(security), &why.to_string()))?;
         Ok(Self { provider: Arc::new(provider), versions, key })
     }
 }
@@ -95,24 +95,31 @@ fn versions(security: &ListenerSecurity) -> Result<Vec<&'static SupportedProtoco
     if versions.is_empty() { Err(security.error(PROTOCOLS, "name TLSv1.2, TLSv1.3 or both")) } else { Ok(versions) }
 }
 
-/// A key that TLS can use, and that belongs to its certificate.
-fn certified_key(entry: KeyEntry, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+#[derive(Debug, thiserror::Error)]
+enum KeyError {
+    #[error(
+        "its private key cannot be used; it must be an RSA key of 2048 to 8192 bits, or one for P-256, P-384 or Ed25519"
+    )]
+    UnsupportedKey(#[source] Error),
+    #[error("its private key does not belong to its certificate; put together those that were made for each other")]
+    Mismatch,
+    #[error("its certificate cannot be used: {0}")]
+    Certificate(#[source] Error),
+}
+
+/// Loads the key, and checks that it belongs to its certificate.
+fn certified_key(entry: KeyEntry, provider: &CryptoProvider) -> Result<CertifiedKey, KeyError> {
     let key = match entry.key {
         PrivateKey::Pkcs8(der) => PrivateKeyDer::Pkcs8(der.into()),
         PrivateKey::Pkcs1(der) => PrivateKeyDer::Pkcs1(der.into()),
         PrivateKey::Sec1(der) => PrivateKeyDer::Sec1(der.into()),
     };
-    let key = provider.key_provider.load_private_key(key).map_err(|_| {
-        "its private key cannot be used; it must be an RSA key of 2048 to 8192 bits, or one for P-256, P-384 or Ed25519"
-    })?;
+    let key = provider.key_provider.load_private_key(key).map_err(KeyError::UnsupportedKey)?;
     let certified = CertifiedKey::new(entry.chain.into_iter().map(CertificateDer::from).collect(), key);
     match certified.keys_match() {
         // Kafka starts, and each handshake fails.
-        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-            Err("its private key does not belong to its certificate; put together those that were made for each other"
-                .to_owned())
-        }
+        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(KeyError::Mismatch),
         Err(Error::InconsistentKeys(_)) | Ok(()) => Ok(certified),
-        Err(error) => Err(format!("its certificate cannot be used: {error}")),
+        Err(error) => Err(KeyError::Certificate(error)),
     }
 }

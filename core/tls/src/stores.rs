@@ -3,7 +3,7 @@
 use std::io;
 
 use corelane_core::config::{ConfigError, ListenerSecurity};
-use corelane_core::security::stores::{KeyEntry, read_key_store, read_trust_store};
+use corelane_core::security::stores::{KeyEntry, StoreError, read_key_store, read_trust_store};
 
 /// How files are read.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
@@ -80,10 +80,10 @@ impl<'a> Store<'a> {
         Ok(Some(Self { setting: location, file: Some(file), bytes, password: secret }))
     }
 
-    fn error(&self, security: &ListenerSecurity, why: &str) -> ConfigError {
+    fn error(&self, security: &ListenerSecurity, why: &StoreError) -> ConfigError {
         match self.file {
             Some(file) => security.error(&self.setting, &format!("{file}: {why}")),
-            None => security.error(&self.setting, why),
+            None => security.error(&self.setting, &why.to_string()),
         }
     }
 }

@@ -46,16 +46,25 @@ pub struct ServerVerifier {
     checks_host: bool,
 }
 
+/// No entry of a trust store can be parsed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("none of its certificates can be used; import the one of the authority")]
+pub struct NoUsableCertificate;
+
 impl ServerVerifier {
     /// `trusted` has the entries of the trust store, in DER.
     ///
     /// # Errors
     /// Nobody could be trusted.
-    pub fn new(trusted: Vec<Vec<u8>>, checks_host: bool, provider: &CryptoProvider) -> Result<Self, String> {
+    pub fn new(
+        trusted: Vec<Vec<u8>>,
+        checks_host: bool,
+        provider: &CryptoProvider,
+    ) -> Result<Self, NoUsableCertificate> {
         let trusted: Vec<CertificateDer<'static>> = trusted.into_iter().map(CertificateDer::from).collect();
         let authorities = authorities(&trusted);
         if authorities.is_empty() && trusted.iter().all(|entry| ParsedCertificate::try_from(entry).is_err()) {
-            return Err("none of its certificates can be used; import the one of the authority".to_owned());
+            return Err(NoUsableCertificate);
         }
         Ok(Self { trusted, authorities, algorithms: provider.signature_verification_algorithms, checks_host })
     }

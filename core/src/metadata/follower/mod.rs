@@ -109,6 +109,20 @@ pub enum LogChange {
     },
 }
 
+/// Why the committed log cannot be applied.
+#[derive(Debug, thiserror::Error)]
+enum FollowError {
+    #[error("the metadata log of the cluster cannot be followed: the batch at offset {offset}: {source}")]
+    Batch { offset: Offset, source: ReplayFault },
+    #[error(
+    "the cluster's metadata.version is {0}, and this version works with {min} (3.9-IV0) to {max} (4.4-IV2); \
+         raise a lower level with kafka-features; a higher one needs a newer Corelane",
+        min = METADATA_VERSIONS.start(),
+        max = METADATA_VERSIONS.end()
+    )]
+    UnsupportedVersion(i16),
+}
+
 /// A snapshot that is being fetched.
 #[derive(Debug)]
 struct Download {
@@ -333,7 +347,7 @@ impl MetadataFollower {
         }
         match self.commit(high_watermark.min(self.log_end)) {
             Ok(()) => Followed::Next,
-            Err(why) => Followed::Broken(why),
+            Err(error) => Followed::Broken(error.to_string()),
         }
     }
 
@@ -368,29 +382,23 @@ impl MetadataFollower {
         self.log_end = end_offset;
     }
 
-    fn commit(&mut self, high_watermark: Offset) -> Result<(), String> {
-        let log = |fault: ReplayFault, at: Offset| {
-            format!("the metadata log of the cluster cannot be followed: the batch at offset {at}: {fault}")
-        };
+    fn commit(&mut self, high_watermark: Offset) -> Result<(), FollowError> {
         while self.uncommitted.front().is_some_and(|batch| batch.header().last_offset() < high_watermark)
             && let Some(batch) = self.uncommitted.pop_front()
         {
-            self.replay.follow(&batch).map_err(|fault| log(fault, batch.header().base_offset()))?;
+            let offset = batch.header().base_offset();
+            self.replay.follow(&batch).map_err(|source| FollowError::Batch { offset, source })?;
         }
         self.check_version()
     }
 
     /// Refuses a cluster whose records this version does not understand, by name.
-    fn check_version(&self) -> Result<(), String> {
+    fn check_version(&self) -> Result<(), FollowError> {
         let level = self.replay.image().feature_level(METADATA_VERSION);
         if level == 0 || METADATA_VERSIONS.contains(&level) {
             return Ok(());
         }
-        let (min, max) = (METADATA_VERSIONS.start(), METADATA_VERSIONS.end());
-        Err(format!(
-            "the cluster's metadata.version is {level}, and this version works with {min} (3.9-IV0) to {max} (4.4-IV2); \
-             raise a lower level with kafka-features; a higher one needs a newer Corelane"
-        ))
+        Err(FollowError::UnsupportedVersion(level))
     }
 
     /// Cuts off what the leader does not have.
@@ -442,7 +450,7 @@ impl MetadataFollower {
         self.changes = vec![LogChange::Snapshot { end_offset, epoch, bytes }];
         match self.check_version() {
             Ok(()) => Followed::Next,
-            Err(why) => Followed::Broken(why),
+            Err(error) => Followed::Broken(error.to_string()),
         }
     }
 

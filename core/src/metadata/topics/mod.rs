@@ -13,6 +13,7 @@ use super::placement::Placement;
 use super::records::MetadataRecord;
 use super::topic_name::{METADATA_TOPIC_NAME, check_topic_name};
 use crate::base::{PartitionIndex, TopicId, Uuid};
+use crate::config::InvalidTopicConfig;
 use crate::limits::{CONFIG_TEXT_BYTES_MAX, CREATE_TOPICS_PARTITIONS_MAX, METADATA_CHANGE_RECORDS_MAX};
 use crate::protocol::{ApiError, ErrorCode};
 
@@ -67,8 +68,8 @@ pub struct Decision<A> {
 /// The outcome for one topic that was named.
 pub type TopicAnswer<T> = (String, Result<T, ApiError>);
 
-/// Checks the settings of a topic, by name; an error says what is wrong.
-pub type ValidateConfigs<'a> = &'a dyn Fn(&BTreeMap<&str, &str>) -> Result<(), String>;
+/// Checks the settings of a new topic.
+pub type ValidateConfigs<'a> = &'a dyn Fn(&BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig>;
 
 /// Decides a CreateTopics request.
 ///
@@ -338,7 +339,7 @@ fn check_configs<'a>(
         }
         checked.insert(name, value);
     }
-    validate_configs(&checked).map_err(|message| ApiError::new(ErrorCode::INVALID_CONFIG, message))?;
+    validate_configs(&checked).map_err(|error| ApiError::new(ErrorCode::INVALID_CONFIG, error.to_string()))?;
     Ok(checked)
 }
 

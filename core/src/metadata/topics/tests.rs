@@ -1,5 +1,6 @@
 use super::*;
 use crate::base::NodeId;
+use crate::config::validate_topic_config;
 use crate::metadata::{BrokerEpoch, BrokerRegistration, apply};
 
 const DEFAULTS: TopicDefaults = TopicDefaults { partition_count: 1, replication_factor: 1 };
@@ -26,15 +27,8 @@ fn counter(image: &MetadataImage) -> impl FnMut() -> u128 + use<> {
     }
 }
 
-fn validate_one(name: &str, value: &str) -> Result<(), String> {
-    match name {
-        "retention.ms" => value.trim().parse::<i64>().map(drop).map_err(|error| error.to_string()),
-        _ => Err(format!("unknown topic setting {name}")),
-    }
-}
-
-fn validate_configs(configs: &BTreeMap<&str, &str>) -> Result<(), String> {
-    configs.iter().try_for_each(|(name, value)| validate_one(name, value))
+fn validate_configs(configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
+    configs.iter().try_for_each(|(name, value)| validate_topic_config(name, value))
 }
 
 fn create(image: &MetadataImage, wanted: &[NewTopic<'_>]) -> Decision<TopicAnswer<CreatedTopic>> {

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::scram::Exchange;
-use super::JaasEntry;
+use self::scram::{Exchange, ITERATIONS};
 use super::sasl::Hash;
+use super::{JaasEntry, JaasError};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
@@ -26,6 +26,42 @@ const RENEWAL_PERCENT: u64 = 85;
 const PLAIN: &str = "PLAIN";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+
+/// Why a client's login settings cannot be used. The text never contains the value of an option.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CredentialsError {
+    #[error("this version cannot log in by {0}, only by {known}", known = Credentials::MECHANISMS.join(", "))]
+    UnsupportedMechanism(String),
+    #[error(transparent)]
+    Jaas(#[from] JaasError),
+    #[error("{named} cannot run here; the login module of {mechanism} is {expected}")]
+    WrongModule { named: String, mechanism: String, expected: &'static str },
+    #[error("it does not say as whom to log in; add {0}=\"…\" to it")]
+    MissingOption(&'static str),
+}
+
+/// Why a client's login failed. In the texts, "it" is the broker.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ClientLoginError {
+    #[error("it has no logins by {mechanism}, only by {}; choose one of these", .enabled.join(", "))]
+    MechanismNotEnabled { mechanism: &'static str, enabled: Vec<String> },
+    #[error("it has no logins; choose a protocol without SASL, or another listener")]
+    NoSasl,
+    #[error("it refuses to begin a login: {0}")]
+    Handshake(ErrorCode),
+    #[error("it refuses the login of {name}: {message}; correct the name or the password in {setting}")]
+    Rejected { name: String, message: String, setting: String },
+    #[error("it answers the login in another way than by SCRAM")]
+    MalformedScram,
+    #[error(
+        "it wants the password hashed {0} times, and from {min} to {max} are safe; set the password anew there",
+        min = ITERATIONS.start(),
+        max = ITERATIONS.end()
+    )]
+    UnsafeIterations(u32),
+    #[error("it does not know this user's password, and is perhaps not the broker that it claims to be")]
+    WrongServerSignature,
+}
 
 /// As whom a client logs in.
 #[derive(Clone, PartialEq, Eq)]
@@ -63,20 +99,19 @@ impl Credentials {
     ///
     /// # Errors
     /// What is wrong with it, without any of its values.
-    pub fn read(mechanism: &str, setting: &str, text: &str) -> Result<Self, String> {
+    pub fn read(mechanism: &str, setting: &str, text: &str) -> Result<Self, CredentialsError> {
         let hash = Hash::ALL.into_iter().find(|hash| hash.mechanism() == mechanism);
         if hash.is_none() && mechanism != PLAIN {
-            let known = Self::MECHANISMS.join(", ");
-            return Err(format!("this version cannot log in by {mechanism}, only by {known}"));
+            return Err(CredentialsError::UnsupportedMechanism(mechanism.to_owned()));
         }
         let module = if hash.is_some() { SCRAM_MODULE } else { PLAIN_MODULE };
         let JaasEntry { module: named, mut options } = JaasEntry::parse(text)?;
         if named != module {
-            return Err(format!("{named} cannot run here; the login module of {mechanism} is {module}"));
+            return Err(CredentialsError::WrongModule { named, mechanism: mechanism.to_owned(), expected: module });
         }
-        let mut option = |name: &str| {
+        let mut option = |name: &'static str| {
             let value = options.remove(name).filter(|value| !value.is_empty());
-            value.ok_or_else(|| format!("it does not say as whom to log in; add {name}=\"…\" to it"))
+            value.ok_or(CredentialsError::MissingOption(name))
         };
         let (name, password) = (option("username")?, option("password")?);
         let is_token =
@@ -138,19 +173,16 @@ impl Login {
     ///
     /// # Errors
     /// Why the broker refuses, and what to do about it.
-    pub fn begin(&mut self, answer: &SaslHandshakeResponse) -> Result<SaslAuthenticateRequest, String> {
+    pub fn begin(&mut self, answer: &SaslHandshakeResponse) -> Result<SaslAuthenticateRequest, ClientLoginError> {
         let Credentials { hash, name, password, is_token, .. } = &*self.credentials;
         match answer.error_code {
             ErrorCode::NONE => {}
             ErrorCode::UNSUPPORTED_SASL_MECHANISM => {
-                let enabled: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
-                let (ours, enabled) = (self.credentials.mechanism(), enabled.join(", "));
-                return Err(format!("it has no logins by {ours}, only by {enabled}; choose one of these"));
+                let enabled = answer.mechanisms.iter().map(ToString::to_string).collect();
+                return Err(ClientLoginError::MechanismNotEnabled { mechanism: self.credentials.mechanism(), enabled });
             }
-            ErrorCode::ILLEGAL_SASL_STATE => {
-                return Err("it has no logins; choose a protocol without SASL, or another listener".to_owned());
-            }
-            error => return Err(format!("it refuses to begin a login: {error}")),
+            ErrorCode::ILLEGAL_SASL_STATE => return Err(ClientLoginError::NoSasl),
+            error => return Err(ClientLoginError::Handshake(error)),
         }
         let token = match hash {
             Some(_) => self.exchange.first(name, *is_token),
@@ -163,14 +195,12 @@ impl Login {
     ///
     /// # Errors
     /// Why the broker refuses, or cannot be trusted, and what to do about it.
-    pub fn step(&mut self, answer: SaslAuthenticateResponse) -> Result<LoginStep, String> {
+    pub fn step(&mut self, answer: SaslAuthenticateResponse) -> Result<LoginStep, ClientLoginError> {
         let Credentials { hash, name, password, setting, .. } = &*self.credentials;
         if !answer.error_code.is_none() {
-            let told = answer.error_message.unwrap_or_default();
-            let told = if told.is_empty() { answer.error_code.to_string() } else { told.to_string() };
-            return Err(format!(
-                "it refuses the login of {name}: {told}; correct the name or the password in {setting}"
-            ));
+            let message = answer.error_message.unwrap_or_default();
+            let message = if message.is_empty() { answer.error_code.to_string() } else { message.to_string() };
+            return Err(ClientLoginError::Rejected { name: name.clone(), message, setting: setting.clone() });
         }
         let next = match hash {
             Some(hash) => self.exchange.step(*hash, password, &answer.auth_bytes)?,

@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 
+use super::ClientLoginError;
 use crate::security::sasl::scram::salt_password;
 use crate::security::sasl::{Hash, are_equal};
 
@@ -14,7 +15,7 @@ const HEADER: &str = "n,,";
 
 /// Iterations that a broker may ask for. Fewer would make the password easy to guess from the traffic, as Kafka's clients
 /// find too; more would keep the client busy for minutes.
-const ITERATIONS: std::ops::RangeInclusive<u32> = 4_096..=1_000_000;
+pub(super) const ITERATIONS: std::ops::RangeInclusive<u32> = 4_096..=1_000_000;
 
 /// The messages so far.
 pub(super) struct Exchange {
@@ -46,9 +47,13 @@ impl Exchange {
     }
 
     /// Takes the broker's next message, and gives the client's, unless that was the last one.
-    pub(super) fn step(&mut self, hash: Hash, password: &str, message: &[u8]) -> Result<Option<Bytes>, String> {
-        let malformed = || "it answers the login in another way than by SCRAM".to_owned();
-        let text = std::str::from_utf8(message).map_err(|_| malformed())?;
+    pub(super) fn step(
+        &mut self,
+        hash: Hash,
+        password: &str,
+        message: &[u8],
+    ) -> Result<Option<Bytes>, ClientLoginError> {
+        let text = std::str::from_utf8(message).map_err(|_| ClientLoginError::MalformedScram)?;
         match std::mem::replace(&mut self.state, State::Over) {
             State::First(first) => {
                 let mut fields = text.split(',');
@@ -58,16 +63,10 @@ impl Exchange {
                 let salt = salt.and_then(|salt| BASE64.decode(salt).ok());
                 let iterations = iterations.and_then(|text| text.parse::<u32>().ok());
                 let (Some(nonce), Some(salt), Some(iterations)) = (nonce, salt, iterations) else {
-                    return Err(malformed());
+                    return Err(ClientLoginError::MalformedScram);
                 };
                 let times = NonZeroU32::new(iterations).filter(|times| ITERATIONS.contains(&times.get()));
-                let times = times.ok_or_else(|| {
-                    let (least, most) = (ITERATIONS.start(), ITERATIONS.end());
-                    format!(
-                        "it wants the password hashed {iterations} times, and from {least} to {most} are safe; set the \
-                         password anew there"
-                    )
-                })?;
+                let times = times.ok_or(ClientLoginError::UnsafeIterations(iterations))?;
                 let salted = salt_password(hash, password, &salt, times);
                 let unsigned = format!("c={},r={nonce}", BASE64.encode(HEADER));
                 let signed = format!("{first},{text},{unsigned}");
@@ -79,16 +78,11 @@ impl Exchange {
                 Ok(Some(format!("{unsigned},p={}", BASE64.encode(proof)).into()))
             }
             State::Final(expected) => {
-                let signature =
-                    text.strip_prefix("v=").and_then(|text| BASE64.decode(text).ok()).ok_or_else(malformed)?;
-                if are_equal(&signature, &expected) {
-                    Ok(None)
-                } else {
-                    Err("it does not know this user's password, and is perhaps not the broker that it claims to be"
-                        .to_owned())
-                }
+                let signature = text.strip_prefix("v=").and_then(|text| BASE64.decode(text).ok());
+                let signature = signature.ok_or(ClientLoginError::MalformedScram)?;
+                if are_equal(&signature, &expected) { Ok(None) } else { Err(ClientLoginError::WrongServerSignature) }
             }
-            State::Over => Err(malformed()),
+            State::Over => Err(ClientLoginError::MalformedScram),
         }
     }
 }

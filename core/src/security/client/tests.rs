@@ -45,7 +45,7 @@ fn log_in(
     password: &str,
     known: &'static str,
     change: impl Fn(Bytes) -> Bytes,
-) -> Result<(Principal, Option<u64>), String> {
+) -> Result<(Principal, Option<u64>), ClientLoginError> {
     let plain = PlainUsers::from_options([(format!("user_{NAME}"), known.to_owned())].into());
     let users = Known { plain, password: known };
     let mut login = Login::new(credentials(mechanism.name(), password), 1);
@@ -80,7 +80,7 @@ fn both_sides_agree_who_logs_in() {
     for mechanism in [Mechanism::Plain, Mechanism::Scram(Hash::Sha256), Mechanism::Scram(Hash::Sha512)] {
         let agreed = log_in(mechanism, PASSWORD, PASSWORD, |token| token);
         assert_eq!(agreed, Ok((Principal::user(NAME.into()), Some(8_500))), "{mechanism:?}");
-        let refused = log_in(mechanism, "other", PASSWORD, |token| token).unwrap_err();
+        let refused = log_in(mechanism, "other", PASSWORD, |token| token).unwrap_err().to_string();
         assert!(refused.contains("correct the name or the password in sasl.jaas.config"), "{refused}");
         assert!(!refused.contains("other"), "{refused}");
     }
@@ -91,7 +91,7 @@ fn a_broker_that_does_not_know_the_password_is_no_broker() {
     let scram = Mechanism::Scram(Hash::Sha256);
     let falsify = |from: &'static str, to: &'static str| {
         let changed = move |token: Bytes| std::str::from_utf8(&token).unwrap().replace(from, to).into();
-        log_in(scram, PASSWORD, PASSWORD, changed).unwrap_err()
+        log_in(scram, PASSWORD, PASSWORD, changed).unwrap_err().to_string()
     };
     assert!(falsify("v=", "v=AAAA").contains("does not know this user's password"));
     assert!(falsify("r=0", "r=1").contains("another way than by SCRAM"));
@@ -104,7 +104,7 @@ fn a_listener_without_the_mechanism_is_told_from_one_without_logins() {
     let mut login = Login::new(credentials(PLAIN, PASSWORD), 1);
     let mut refusal = |error_code| {
         let answer = SaslHandshakeResponse { error_code, mechanisms: vec!["GSSAPI".into()] };
-        login.begin(&answer).err().unwrap()
+        login.begin(&answer).err().unwrap().to_string()
     };
     assert!(refusal(ErrorCode::UNSUPPORTED_SASL_MECHANISM).contains("no logins by PLAIN, only by GSSAPI"));
     assert!(refusal(ErrorCode::ILLEGAL_SASL_STATE).contains("it has no logins"));
@@ -127,7 +127,7 @@ fn lines_that_say_too_little_are_refused_without_a_word_of_them() {
         ),
         ("PLAIN", "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"Secret\"", "semicolon"),
     ] {
-        let error = Credentials::read(mechanism, "s", text).unwrap_err();
+        let error = Credentials::read(mechanism, "s", text).unwrap_err().to_string();
         assert!(error.contains(expected) && !error.contains("Secret"), "{error}");
     }
     assert_eq!(format!("{:?}", credentials(PLAIN, PASSWORD)), "a=b,c by PLAIN");

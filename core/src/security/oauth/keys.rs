@@ -13,6 +13,16 @@ use super::TokenError;
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct KeySet(Vec<Key>);
 
+#[derive(Debug, thiserror::Error)]
+pub enum KeySetError {
+    #[error("it is not JSON: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error("it has no list `keys`, as a JSON Web Key Set does")]
+    MissingKeys,
+    #[error("it has no key that signs tokens; there must be an RSA key, or one on the curve P-256 or P-384")]
+    NoSigningKey,
+}
+
 /// One of them.
 #[derive(Clone, PartialEq, Eq)]
 struct Key {
@@ -66,15 +76,12 @@ impl KeySet {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn parse(document: &[u8]) -> Result<Self, String> {
-        let document: Value = serde_json::from_slice(document).map_err(|error| format!("it is not JSON: {error}"))?;
-        let keys = document["keys"].as_array().ok_or("it has no list `keys`, as a JSON Web Key Set does")?;
+    pub fn parse(document: &[u8]) -> Result<Self, KeySetError> {
+        let document: Value = serde_json::from_slice(document)?;
+        let keys = document["keys"].as_array().ok_or(KeySetError::MissingKeys)?;
         let keys: Vec<Key> = keys.iter().filter_map(Key::read).collect();
         if keys.is_empty() {
-            return Err(
-                "it has no key that signs tokens; there must be an RSA key, or one on the curve P-256 or P-384"
-                    .to_owned(),
-            );
+            return Err(KeySetError::NoSigningKey);
         }
         Ok(Self(keys))
     }

@@ -17,7 +17,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use serde_json::Value;
 
-pub use keys::KeySet;
+pub use keys::{KeySet, KeySetError};
 
 use crate::base::Timestamp;
 use crate::protocol::KafkaString;

@@ -158,7 +158,7 @@ fn a_document_without_a_usable_key_is_refused() {
             "no key",
         ),
     ] {
-        let error = KeySet::parse(document.as_bytes()).unwrap_err();
+        let error = KeySet::parse(document.as_bytes()).unwrap_err().to_string();
         assert!(error.contains(expected), "{document}: {error}");
     }
 }

@@ -5,11 +5,9 @@ mod oauthbearer;
 mod plain;
 pub mod scram;
 
-use std::fmt;
-
 use bytes::Bytes;
 
-pub use new_user::NewUser;
+pub use new_user::{NewUser, NewUserError};
 pub use plain::PlainUsers;
 pub use scram::{Hash, ScramCredential, salt_password, salt_text};
 
@@ -95,21 +93,14 @@ pub enum Step {
 }
 
 /// Why a login failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct LoginError {
     /// What the client is told. It does not say whether the user exists.
     pub told: String,
     /// What is wrong, for the broker's log. It has no text of the client's.
     pub reason: &'static str,
 }
-
-impl fmt::Display for LoginError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.reason)
-    }
-}
-
-impl std::error::Error for LoginError {}
 
 impl Exchange {
     /// Begins a login. `nonce` is random.

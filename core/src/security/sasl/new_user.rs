@@ -21,6 +21,31 @@ pub struct NewUser {
     pub credential: ScramCredential,
 }
 
+/// Why the argument is invalid. The text never contains the password.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NewUserError {
+    #[error("it must have the form SCRAM-SHA-256=[name=alice,password=secret]")]
+    Malformed,
+    #[error("the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512")]
+    UnknownMechanism,
+    #[error("a field has no `=`; values cannot have commas")]
+    MalformedField,
+    #[error("fields are name, password, salt, saltedpassword and iterations")]
+    UnknownField,
+    #[error("{0} is given twice")]
+    DuplicateField(String),
+    #[error("a name is missing")]
+    MissingName,
+    #[error("{0} is not base64")]
+    NotBase64(&'static str),
+    #[error("iterations must be from {} to {}", ITERATIONS.start(), ITERATIONS.end())]
+    Iterations,
+    #[error("saltedpassword needs the salt that it was made with")]
+    MissingSalt,
+    #[error("give either password or saltedpassword")]
+    NeedsOnePassword,
+}
+
 impl fmt::Debug for NewUser {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} by {}", self.name, self.hash.mechanism())
@@ -32,47 +57,44 @@ impl NewUser {
     ///
     /// # Errors
     /// What is wrong with it, without the password.
-    pub fn parse(text: &str, random: u128) -> Result<Self, String> {
-        let form = "it must have the form SCRAM-SHA-256=[name=alice,password=secret]";
-        let (mechanism, fields) = text.trim().split_once('=').ok_or(form)?;
+    pub fn parse(text: &str, random: u128) -> Result<Self, NewUserError> {
+        let (mechanism, fields) = text.trim().split_once('=').ok_or(NewUserError::Malformed)?;
         let hash = Hash::ALL.into_iter().find(|hash| hash.mechanism() == mechanism.trim());
-        let hash = hash.ok_or("the mechanism must be SCRAM-SHA-256 or SCRAM-SHA-512")?;
-        let fields = fields.trim().strip_prefix('[').and_then(|fields| fields.strip_suffix(']')).ok_or(form)?;
+        let hash = hash.ok_or(NewUserError::UnknownMechanism)?;
+        let fields = fields.trim().strip_prefix('[').and_then(|fields| fields.strip_suffix(']'));
+        let fields = fields.ok_or(NewUserError::Malformed)?;
 
         let [mut name, mut password, mut salted_password, mut salt, mut iterations] = [const { None }; 5];
         for field in fields.split(',') {
-            let (key, value) = field.split_once('=').ok_or("a field has no `=`; values cannot have commas")?;
+            let (key, value) = field.split_once('=').ok_or(NewUserError::MalformedField)?;
             let slot = match key.trim() {
                 "name" => &mut name,
                 "password" => &mut password,
                 "saltedpassword" => &mut salted_password,
                 "salt" => &mut salt,
                 "iterations" => &mut iterations,
-                _ => return Err("fields are name, password, salt, saltedpassword and iterations".to_owned()),
+                _ => return Err(NewUserError::UnknownField),
             };
             let unquoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
             if slot.replace(unquoted.unwrap_or(value)).is_some() {
-                return Err(format!("{} is given twice", key.trim()));
+                return Err(NewUserError::DuplicateField(key.trim().to_owned()));
             }
         }
 
-        let name = name.filter(|name| !name.is_empty()).ok_or("a name is missing")?.to_owned();
-        let base64 = |what: &str, text: &str| BASE64.decode(text).map_err(|_| format!("{what} is not base64"));
+        let name = name.filter(|name| !name.is_empty()).ok_or(NewUserError::MissingName)?.to_owned();
+        let base64 = |field, text: &str| BASE64.decode(text).map_err(|_| NewUserError::NotBase64(field));
         let is_random = salt.is_none();
         let salt = salt.map_or_else(|| Ok(salt_text(random)), |salt| base64("salt", salt).map(Bytes::from))?;
-        let (least, most) = (ITERATIONS.start(), ITERATIONS.end());
-        let iterations = iterations.map_or(Ok(*least), str::parse::<i32>).ok().filter(|n| ITERATIONS.contains(n));
-        let iterations = iterations.ok_or_else(|| format!("iterations must be from {least} to {most}"))?;
+        let iterations = iterations.map_or(Ok(*ITERATIONS.start()), str::parse::<i32>);
+        let iterations = iterations.ok().filter(|n| ITERATIONS.contains(n)).ok_or(NewUserError::Iterations)?;
         let salted = match (password, salted_password) {
             (Some(password), None) if !password.is_empty() => {
                 let times = NonZeroU32::new(iterations.unsigned_abs()).unwrap_or(NonZeroU32::MIN);
                 salt_password(hash, password, &salt, times)
             }
-            (None, Some(_)) if is_random => {
-                return Err("saltedpassword needs the salt that it was made with".to_owned());
-            }
+            (None, Some(_)) if is_random => return Err(NewUserError::MissingSalt),
             (None, Some(salted)) => base64("saltedpassword", salted)?,
-            _ => return Err("give either password or saltedpassword".to_owned()),
+            _ => return Err(NewUserError::NeedsOnePassword),
         };
         let credential = ScramCredential::from_salted_password(hash, &salted, salt, iterations);
         Ok(Self { name, hash, credential })
@@ -113,7 +135,7 @@ mod tests {
             ("SCRAM-SHA-256=[name=a,password=Secret,iterations=4095]", "iterations must be from 4096 to 16384"),
             ("SCRAM-SHA-256=[name=a,password=Secret,user=b]", "fields are name"),
         ] {
-            let error = NewUser::parse(text, 5).unwrap_err();
+            let error = NewUser::parse(text, 5).unwrap_err().to_string();
             assert!(error.contains(expected) && !error.contains("Sec"), "{text}: {error}");
         }
     }

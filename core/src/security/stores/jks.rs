@@ -5,7 +5,7 @@
 use ring::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY};
 
 use super::der::{Reader, tag};
-use super::{Contents, KeyEntry, Kind, PrivateKey};
+use super::{Contents, KeyEntry, Kind, PrivateKey, StoreError};
 
 const HASH_BYTES: usize = 20;
 /// What Java puts between the password and the bytes that it hashes.
@@ -21,27 +21,27 @@ pub(super) fn read(
     kind: Kind,
     password: Option<&str>,
     key_password: Option<&str>,
-) -> Result<Contents, String> {
+) -> Result<Contents, StoreError> {
     if password.is_none() && kind == Kind::Keys {
-        return Err("it is a JKS store, and those need a password; set ssl.keystore.password".to_owned());
+        return Err(StoreError::JksNeedsPassword);
     }
-    let damaged = || "it is a damaged JKS store; make it anew".to_owned();
-    let (entries, hash) = bytes.split_at_checked(bytes.len().saturating_sub(HASH_BYTES)).ok_or_else(damaged)?;
+    let (entries, hash) =
+        bytes.split_at_checked(bytes.len().saturating_sub(HASH_BYTES)).ok_or(StoreError::JksDamaged)?;
     // A trust store without a password is not checked, as in Java.
     if let Some(password) = password
         && sha1(&[&utf16(password), SEASONING, entries]).as_ref() != hash
     {
-        return Err(format!("the password is wrong, or the JKS store is damaged; correct ssl.{kind}.password"));
+        return Err(StoreError::JksWrongPassword(kind));
     }
-    let hidden = read_entries(entries).ok_or_else(damaged)?;
+    let hidden = read_entries(entries).ok_or(StoreError::JksDamaged)?;
     let mut contents = Contents { keys: Vec::new(), trusted: hidden.trusted };
     for (key, chain) in hidden.keys {
         let key = match kind {
             // It is not needed, and perhaps its password is not known.
             Kind::Trust => Vec::new(),
-            Kind::Keys => reveal(&key, key_password.or(password).unwrap_or_default()).ok_or(
-                "the private key in the JKS store cannot be read; set ssl.key.password to the password of the key",
-            )?,
+            Kind::Keys => {
+                reveal(&key, key_password.or(password).unwrap_or_default()).ok_or(StoreError::JksWrongKeyPassword)?
+            }
         };
         contents.keys.push(KeyEntry { key: PrivateKey::Pkcs8(key), chain });
     }

@@ -5,6 +5,7 @@
 
 pub(crate) mod der;
 mod encryption;
+mod error;
 mod jks;
 mod pem;
 mod pkcs12;
@@ -14,8 +15,9 @@ mod renewal;
 use std::fmt;
 
 use super::certificates::order_chain;
+pub use error::StoreError;
 pub use pkcs12_writer::{StoreRandom, write_key_store, write_trust_store};
-pub use renewal::{AllowedChanges, check_renewal};
+pub use renewal::{AllowedChanges, RenewalError, check_renewal};
 
 /// A private key as its store had it.
 #[derive(Clone, PartialEq, Eq)]
@@ -52,8 +54,8 @@ struct Contents {
 }
 
 /// Which of the two stores of a listener is read. The settings of both have the same names but for this word.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
     Keys,
     Trust,
 }
@@ -71,13 +73,15 @@ impl fmt::Display for Kind {
 ///
 /// # Errors
 /// What is wrong with the store or its passwords, and what to do about it.
-pub fn read_key_store(bytes: &[u8], password: Option<&str>, key_password: Option<&str>) -> Result<KeyEntry, String> {
+pub fn read_key_store(
+    bytes: &[u8],
+    password: Option<&str>,
+    key_password: Option<&str>,
+) -> Result<KeyEntry, StoreError> {
     let contents = read(bytes, Kind::Keys, password, key_password)?;
-    let mut entry = contents.keys.into_iter().next().ok_or(
-        "there is no private key in it; a key store needs one with its certificate, and a trust store has none",
-    )?;
+    let mut entry = contents.keys.into_iter().next().ok_or(StoreError::NoPrivateKey)?;
     if entry.chain.is_empty() {
-        return Err("the private key has no certificate; add it".to_owned());
+        return Err(StoreError::KeyWithoutCertificate);
     }
     entry.chain = order_chain(entry.chain);
     Ok(entry)
@@ -88,25 +92,21 @@ pub fn read_key_store(bytes: &[u8], password: Option<&str>, key_password: Option
 ///
 /// # Errors
 /// What is wrong with the store or its password, and what to do about it.
-pub fn read_trust_store(bytes: &[u8], password: Option<&str>) -> Result<Vec<Vec<u8>>, String> {
+pub fn read_trust_store(bytes: &[u8], password: Option<&str>) -> Result<Vec<Vec<u8>>, StoreError> {
     let contents = read(bytes, Kind::Trust, password, None)?;
     // As in Java, the owner of a key in a trust store is trusted too.
     let own = contents.keys.into_iter().filter_map(|entry| entry.chain.into_iter().next());
     let trusted: Vec<Vec<u8>> = contents.trusted.into_iter().chain(own).collect();
     if trusted.is_empty() {
-        return Err("there is no certificate in it; import the one of the authority that signs your clients".to_owned());
+        return Err(StoreError::NoCertificate);
     }
     Ok(trusted)
 }
 
-fn read(bytes: &[u8], kind: Kind, password: Option<&str>, key_password: Option<&str>) -> Result<Contents, String> {
+fn read(bytes: &[u8], kind: Kind, password: Option<&str>, key_password: Option<&str>) -> Result<Contents, StoreError> {
     match bytes {
         [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, kind, password, key_password),
-        [0xce, 0xce, 0xce, 0xce, ..] => {
-            Err("it is a JCEKS store, which is not supported; convert it: keytool -importkeystore -srckeystore FILE \
-             -srcstoretype JCEKS -destkeystore NEW -deststoretype PKCS12"
-                .to_owned())
-        }
+        [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::Jceks),
         [0x30, ..] => pkcs12::read(bytes, kind, password, key_password),
         _ => pem::read(bytes, kind, password, key_password),
     }

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::pkcs12::{decrypt_key, explain};
-use super::{Contents, KeyEntry, Kind, PrivateKey};
+use super::{Contents, KeyEntry, Kind, PrivateKey, StoreError};
 
 const BEGIN: &str = "-----BEGIN ";
 const END: &str = "-----END ";
@@ -21,20 +21,13 @@ pub(super) fn read(
     kind: Kind,
     password: Option<&str>,
     key_password: Option<&str>,
-) -> Result<Contents, String> {
-    let text = std::str::from_utf8(bytes).ok().filter(|text| text.contains(BEGIN)).ok_or(
-        "it is neither PEM, nor PKCS#12, nor JKS; make a PKCS#12 store with keytool or openssl pkcs12 -export, or give \
-         a PEM file",
-    )?;
+) -> Result<Contents, StoreError> {
+    let text = std::str::from_utf8(bytes).ok().filter(|text| text.contains(BEGIN)).ok_or(StoreError::UnknownFormat)?;
     if password.is_some() {
         return Err(match kind {
-            Kind::Keys => {
-                "it is PEM, which has no store password; use ssl.key.password for an encrypted key, and \
-                           remove ssl.keystore.password"
-            }
-            Kind::Trust => "it is PEM, which has no password; remove ssl.truststore.password",
-        }
-        .to_owned());
+            Kind::Keys => StoreError::PemKeyStorePassword,
+            Kind::Trust => StoreError::PemTrustStorePassword,
+        });
     }
     let (mut keys, mut certificates) = (Vec::new(), Vec::new());
     for block in blocks(text)? {
@@ -48,17 +41,13 @@ pub(super) fn read(
     match (keys.pop(), keys.is_empty()) {
         (None, _) => Ok(Contents { keys: Vec::new(), trusted: certificates }),
         (Some(key), true) => Ok(Contents { keys: vec![KeyEntry { key, chain: certificates }], trusted: Vec::new() }),
-        _ => Err("there are several private keys in it; leave the one of the certificate".to_owned()),
+        _ => Err(StoreError::PemSeveralKeys),
     }
 }
 
-fn read_key(block: &Block<'_>, key_password: Option<&str>) -> Result<PrivateKey, String> {
+fn read_key(block: &Block<'_>, key_password: Option<&str>) -> Result<PrivateKey, StoreError> {
     if block.text.contains("Proc-Type:") {
-        return Err(
-            "its key is encrypted in OpenSSL's old way, which is not supported; convert it: openssl pkcs8 -topk8 \
-                    -in FILE -out NEW"
-                .to_owned(),
-        );
+        return Err(StoreError::PemLegacyEncryption);
     }
     let der = decode(block)?;
     match block.label {
@@ -66,15 +55,15 @@ fn read_key(block: &Block<'_>, key_password: Option<&str>) -> Result<PrivateKey,
         "RSA PRIVATE KEY" => Ok(PrivateKey::Pkcs1(der)),
         "EC PRIVATE KEY" => Ok(PrivateKey::Sec1(der)),
         "ENCRYPTED PRIVATE KEY" => {
-            let password = key_password.ok_or("its private key is encrypted; set ssl.key.password")?;
+            let password = key_password.ok_or(StoreError::PemNeedsKeyPassword)?;
             decrypt_key(&der, password).map(PrivateKey::Pkcs8).map_err(|why| explain(&why, "ssl.key.password"))
         }
-        other => Err(format!("keys of the form {other:?} are not supported; convert it with openssl pkcs8 -topk8")),
+        other => Err(StoreError::PemUnsupportedKey { label: other.to_owned() }),
     }
 }
 
 /// The blocks of a text. What stands around them is for people.
-fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
+fn blocks(text: &str) -> Result<Vec<Block<'_>>, StoreError> {
     let (mut blocks, mut rest) = (Vec::new(), text);
     while let Some((_, begun)) = rest.split_once(BEGIN) {
         let parts = begun.split_once(DASHES).and_then(|(label, behind)| {
@@ -83,7 +72,7 @@ fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
             Some((Block { label, text }, behind))
         });
         let Some((block, behind)) = parts else {
-            return Err("its PEM is cut off: a BEGIN has no END; copy all of it".to_owned());
+            return Err(StoreError::PemTruncated);
         };
         blocks.push(block);
         rest = behind;
@@ -92,9 +81,7 @@ fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
 }
 
 /// In a settings file, the lines of a block may be joined by blanks.
-fn decode(block: &Block<'_>) -> Result<Vec<u8>, String> {
+fn decode(block: &Block<'_>) -> Result<Vec<u8>, StoreError> {
     let text: String = block.text.chars().filter(|c| !c.is_whitespace()).collect();
-    STANDARD
-        .decode(text)
-        .map_err(|_| format!("its block {:?} is damaged: it is not base64; copy it again", block.label))
+    STANDARD.decode(text).map_err(|_| StoreError::PemNotBase64 { label: block.label.to_owned() })
 }

@@ -2,6 +2,7 @@
 
 use ring::hmac;
 
+use super::StoreError::{self, Pkcs12Damaged};
 use super::der::{Reader, tag};
 use super::encryption::{Purpose, Undecrypted, decrypt, derive_pkcs12, digest_of, iterations};
 use super::{Contents, KeyEntry, Kind, PrivateKey};
@@ -14,8 +15,6 @@ pub(super) const BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x0c, 
 pub(super) const LOCAL_KEY_ID: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x09, 0x15];
 /// With which Java marks the certificates that it trusts.
 pub(super) const TRUSTED_KEY_USAGE: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x86, 0xf9, 0x66, 0xad, 0xca, 0x7b, 0x01, 0x01];
-
-const DAMAGED: &str = "it is a damaged PKCS#12 store; make it anew";
 
 /// What a store has, before certificates are told apart.
 #[derive(Default)]
@@ -36,34 +35,31 @@ pub(super) fn read(
     kind: Kind,
     password: Option<&str>,
     key_password: Option<&str>,
-) -> Result<Contents, String> {
+) -> Result<Contents, StoreError> {
     let Some(password) = password else {
         // Java opens it all the same, and finds nothing in it.
-        return Err(format!("it is a PKCS#12 store, and those need a password; set ssl.{kind}.password"));
+        return Err(StoreError::Pkcs12NeedsPassword(kind));
     };
-    let mut store = Reader::new(bytes).enter(tag::SEQUENCE).ok_or(DAMAGED)?;
+    let mut store = Reader::new(bytes).enter(tag::SEQUENCE).ok_or(Pkcs12Damaged)?;
     let _version = store.number();
-    let safes = store.enter(tag::SEQUENCE).and_then(|info| contents_of(info, DATA)).ok_or(
-        "it is not a PKCS#12 store, although it begins like one; a certificate in DER becomes a store with keytool \
-         -importcert, and PEM with openssl x509",
-    )?;
-    let safes = Reader::new(safes).take(tag::OCTET_STRING).ok_or(DAMAGED)?;
+    let safes = store.enter(tag::SEQUENCE).and_then(|info| contents_of(info, DATA)).ok_or(StoreError::NotPkcs12)?;
+    let safes = Reader::new(safes).take(tag::OCTET_STRING).ok_or(Pkcs12Damaged)?;
     if let Some(mac) = store.enter(tag::SEQUENCE) {
         check_mac(mac, safes, password, kind)?;
     }
     let mut bags = Bags::default();
-    let mut safes = Reader::new(safes).enter(tag::SEQUENCE).ok_or(DAMAGED)?;
+    let mut safes = Reader::new(safes).enter(tag::SEQUENCE).ok_or(Pkcs12Damaged)?;
     while !safes.is_empty() {
-        let safe = safes.enter(tag::SEQUENCE).ok_or(DAMAGED)?;
+        let safe = safes.enter(tag::SEQUENCE).ok_or(Pkcs12Damaged)?;
         if let Some(plain) = contents_of(safe.clone(), DATA) {
-            let plain = Reader::new(plain).take(tag::OCTET_STRING).ok_or(DAMAGED)?;
+            let plain = Reader::new(plain).take(tag::OCTET_STRING).ok_or(Pkcs12Damaged)?;
             bags.add(plain, kind, password, key_password)?;
         } else if let Some(encrypted) = contents_of(safe, ENCRYPTED_DATA) {
             let plain =
                 decrypt_safe(encrypted, password).map_err(|why| explain(&why, &format!("ssl.{kind}.password")))?;
             bags.add(&plain, kind, password, key_password)?;
         } else {
-            return Err(unsupported());
+            return Err(StoreError::UnsupportedProtection);
         }
     }
     Ok(bags.into_contents())
@@ -77,16 +73,15 @@ fn contents_of<'a>(mut info: Reader<'a>, wanted: &[u8]) -> Option<&'a [u8]> {
     info.take(tag::EXPLICIT_0)
 }
 
-fn check_mac(mut mac: Reader<'_>, safes: &[u8], password: &str, kind: Kind) -> Result<(), String> {
-    let mut digest_info = mac.enter(tag::SEQUENCE).ok_or(DAMAGED)?;
-    let algorithm = digest_info.take(tag::SEQUENCE).ok_or(DAMAGED)?;
-    let (digest, hmac) = digest_of(algorithm).ok_or_else(unsupported)?;
-    let expected = digest_info.take(tag::OCTET_STRING).ok_or(DAMAGED)?;
-    let salt = mac.take(tag::OCTET_STRING).ok_or(DAMAGED)?;
-    let iterations = if mac.is_empty() { Some(1) } else { mac.number() }.and_then(iterations).ok_or(DAMAGED)?;
+fn check_mac(mut mac: Reader<'_>, safes: &[u8], password: &str, kind: Kind) -> Result<(), StoreError> {
+    let mut digest_info = mac.enter(tag::SEQUENCE).ok_or(Pkcs12Damaged)?;
+    let algorithm = digest_info.take(tag::SEQUENCE).ok_or(Pkcs12Damaged)?;
+    let (digest, hmac) = digest_of(algorithm).ok_or(StoreError::UnsupportedProtection)?;
+    let expected = digest_info.take(tag::OCTET_STRING).ok_or(Pkcs12Damaged)?;
+    let salt = mac.take(tag::OCTET_STRING).ok_or(Pkcs12Damaged)?;
+    let iterations = if mac.is_empty() { Some(1) } else { mac.number() }.and_then(iterations).ok_or(Pkcs12Damaged)?;
     let key = derive_pkcs12(digest, password, salt, iterations, Purpose::Mac, digest.output_len());
-    hmac::verify(&hmac::Key::new(hmac, &key), safes, expected)
-        .map_err(|_| format!("the password is wrong, or the PKCS#12 store is damaged; correct ssl.{kind}.password"))
+    hmac::verify(&hmac::Key::new(hmac, &key), safes, expected).map_err(|_| StoreError::Pkcs12WrongPassword(kind))
 }
 
 fn decrypt_safe(encrypted: &[u8], password: &str) -> Result<Vec<u8>, Undecrypted> {
@@ -114,27 +109,22 @@ pub(super) fn decrypt_key(bytes: &[u8], password: &str) -> Result<Vec<u8>, Undec
     if is_key { Ok(key) } else { Err(Undecrypted::WrongPassword) }
 }
 
-pub(super) fn explain(why: &Undecrypted, setting: &str) -> String {
+/// `setting` names the password that was tried.
+pub(super) fn explain(why: &Undecrypted, setting: &str) -> StoreError {
     match why {
-        Undecrypted::WrongPassword => format!("it cannot be decrypted with its password; correct {setting}"),
-        Undecrypted::UnknownForm => unsupported(),
+        Undecrypted::WrongPassword => StoreError::Decryption { setting: setting.to_owned() },
+        Undecrypted::UnknownForm => StoreError::UnsupportedProtection,
     }
-}
-
-fn unsupported() -> String {
-    "it is protected in a way that is not supported; convert it: keytool -importkeystore -srckeystore FILE -destkeystore \
-     NEW -deststoretype PKCS12"
-        .to_owned()
 }
 
 impl Bags {
     /// Reads SafeContents.
-    fn add(&mut self, safe: &[u8], kind: Kind, password: &str, key_password: Option<&str>) -> Result<(), String> {
-        let mut safe = Reader::new(safe).enter(tag::SEQUENCE).ok_or(DAMAGED)?;
+    fn add(&mut self, safe: &[u8], kind: Kind, password: &str, key_password: Option<&str>) -> Result<(), StoreError> {
+        let mut safe = Reader::new(safe).enter(tag::SEQUENCE).ok_or(Pkcs12Damaged)?;
         while !safe.is_empty() {
-            let mut bag = safe.enter(tag::SEQUENCE).ok_or(DAMAGED)?;
-            let name = bag.take(tag::OBJECT_IDENTIFIER).ok_or(DAMAGED)?;
-            let value = bag.take(tag::EXPLICIT_0).ok_or(DAMAGED)?;
+            let mut bag = safe.enter(tag::SEQUENCE).ok_or(Pkcs12Damaged)?;
+            let name = bag.take(tag::OBJECT_IDENTIFIER).ok_or(Pkcs12Damaged)?;
+            let value = bag.take(tag::EXPLICIT_0).ok_or(Pkcs12Damaged)?;
             let (local_key_id, is_trusted) = read_attributes(&mut bag);
             match name.strip_prefix(BAG) {
                 Some([1]) => self.keys.push((value.to_vec(), local_key_id)),
@@ -150,7 +140,7 @@ impl Bags {
                         let _type = certificate.take(tag::OBJECT_IDENTIFIER)?;
                         certificate.enter(tag::EXPLICIT_0)?.take(tag::OCTET_STRING)
                     });
-                    let der = der.ok_or(DAMAGED)?.to_vec();
+                    let der = der.ok_or(Pkcs12Damaged)?.to_vec();
                     self.certificates.push(Certificate { der, local_key_id, is_trusted });
                 }
                 // Secret keys, revocation lists and nested bags are of no use here.

@@ -150,7 +150,7 @@ mod tests {
         let entry =
             super::super::read(&written, super::super::Kind::Keys, Some("secret"), None).unwrap().keys.remove(0);
         assert_eq!((entry.key, entry.chain), (PrivateKey::Pkcs8(key), vec![own.clone(), issuer]));
-        assert!(read_key_store(&written, Some("Secret"), None).unwrap_err().contains("password is wrong"));
+        assert!(read_key_store(&written, Some("Secret"), None).unwrap_err().to_string().contains("password is wrong"));
 
         let written = write_trust_store("ca", &own, "secret", &random);
         assert_eq!(read_trust_store(&written, Some("secret")), Ok(vec![own]));

@@ -15,28 +15,36 @@ pub struct AllowedChanges {
     pub hosts: bool,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RenewalError {
+    #[error(
+        "the subject of the certificate is {after}, and that of the present one is {before}; issue it for the same \
+         subject, or set ssl.allow.dn.changes=true in the broker's file and restart"
+    )]
+    SubjectChanged { before: String, after: String },
+    #[error(
+        "the certificate lacks {}, which the present one has; issue it for the same hosts, or set \
+         ssl.allow.san.changes=true in the broker's file and restart",
+        .missing.join(", ")
+    )]
+    MissingHosts { missing: Vec<String> },
+}
+
 /// Checks that `new` may follow `old`, both in DER.
 ///
 /// # Errors
 /// What is different that must not be, and what to do about it.
-pub fn check_renewal(old: &[u8], new: &[u8], allowed: AllowedChanges) -> Result<(), String> {
+pub fn check_renewal(old: &[u8], new: &[u8], allowed: AllowedChanges) -> Result<(), RenewalError> {
     let subject = |certificate| subject_name(certificate).unwrap_or_default();
     let (before, after) = (subject(old), subject(new));
     if !allowed.subject && before != after {
-        return Err(format!(
-            "the subject of the certificate is {after}, and that of the present one is {before}; issue it for the same \
-             subject, or set ssl.allow.dn.changes=true in the broker's file and restart"
-        ));
+        return Err(RenewalError::SubjectChanged { before, after });
     }
     let hosts = |certificate| -> BTreeSet<String> { alternative_names(certificate).unwrap_or_default() };
     let (before, after) = (hosts(old), hosts(new));
-    let missing: Vec<&str> = before.difference(&after).map(String::as_str).collect();
+    let missing: Vec<String> = before.difference(&after).cloned().collect();
     if !allowed.hosts && !missing.is_empty() {
-        return Err(format!(
-            "the certificate lacks {}, which the present one has; issue it for the same hosts, or set \
-             ssl.allow.san.changes=true in the broker's file and restart",
-            missing.join(", ")
-        ));
+        return Err(RenewalError::MissingHosts { missing });
     }
     Ok(())
 }

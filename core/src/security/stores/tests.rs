@@ -69,11 +69,11 @@ fn what_is_wrong_with_a_store_is_said() {
         ("0000", None, "set ssl.keystore.password"),
         ("0000", Some("x"), "damaged"),
     ] {
-        let error = read_key_store(text.as_bytes(), password, None).unwrap_err();
+        let error = read_key_store(text.as_bytes(), password, None).unwrap_err().to_string();
         assert!(error.contains(said), "{text}: {error}");
     }
-    assert!(read_key_store(&[0xce, 0xce, 0xce, 0xce, 0], None, None).unwrap_err().contains("JCEKS"));
-    assert!(read_trust_store(key.as_bytes(), None).unwrap_err().contains("no certificate"));
+    assert!(read_key_store(&[0xce, 0xce, 0xce, 0xce, 0], None, None).unwrap_err().to_string().contains("JCEKS"));
+    assert!(read_trust_store(key.as_bytes(), None).unwrap_err().to_string().contains("no certificate"));
 }
 
 #[test]
@@ -82,9 +82,11 @@ fn a_trust_store_of_java_is_read_and_checked() {
     let store = jks("secret", &certificates);
     assert_eq!(read_trust_store(&store, Some("secret")), Ok(certificates.to_vec()));
     assert_eq!(read_trust_store(&store, None), Ok(certificates.to_vec()), "as in Java");
-    assert!(read_trust_store(&store, Some("other")).unwrap_err().contains("correct ssl.truststore.password"));
-    assert!(read_key_store(&store, None, None).unwrap_err().contains("set ssl.keystore.password"));
-    assert!(read_key_store(&store, Some("secret"), None).unwrap_err().contains("no private key"));
+    assert!(
+        read_trust_store(&store, Some("other")).unwrap_err().to_string().contains("correct ssl.truststore.password")
+    );
+    assert!(read_key_store(&store, None, None).unwrap_err().to_string().contains("set ssl.keystore.password"));
+    assert!(read_key_store(&store, Some("secret"), None).unwrap_err().to_string().contains("no private key"));
     // Whatever is cut off or changed, nothing panics.
     for at in 0..store.len() {
         let _ = read_trust_store(&store[..at], None);

@@ -51,8 +51,8 @@ impl TlsConnector {
                 security.error(TRUST_STORE, message)
             })?,
         };
-        let verifier =
-            ServerVerifier::new(trusted, checks_host, &provider).map_err(|why| security.error(TRUST_STORE, &why))?;
+        let verifier = ServerVerifier::new(trusted, checks_host, &provider)
+            .map_err(|why| security.error(TRUST_STORE, &why.to_string()))?;
         let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&versions);
         let builder = builder.map_err(|error| security.error("ssl.enabled.protocols", &error.to_string()))?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));

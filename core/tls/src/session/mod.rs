@@ -4,8 +4,8 @@
 //! `outgoing`, whoever made them. The caller keeps what the socket has not taken yet.
 
 use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
-use std::{fmt, io};
 
 use bytes::{Buf, Bytes, BytesMut};
 use corelane_core::limits::{TLS_OUTGOING_BYTES_MAX, TLS_SEND_BYTES};
@@ -31,7 +31,8 @@ const ALERT_RECORD_BYTES_MAX: usize = 31;
 const CHANGE_CIPHER_SPEC_RECORD: u8 = 20;
 
 /// Why a session cannot go on.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("{text}")]
 pub struct TlsError {
     /// The engine's error, if it is one.
     pub(crate) cause: Option<rustls::Error>,
@@ -44,14 +45,6 @@ impl TlsError {
         Self { cause: None, text: text.into() }
     }
 }
-
-impl fmt::Display for TlsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl std::error::Error for TlsError {}
 
 impl From<rustls::Error> for TlsError {
     fn from(error: rustls::Error) -> Self {
