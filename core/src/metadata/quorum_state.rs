@@ -4,6 +4,8 @@
 //! never used twice whatever is lost. Version 1 goes with voters that are in the log itself; version 0, with voters from
 //! the configuration, is only read.
 
+use serde_json::{Map, Value};
+
 use crate::base::{LeaderEpoch, NodeId, Uuid};
 
 /// Contents of the file.
@@ -55,11 +57,11 @@ impl QuorumState {
     /// # Errors
     /// What is missing or not JSON.
     pub fn parse(text: &str) -> Result<Self, QuorumStateError> {
-        let fields = Json { rest: text }.object().ok_or(QuorumStateError::NotAnObject)?;
-        let find = |name: &str| fields.iter().rev().find(|(key, _)| *key == name).map(|(_, value)| *value);
+        let fields: Map<String, Value> = serde_json::from_str(text).map_err(|_| QuorumStateError::NotAnObject)?;
         let number = |name: &'static str| {
-            let value = find(name).ok_or(QuorumStateError::Missing(name))?;
-            value.parse::<i32>().map_err(|_| QuorumStateError::NotANumber { name, value: value.to_owned() })
+            let value = fields.get(name).ok_or(QuorumStateError::Missing(name))?;
+            let number = value.as_i64().and_then(|number| i32::try_from(number).ok());
+            number.ok_or_else(|| QuorumStateError::NotANumber { name, value: value.to_string() })
         };
         let version = number("data_version")?;
         if !(0..=1).contains(&version) {
@@ -70,61 +72,9 @@ impl QuorumState {
             return Err(QuorumStateError::NegativeEpoch(epoch));
         }
         let node = |id: i32| (id >= 0).then_some(NodeId(id));
-        let directory = find("votedDirectoryId").and_then(|quoted| Uuid::parse(quoted.trim_matches('"')));
+        let directory = fields.get("votedDirectoryId").and_then(Value::as_str).and_then(Uuid::parse);
         let voted = node(number("votedId")?).map(|id| (id, directory.unwrap_or(Uuid::ZERO)));
         Ok(Self { epoch: LeaderEpoch(epoch), leader: node(number("leaderId")?), voted })
-    }
-}
-
-/// Just enough of JSON to find the fields of one object; nested values are kept as text.
-struct Json<'a> {
-    rest: &'a str,
-}
-
-impl<'a> Json<'a> {
-    fn object(mut self) -> Option<Vec<(&'a str, &'a str)>> {
-        let mut fields = Vec::new();
-        self.symbol('{')?;
-        if self.symbol('}').is_none() {
-            loop {
-                let key = self.value()?.strip_prefix('"')?.strip_suffix('"')?;
-                self.symbol(':')?;
-                fields.push((key, self.value()?));
-                if self.symbol(',').is_none() {
-                    self.symbol('}')?;
-                    break;
-                }
-            }
-        }
-        self.rest.trim().is_empty().then_some(fields)
-    }
-
-    fn symbol(&mut self, symbol: char) -> Option<()> {
-        self.rest = self.rest.trim_start().strip_prefix(symbol)?;
-        Some(())
-    }
-
-    /// The text of the next value, up to the comma, colon or bracket after it.
-    fn value(&mut self) -> Option<&'a str> {
-        self.rest = self.rest.trim_start();
-        let (mut depth, mut quoted, mut escaped) = (0usize, false, false);
-        let end = self.rest.char_indices().find(|&(_, c)| {
-            match (quoted, c) {
-                (true, _) if escaped => escaped = false,
-                (true, '\\') => escaped = true,
-                (_, '"') => quoted = !quoted,
-                (true, _) => {}
-                (false, '{' | '[') => depth += 1,
-                (false, '}' | ']') if depth > 0 => depth -= 1,
-                (false, '}' | ']' | ',' | ':') if depth == 0 => return true,
-                _ => {}
-            }
-            false
-        });
-        let (value, rest) = self.rest.split_at_checked(end?.0)?;
-        self.rest = rest;
-        let value = value.trim_end();
-        (!value.is_empty()).then_some(value)
     }
 }
 
