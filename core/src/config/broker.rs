@@ -145,8 +145,6 @@ pub struct BrokerConfig {
     pub connections_move: bool,
     /// Names of those of `listeners` on which each shard is a broker of its own (`corelane.core.direct.listeners`).
     core_direct: Vec<String>,
-    /// How records get from the page cache to a socket (`corelane.fetch.path`).
-    pub fetch_path: FetchPath,
     /// What shards wait for the kernel with (`corelane.io.engine`).
     pub io_engine: IoEngine,
     /// Microseconds for which a shard that has nothing to do looks around before it sleeps (`corelane.spin.us`).
@@ -170,8 +168,6 @@ pub enum AppendEngine {
     Auto,
     /// Into the page cache by a positioned write of the shard's own; a sync, where the topic wants one, follows.
     Inline,
-    /// Into the page cache by the shard's ring.
-    Ring,
     /// Topics with `flush.messages=1` go past the page cache by the shard's ring and are on the device when that is done;
     /// all others as [`Inline`](Self::Inline).
     Direct,
@@ -183,18 +179,6 @@ impl AppendEngine {
     pub fn goes_past_the_cache(self) -> bool {
         matches!(self, Self::Auto | Self::Direct)
     }
-}
-
-/// How records get from the page cache to a socket.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum FetchPath {
-    /// Pieces from 64 KiB on go by `sendfile(2)`; others are copied.
-    #[default]
-    Auto,
-    /// Always through memory of the broker's.
-    Copy,
-    /// By `sendfile(2)` whenever whole batches are sent as they lie.
-    Sendfile,
 }
 
 /// What shards wait for the kernel with.
@@ -469,18 +453,8 @@ impl Reader {
             metadata_snapshots: self.metadata_snapshots(),
             admin_address,
             web,
-            append_engine: match self.text("corelane.append.engine") {
-                "inline" => AppendEngine::Inline,
-                "ring" => AppendEngine::Ring,
-                "direct" => AppendEngine::Direct,
-                _ => AppendEngine::Auto,
-            },
+            append_engine: self.append_engine(),
             connections_move: self.flag("corelane.connections.move"),
-            fetch_path: match self.text("corelane.fetch.path") {
-                "copy" => FetchPath::Copy,
-                "sendfile" => FetchPath::Sendfile,
-                _ => FetchPath::Auto,
-            },
             io_engine: match self.text("corelane.io.engine") {
                 "io_uring" => IoEngine::IoUring,
                 "epoll" => IoEngine::Epoll,
@@ -490,6 +464,19 @@ impl Reader {
         };
         config.connection_limits = connections::limits(&config);
         config
+    }
+
+    fn append_engine(&mut self) -> AppendEngine {
+        const NAME: &str = "corelane.append.engine";
+        match self.text(NAME) {
+            "inline" => AppendEngine::Inline,
+            "ring" => {
+                self.notice(NAME, format!("{NAME}=ring acts as inline: the ring engine was removed; set it to inline"));
+                AppendEngine::Inline
+            }
+            "direct" => AppendEngine::Direct,
+            _ => AppendEngine::Auto,
+        }
     }
 
     fn quota_window(&self, samples: &str, seconds: &str) -> Window {

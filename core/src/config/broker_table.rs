@@ -35,6 +35,7 @@ const METADATA_DIRECTORY: &str = "the metadata log is always in the data directo
 const ONE_SEARCH: &str = "the number of partitions in one response is fixed";
 const EARLY_LISTENERS: &str = "all listeners accept connections together, after recovery";
 const UNSTABLE: &str = "there are no unstable versions to enable";
+const FETCH_PATH: &str = "the broker always chooses between sendfile and copying by itself";
 
 /// Every broker configuration, sorted by name.
 pub static BROKER: &[Definition] = &[
@@ -111,7 +112,7 @@ pub static BROKER: &[Definition] = &[
     password("corelane.console.password").acts(),
     long("corelane.console.search.bytes.per.second").default("67108864").at_least(1_048_576).acts(),
     list("corelane.core.direct.listeners").default("").acts(),
-    string("corelane.fetch.path").default("auto").one_of(&["auto", "copy", "sendfile"]).acts(),
+    string("corelane.fetch.path").default("auto").one_of(&["auto", "copy", "sendfile"]).idle(FETCH_PATH),
     string("corelane.io.engine").default("auto").one_of(&["auto", "io_uring", "epoll"]).acts(),
     list("corelane.oauthbearer.allowed.urls").default("").acts(),
     boolean("corelane.oauthbearer.unsigned.tokens").default("false").acts(),

@@ -31,7 +31,7 @@ mod topic_table;
 mod web;
 
 pub use access::Access;
-pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigError, FetchPath, IoEngine, Notice};
+pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigError, IoEngine, Notice};
 pub use broker_table::BROKER;
 pub use cluster::{ClusterConfig, ReplicaFetchConfig};
 pub use connections::InvalidHostLimit;

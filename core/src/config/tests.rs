@@ -258,6 +258,32 @@ fn a_name_that_can_do_nothing_here_is_accepted_and_named_with_the_reason() {
 }
 
 #[test]
+fn the_ring_engine_acts_as_inline_with_a_notice() {
+    let (config, notices) = broker("corelane.append.engine=ring");
+    assert_eq!(config.append_engine, AppendEngine::Inline);
+    let expected = "corelane.append.engine=ring acts as inline: the ring engine was removed; set it to inline";
+    assert_eq!(notices, [format!("server.properties:1: {expected}")]);
+
+    for (value, engine) in
+        [("auto", AppendEngine::Auto), ("inline", AppendEngine::Inline), ("direct", AppendEngine::Direct)]
+    {
+        let (config, notices) = broker(&format!("corelane.append.engine={value}"));
+        assert_eq!((config.append_engine, notices.len()), (engine, 0), "{value}");
+    }
+}
+
+#[test]
+fn the_fetch_path_is_accepted_with_a_notice() {
+    let expected =
+        "corelane.fetch.path has no effect: the broker always chooses between sendfile and copying by itself";
+    for value in ["auto", "copy", "sendfile"] {
+        let (_, notices) = broker(&format!("corelane.fetch.path={value}"));
+        assert_eq!(notices, [format!("server.properties:1: {expected}")], "{value}");
+    }
+    assert_eq!(refusals("corelane.fetch.path=splice").len(), 1);
+}
+
+#[test]
 fn a_listener_without_a_host_is_advertised_under_the_machines_name() {
     for (text, expected) in [
         ("", "PLAINTEXT://db:9092"),
