@@ -34,8 +34,9 @@ impl Access {
         let find = |name: &str| settings.iter().rfind(|setting| setting.name == name);
         let value = |name: &str| find(name).map(|setting| setting.value.trim());
         let wrong = |name: &str, message: String| {
-            let place = find(name).or(find(PROTOCOL)).map_or(SettingSource::BuiltIn, |setting| setting.place.clone());
-            ConfigError::new(place, format!("{name}: {message}"))
+            let location =
+                find(name).or(find(PROTOCOL)).map_or(SettingSource::BuiltIn, |setting| setting.location.clone());
+            ConfigError::new(location, format!("{name}: {message}"))
         };
         let protocol = SecurityProtocol::parse(value(PROTOCOL).unwrap_or("PLAINTEXT"))
             .ok_or_else(|| wrong(PROTOCOL, "it is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned()))?;
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_told_as_those_of_kafka() {
+    fn clients_are_configured_like_those_of_kafka() {
         assert_eq!(client("").unwrap().security.protocol, SecurityProtocol::Plaintext);
         let text = format!(
             "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.location=ca.pem\n\
@@ -202,9 +203,9 @@ mod tests {
         let (config, notices) = broker(&text).unwrap();
         assert_eq!(notices, [""; 0]);
         let cluster = config.cluster.unwrap();
-        let told = |access: &Access| format!("{:?}", access.credentials.as_ref().unwrap());
+        let login = |access: &Access| format!("{:?}", access.credentials.as_ref().unwrap());
         assert_eq!(
-            (told(&cluster.brokers), told(&cluster.controllers)),
+            (login(&cluster.brokers), login(&cluster.controllers)),
             ("b by SCRAM-SHA-512".to_owned(), "c by SCRAM-SHA-256".to_owned())
         );
         assert_eq!(cluster.brokers.security.value("ssl.truststore.location"), Some("own"));

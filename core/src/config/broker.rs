@@ -30,17 +30,17 @@ const TIERED_REMEDY: &str = "partitions of topics with remote.storage.enable=tru
 
 /// A setting that cannot be accepted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{place}: {message}")]
+#[error("{location}: {message}")]
 pub struct ConfigError {
     /// Where it was given.
-    pub place: SettingSource,
+    pub location: SettingSource,
     /// What is wrong, and how to mend it.
     pub message: String,
 }
 
 impl ConfigError {
-    pub(super) fn new(place: SettingSource, message: String) -> Self {
-        Self { place, message }
+    pub(super) fn new(location: SettingSource, message: String) -> Self {
+        Self { location, message }
     }
 }
 
@@ -48,14 +48,14 @@ impl ConfigError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// Where it was given.
-    pub place: SettingSource,
+    pub location: SettingSource,
     /// Which setting has no effect, and why.
     pub message: String,
 }
 
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.place, self.message)
+        write!(f, "{}: {}", self.location, self.message)
     }
 }
 
@@ -315,8 +315,8 @@ pub(super) struct Reader {
 impl Reader {
     /// Checks one setting by itself and keeps it.
     fn take(&mut self, setting: &Setting) {
-        let Setting { name, value, place } = setting;
-        let mut fail = |message| self.errors.push(ConfigError::new(place.clone(), message));
+        let Setting { name, value, location } = setting;
+        let mut fail = |message| self.errors.push(ConfigError::new(location.clone(), message));
         let mut value = value.clone();
         let notice = match security::definition_of(name) {
             None if name.starts_with(LISTENER_PREFIX) => None,
@@ -351,13 +351,14 @@ impl Reader {
             }
         };
         if let Some(reason) = notice.filter(|_| !self.set.contains_key(name) && !authorizer::reads(name)) {
-            self.notices.push(Notice { place: place.clone(), message: format!("{name} has no effect: {reason}") });
+            self.notices
+                .push(Notice { location: location.clone(), message: format!("{name} has no effect: {reason}") });
         }
-        if let Some((_, earlier)) = self.set.insert(name.clone(), (value, place.clone()))
-            && matches!((&earlier, place), (SettingSource::File { .. }, SettingSource::File { .. }))
+        if let Some((_, earlier)) = self.set.insert(name.clone(), (value, location.clone()))
+            && matches!((&earlier, location), (SettingSource::File { .. }, SettingSource::File { .. }))
         {
             let message = format!("{name} is set again; the value given at {earlier} is dropped");
-            self.notices.push(Notice { place: place.clone(), message });
+            self.notices.push(Notice { location: location.clone(), message });
         }
     }
 
@@ -381,13 +382,13 @@ impl Reader {
     }
 
     pub(super) fn fail(&mut self, name: &str, message: String) {
-        let place = self.set.get(name).map_or(SettingSource::BuiltIn, |(_, place)| place.clone());
-        self.errors.push(ConfigError::new(place, format!("{name}: {message}")));
+        let location = self.set.get(name).map_or(SettingSource::BuiltIn, |(_, location)| location.clone());
+        self.errors.push(ConfigError::new(location, format!("{name}: {message}")));
     }
 
     pub(super) fn notice(&mut self, name: &str, message: String) {
-        let place = self.set.get(name).map_or(SettingSource::BuiltIn, |(_, place)| place.clone());
-        self.notices.push(Notice { place, message });
+        let location = self.set.get(name).map_or(SettingSource::BuiltIn, |(_, location)| location.clone());
+        self.notices.push(Notice { location, message });
     }
 
     /// Checks what concerns several settings, and derives the values.
@@ -602,9 +603,9 @@ impl Reader {
             (has_tls || !name.starts_with("ssl."))
                 && find(BROKER, name).is_some_and(|row| row.effect_on(in_cluster) == Effect::Acts)
         };
-        let asks = |value: &str| providers.iter().any(|provider| value.contains(provider));
-        let asking = self.set.iter().filter(|(name, (value, _))| acts(name) && asks(value));
-        for name in asking.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+        let uses_provider = |value: &str| providers.iter().any(|provider| value.contains(provider));
+        let with_provider = self.set.iter().filter(|(name, (value, _))| acts(name) && uses_provider(value));
+        for name in with_provider.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.fail(&name, "this version has no config.providers; write the value itself".to_owned());
         }
     }
@@ -662,18 +663,18 @@ impl Reader {
             self.fail("listeners", "none is left for clients; add one like PLAINTEXT://localhost:9092".to_owned());
         }
         listeners.dedup();
-        let mut told = self.parse_listeners("advertised.listeners");
-        told.retain(|listener| !controllers.contains(&listener.name));
-        if let Some(wrong) = told.iter().find(|l| !l.host.is_empty() && l.is_everywhere()) {
+        let mut advertised = self.parse_listeners("advertised.listeners");
+        advertised.retain(|listener| !controllers.contains(&listener.name));
+        if let Some(wrong) = advertised.iter().find(|l| !l.host.is_empty() && l.is_everywhere()) {
             let message = format!("{wrong} is no address that a client can connect to; name this machine's host");
             self.fail("advertised.listeners", message);
         }
-        if let Some(wrong) = told.iter().find(|l| listeners.iter().all(|own| own.name != l.name)) {
+        if let Some(wrong) = advertised.iter().find(|l| listeners.iter().all(|own| own.name != l.name)) {
             self.fail("advertised.listeners", format!("{wrong} names a listener that `listeners` does not have"));
         }
         let advertised = listeners
             .iter()
-            .map(|own| match told.iter().find(|l| l.name == own.name) {
+            .map(|own| match advertised.iter().find(|l| l.name == own.name) {
                 Some(listener) => listener.clone(),
                 None if own.is_everywhere() => Listener { host: String::new(), ..own.clone() },
                 None => own.clone(),

@@ -19,7 +19,7 @@ const PURGATORY: &str = "there is no purgatory for waiting requests";
 const NO_RETRY: &str = "a partition waits at the transaction coordinator and does not retry";
 const METRICS: &str = "there are no JMX metrics";
 /// Replicas stay in the data directory that they were made in.
-const IN_PLACE: &str = "replicas do not move between data directories yet";
+const NO_DIRECTORY_MOVES: &str = "replicas do not move between data directories yet";
 const QUOTA_CALLBACK: &str = "Kafka's own rules decide whose quota holds";
 const CLEANER_PIECES: &str = "logs are compacted in pieces of a fixed size";
 const CHECKPOINTS: &str = "checkpoints are written every 60 s, and an idle metadata log gets no records";
@@ -47,12 +47,12 @@ pub static BROKER: &[Definition] = &[
         .default("11")
         .at_least(1)
         .idle(SINGLE_NODE)
-        .idle_in_cluster(IN_PLACE),
+        .idle_in_cluster(NO_DIRECTORY_MOVES),
     int("alter.log.dirs.replication.quota.window.size.seconds")
         .default("1")
         .at_least(1)
         .idle(SINGLE_NODE)
-        .idle_in_cluster(IN_PLACE),
+        .idle_in_cluster(NO_DIRECTORY_MOVES),
     string("authorizer.class.name").default("").acts(),
     boolean("auto.create.topics.enable").default("true").acts(),
     boolean("auto.leader.rebalance.enable").default("true").idle(SINGLE_NODE).idle_in_cluster(CONTROLLERS),
@@ -534,5 +534,5 @@ pub(super) static THROTTLES: &[Definition] = &[
         .at_least(0)
         .cluster_wide()
         .idle(SINGLE_NODE)
-        .idle_in_cluster(IN_PLACE),
+        .idle_in_cluster(NO_DIRECTORY_MOVES),
 ];

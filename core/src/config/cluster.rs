@@ -298,14 +298,14 @@ mod tests {
     #[test]
     fn brokers_reach_each_other_by_the_listener_that_is_named_or_by_that_of_the_protocol() {
         let map = "listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,EXTERNAL:PLAINTEXT,INTERNAL:PLAINTEXT\n";
-        for (listeners, place) in [
+        for (listeners, index) in [
             ("listeners=EXTERNAL://h:1,PLAINTEXT://h:2", 1),
             ("listeners=EXTERNAL://h:1,PLAINTEXT://h:2\nsecurity.inter.broker.protocol=PLAINTEXT", 1),
             ("listeners=EXTERNAL://h:1,INTERNAL://h:2\ninter.broker.listener.name=internal", 1),
             ("listeners=EXTERNAL://h:1,PLAINTEXT://h:2\ninter.broker.listener.name=EXTERNAL", 0),
         ] {
             let (config, _) = read(&format!("{LEAST}{map}{listeners}")).unwrap();
-            assert_eq!(config.cluster.unwrap().inter_broker_listener, place, "{listeners}");
+            assert_eq!(config.cluster.unwrap().inter_broker_listener, index, "{listeners}");
         }
     }
 
@@ -381,8 +381,8 @@ mod tests {
         assert_eq!(read(&format!("{LEAST}cordoned.log.dirs=/a")).unwrap_err(), [expected]);
         let direct = "listeners=PLAINTEXT://h:1,DIRECT://h:2\ncorelane.core.direct.listeners=DIRECT\n\
                       listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,DIRECT:PLAINTEXT";
-        let [refusal] = &read(&format!("{LEAST}{direct}")).unwrap_err()[..] else { panic!("one error") };
-        assert!(refusal.starts_with("f:6: corelane.core.direct.listeners: each shard would be"), "{refusal}");
+        let [error] = &read(&format!("{LEAST}{direct}")).unwrap_err()[..] else { panic!("one error") };
+        assert!(error.starts_with("f:6: corelane.core.direct.listeners: each shard would be"), "{error}");
     }
 
     #[test]

@@ -116,9 +116,9 @@ impl Environment {
                 Meaning::Nothing => {}
                 Meaning::Idle(reason) => {
                     let message = format!("it has no effect: {reason}");
-                    read.notices.push(Notice { place: place(name), message });
+                    read.notices.push(Notice { location: location(name), message });
                 }
-                Meaning::Refused(message) => errors.push(ConfigError::new(place(name), message)),
+                Meaning::Refused(message) => errors.push(ConfigError::new(location(name), message)),
                 Meaning::Setting(setting) => match parse(name, &setting, value) {
                     // In Bitnami's image, the variables that name settings win over these.
                     Ok(setting) if name.starts_with(BITNAMI_TLS_PREFIX) => read.settings.insert(0, setting),
@@ -147,7 +147,7 @@ impl Environment {
         let everywhere = |listener| Listener { host: "0.0.0.0".to_owned(), ..listener }.to_string();
         let value = listeners.into_iter().map(everywhere).collect::<Vec<_>>().join(",");
         if !value.is_empty() {
-            let setting = Setting { name: "listeners".to_owned(), value, place: advertised.place.clone() };
+            let setting = Setting { name: "listeners".to_owned(), value, location: advertised.location.clone() };
             self.settings.retain(|setting| setting.name != "listeners");
             self.settings.push(setting);
         }
@@ -162,8 +162,8 @@ impl Environment {
         let mut settings = file;
         settings.extend(self.settings.iter().cloned());
         if has_bitnami_defaults && last_value(&settings, CLIENT_AUTH).is_none() && has_tls_listener(&settings) {
-            let place = place("KAFKA_TLS_CLIENT_AUTH (`required` unless it is set, as in Bitnami's image)");
-            settings.push(Setting { name: CLIENT_AUTH.to_owned(), value: "required".to_owned(), place });
+            let location = location("KAFKA_TLS_CLIENT_AUTH (`required` unless it is set, as in Bitnami's image)");
+            settings.push(Setting { name: CLIENT_AUTH.to_owned(), value: "required".to_owned(), location });
         }
         let says = |name: &str| settings.iter().any(|setting| setting.name == name);
         if !self.is_bitnami && !["listeners", "advertised.listeners", "process.roles"].into_iter().any(says) {
@@ -285,17 +285,17 @@ fn is_service_link(rest: &str, value: &str) -> bool {
 
 /// The images write `name=value` into a properties file, so a value has the escapes of one.
 fn parse(variable: &str, name: &str, value: &str) -> Result<Setting, ConfigError> {
-    let wrong = |message| ConfigError::new(place(variable), message);
+    let wrong = |message| ConfigError::new(location(variable), message);
     let settings = parse_properties(variable, &format!("{name}={value}"))
         .map_err(|errors| wrong(errors.into_iter().map(|error| error.message).collect::<Vec<_>>().join("; ")))?;
     match <[Setting; 1]>::try_from(settings) {
-        Ok([setting]) => Ok(Setting { place: place(variable), ..setting }),
+        Ok([setting]) => Ok(Setting { location: location(variable), ..setting }),
         // Kafka would take the second line for another setting. It may be the middle of a key.
         Err(_) => Err(wrong("the value has several lines; end each but the last with a backslash".to_owned())),
     }
 }
 
-fn place(variable: &str) -> SettingSource {
+fn location(variable: &str) -> SettingSource {
     SettingSource::Environment(variable.into())
 }
 
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_told_nothing_is_reached_through_its_published_port() {
+    fn an_unconfigured_node_is_reached_through_its_published_port() {
         let advertised = |environment: &Environment, file: Vec<Setting>| {
             let (config, _) = BrokerConfig::from_settings(&environment.over(file)).unwrap();
             config.advertised.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")

@@ -70,7 +70,7 @@ pub struct OauthConfig {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySource {
     /// The file, or the URL.
-    pub place: KeyLocation,
+    pub location: KeyLocation,
     /// Milliseconds after which they are fetched anew.
     pub refresh_ms: u64,
     /// Milliseconds between the first two attempts, if one fails.
@@ -93,7 +93,7 @@ pub enum KeyLocation {
 impl fmt::Display for KeyLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File(place) | Self::Url(place) => f.write_str(place),
+            Self::File(location) | Self::Url(location) => f.write_str(location),
         }
     }
 }
@@ -172,7 +172,7 @@ impl Reader {
                 refuse(URL, &format!("tokens of your provider for others would count here too; add a line {name}="));
             }
         }
-        let place = match url.split_once(':') {
+        let location = match url.split_once(':') {
             Some(("file", path)) => KeyLocation::File(path.strip_prefix("//").unwrap_or(path).to_owned()),
             Some(("http" | "https", _)) => KeyLocation::Url(url.to_owned()),
             _ => {
@@ -194,7 +194,7 @@ impl Reader {
             self.fail(UNSIGNED, format!("{URL} is set too; remove one of them"));
         }
         let keys = KeySource {
-            place,
+            location,
             refresh_ms: time_ms(REFRESH).max(1_000),
             retry_ms: time_ms(RETRY).max(1),
             retry_ms_max: time_ms(RETRY_MAX),
@@ -259,7 +259,7 @@ mod tests {
         };
         assert_eq!(oauth.rules, expected);
         let keys = oauth.keys.unwrap();
-        assert_eq!((keys.place.to_string().as_str(), keys.refresh_ms), ("https://idp/keys", 3_600_000));
+        assert_eq!((keys.location.to_string().as_str(), keys.refresh_ms), ("https://idp/keys", 3_600_000));
         assert!(!format!("{keys:?}").contains("Secret"));
 
         let any = "sasl.oauthbearer.allow.unverified.issuer=true\nsasl.oauthbearer.allow.unverified.audience=true";

@@ -44,13 +44,13 @@ pub struct Setting {
     /// Value, not yet checked.
     pub value: String,
     /// Where it was given.
-    pub place: SettingSource,
+    pub location: SettingSource,
 }
 
 /// The value may be a password.
 impl fmt::Debug for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}", self.name, self.place)
+        write!(f, "{} at {}", self.name, self.location)
     }
 }
 
@@ -58,7 +58,7 @@ impl Setting {
     /// A setting that the program makes where the user said nothing.
     #[must_use]
     pub fn built_in(name: &str, value: &str) -> Self {
-        Self { name: name.to_owned(), value: value.to_owned(), place: SettingSource::BuiltIn }
+        Self { name: name.to_owned(), value: value.to_owned(), location: SettingSource::BuiltIn }
     }
 }
 
@@ -68,9 +68,11 @@ impl Setting {
 /// The text has no `=` or no name.
 pub fn parse_override(text: &str) -> Result<Setting, ConfigError> {
     match text.split_once('=') {
-        Some((name, value)) if !name.trim().is_empty() => {
-            Ok(Setting { name: name.trim().to_owned(), value: value.trim().to_owned(), place: SettingSource::Override })
-        }
+        Some((name, value)) if !name.trim().is_empty() => Ok(Setting {
+            name: name.trim().to_owned(),
+            value: value.trim().to_owned(),
+            location: SettingSource::Override,
+        }),
         _ => Err(ConfigError::new(SettingSource::Override, format!("`{text}` is not of the form name=value"))),
     }
 }
@@ -115,10 +117,10 @@ pub fn parse_properties(path: &str, text: &str) -> Result<Vec<Setting>, Vec<Conf
     let mut settings = Vec::new();
     let mut errors = Vec::new();
     for (line, logical) in logical_lines(text) {
-        let place = SettingSource::File { path: path.clone(), line };
+        let location = SettingSource::File { path: path.clone(), line };
         match split_setting(&logical) {
-            Ok((name, value)) => settings.push(Setting { name, value: value.trim_end().to_owned(), place }),
-            Err(error) => errors.push(ConfigError::new(place, error.to_string())),
+            Ok((name, value)) => settings.push(Setting { name, value: value.trim_end().to_owned(), location }),
+            Err(error) => errors.push(ConfigError::new(location, error.to_string())),
         }
     }
     if errors.is_empty() { Ok(settings) } else { Err(errors) }
@@ -282,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn every_malformed_line_is_reported_with_its_place() {
+    fn every_malformed_line_is_reported_with_its_location() {
         let errors = parse_properties("dir/server.properties", "a=1\n=2\nb=\\\n\\u12g4\n").unwrap_err();
         let texts: Vec<String> = errors.iter().map(ToString::to_string).collect();
         assert_eq!(texts.len(), 2);

@@ -92,7 +92,7 @@ pub(super) struct Given {
     /// Its name with the listener's prefix, if it has one.
     pub(super) key: String,
     pub(super) value: String,
-    pub(super) place: SettingSource,
+    pub(super) location: SettingSource,
 }
 
 /// The security of one listener.
@@ -111,8 +111,8 @@ impl ListenerSecurity {
     #[must_use]
     pub fn of_client(protocol: SecurityProtocol, settings: &[Setting]) -> Self {
         let given = |setting: &Setting| {
-            let Setting { name, value, place } = setting.clone();
-            (name.clone(), Given { key: name, value, place })
+            let Setting { name, value, location } = setting.clone();
+            (name.clone(), Given { key: name, value, location })
         };
         Self { protocol, sasl: None, settings: settings.iter().map(given).collect() }
     }
@@ -152,9 +152,9 @@ impl ListenerSecurity {
     #[must_use]
     pub fn error(&self, name: &str, message: &str) -> ConfigError {
         let given = self.settings.get(name);
-        let (key, place) =
-            given.map_or((name, SettingSource::BuiltIn), |given| (given.key.as_str(), given.place.clone()));
-        ConfigError::new(place, format!("{key}: {message}"))
+        let (key, location) =
+            given.map_or((name, SettingSource::BuiltIn), |given| (given.key.as_str(), given.location.clone()));
+        ConfigError::new(location, format!("{key}: {message}"))
     }
 }
 
@@ -252,7 +252,7 @@ impl Reader {
         let given = |key: &String, value: &(String, SettingSource)| Given {
             key: key.clone(),
             value: value.0.clone(),
-            place: value.1.clone(),
+            location: value.1.clone(),
         };
         let prefix = listener.settings_prefix();
         let of_all = self.set.iter().filter(|(name, _)| is_of_listeners(name));

@@ -15,7 +15,7 @@ fn broker(text: &str) -> (BrokerConfig, Vec<String>) {
     (config, notices.iter().map(ToString::to_string).collect())
 }
 
-fn refusals(text: &str) -> Vec<String> {
+fn errors_of(text: &str) -> Vec<String> {
     match BrokerConfig::from_settings(&settings(text)) {
         Ok(_) => Vec::new(),
         Err(errors) => errors.iter().map(ToString::to_string).collect(),
@@ -224,9 +224,9 @@ fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
             "server.properties:2: group.consumer.heartbeat.interval.ms: must be less than group.consumer.session.timeout.ms, which is 45000",
         ),
     ] {
-        assert_eq!(refusals(text), [expected], "{text}");
+        assert_eq!(errors_of(text), [expected], "{text}");
     }
-    assert_eq!(refusals("node.id=x\nnum.partitions=x\nlisteners=x").len(), 3, "all errors come at once");
+    assert_eq!(errors_of("node.id=x\nnum.partitions=x\nlisteners=x").len(), 3, "all errors come at once");
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn the_fetch_path_is_accepted_with_a_notice() {
         let (_, notices) = broker(&format!("corelane.fetch.path={value}"));
         assert_eq!(notices, [format!("server.properties:1: {expected}")], "{value}");
     }
-    assert_eq!(refusals("corelane.fetch.path=splice").len(), 1);
+    assert_eq!(errors_of("corelane.fetch.path=splice").len(), 1);
 }
 
 #[test]
@@ -301,7 +301,7 @@ fn a_listener_without_a_host_is_advertised_under_the_machines_name() {
         assert_eq!(config.advertised[0].to_string(), expected, "{text}");
     }
     for everywhere in ["0.0.0.0", "[::]", "::"] {
-        assert_eq!(refusals(&format!("advertised.listeners=PLAINTEXT://{everywhere}:9092")).len(), 1, "{everywhere}");
+        assert_eq!(errors_of(&format!("advertised.listeners=PLAINTEXT://{everywhere}:9092")).len(), 1, "{everywhere}");
     }
 }
 

@@ -118,9 +118,9 @@ impl Reader {
     }
 
     fn https(&self) -> Option<ListenerSecurity> {
-        let setting = |(name, (value, place)): (&String, &(String, SettingSource))| {
+        let setting = |(name, (value, location)): (&String, &(String, SettingSource))| {
             let name = name.strip_prefix("corelane.web.").filter(|name| name.starts_with("ssl.key"))?;
-            Some(Setting { name: name.to_owned(), value: value.clone(), place: place.clone() })
+            Some(Setting { name: name.to_owned(), value: value.clone(), location: location.clone() })
         };
         let settings: Vec<Setting> = self.set.iter().filter_map(setting).collect();
         let mut security = ListenerSecurity::of_client(SecurityProtocol::Ssl, &settings);

@@ -146,7 +146,7 @@ fn retake(
     broker: &StartingBroker,
     clean: bool,
 ) -> Option<PartitionChangeRecord> {
-    let place = partition.replicas.iter().position(|id| *id == broker.id)?;
+    let replica_index = partition.replicas.iter().position(|id| *id == broker.id)?;
     let knows = |ids: &[NodeId]| ids.contains(&broker.id);
     let may_lead = match partition.leader {
         Some(leader) => leader == broker.id && !clean,
@@ -165,10 +165,10 @@ fn retake(
         }
     }
     if let [only] = broker.log_dirs.as_slice()
-        && matches!(partition.directories.get(place), Some(&directory::UNASSIGNED | &directory::MIGRATING))
+        && matches!(partition.directories.get(replica_index), Some(&directory::UNASSIGNED | &directory::MIGRATING))
     {
         let mut directories = partition.directories.clone();
-        directories.iter_mut().skip(place).take(1).for_each(|id| *id = *only);
+        directories.iter_mut().skip(replica_index).take(1).for_each(|id| *id = *only);
         change.directories = Some(directories);
     }
     (change != unchanged).then_some(change)

@@ -188,10 +188,10 @@ mod tests {
                 };
                 assert_eq!(before, change.before);
                 for index in &change.partitions {
-                    let place = (change.id, *index);
+                    let key = (change.id, *index);
                     match change.after.as_ref().and_then(|topic| topic.partition(*index)) {
-                        Some(partition) => drop(self.partitions.insert(place, partition.partition_epoch.0)),
-                        None => drop(self.partitions.remove(&place).expect("it was there")),
+                        Some(partition) => drop(self.partitions.insert(key, partition.partition_epoch.0)),
+                        None => drop(self.partitions.remove(&key).expect("it was there")),
                     }
                 }
             }
@@ -223,7 +223,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn deltas_tell_all_that_differs(
+        fn deltas_contain_every_difference(
             steps in prop::collection::vec((0..NAMES, 0u8..6, prop::bool::weighted(0.4)), 0..120),
         ) {
             let (mut image, mut touched) = (MetadataImage::default(), Touched::default());
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_whose_settings_changed_is_told_too() {
+    fn a_topic_whose_settings_changed_is_in_the_delta() {
         let mut image = MetadataImage::default();
         let made = records(&image, 0, 0, 1);
         made.iter().for_each(|record| apply(&mut image, record).unwrap());

@@ -91,7 +91,7 @@ pub struct FeatureUpdate {
 /// Decides on levels; all of them change, or none: then each answer has the first refusal.
 #[must_use]
 pub fn update_features(image: &MetadataImage, updates: &[FeatureUpdate]) -> Decision<Result<(), ApiError>> {
-    if let Some(why) = updates.iter().find_map(|update| refusal(image, update)) {
+    if let Some(why) = updates.iter().find_map(|update| rejection_reason(image, update)) {
         let message = format!("The update failed for all features since the following feature had an error: {why}");
         let refused = Err(ApiError::new(ErrorCode::INVALID_UPDATE_VERSION, message));
         return Decision { records: Vec::new(), answers: vec![refused; updates.len()] };
@@ -102,7 +102,7 @@ pub fn update_features(image: &MetadataImage, updates: &[FeatureUpdate]) -> Deci
 }
 
 /// Why a feature cannot have that level, in Kafka's words; `None` if it can.
-fn refusal(image: &MetadataImage, update: &FeatureUpdate) -> Option<String> {
+fn rejection_reason(image: &MetadataImage, update: &FeatureUpdate) -> Option<String> {
     let FeatureUpdate { name, level, upgrade_type } = update;
     let current = image.feature_level(name);
     let refused = |why: &str| Some(format!("Invalid update version {level} for feature {name}. {why}"));
@@ -144,7 +144,7 @@ fn refusal(image: &MetadataImage, update: &FeatureUpdate) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn asked(name: &str, level: i16, upgrade_type: i8) -> FeatureUpdate {
+    fn feature_update(name: &str, level: i16, upgrade_type: i8) -> FeatureUpdate {
         FeatureUpdate { name: name.to_owned(), level, upgrade_type: UpgradeType::from_number(upgrade_type) }
     }
 
@@ -161,19 +161,19 @@ mod tests {
             });
             answers[0].clone().map(|()| level)
         };
-        assert_eq!(level(asked(TRANSACTION_VERSION, 2, 1)), Ok(Some(2)));
-        assert_eq!(level(asked(TRANSACTION_VERSION, 1, 1)), Ok(None));
-        assert_eq!(level(asked(TRANSACTION_VERSION, 0, 2)), Ok(Some(0)));
-        assert_eq!(level(asked(TRANSACTION_VERSION, 0, 3)), Ok(Some(0)));
+        assert_eq!(level(feature_update(TRANSACTION_VERSION, 2, 1)), Ok(Some(2)));
+        assert_eq!(level(feature_update(TRANSACTION_VERSION, 1, 1)), Ok(None));
+        assert_eq!(level(feature_update(TRANSACTION_VERSION, 0, 2)), Ok(Some(0)));
+        assert_eq!(level(feature_update(TRANSACTION_VERSION, 0, 3)), Ok(Some(0)));
         for wrong in [
-            asked(TRANSACTION_VERSION, 0, 1),
-            asked(TRANSACTION_VERSION, 2, 2),
-            asked(TRANSACTION_VERSION, 3, 1),
-            asked(TRANSACTION_VERSION, -1, 3),
-            asked(TRANSACTION_VERSION, 2, 0),
-            asked(METADATA_VERSION, 29, 1),
-            asked("kraft.version", 1, 1),
-            asked("sharp.version", 1, 1),
+            feature_update(TRANSACTION_VERSION, 0, 1),
+            feature_update(TRANSACTION_VERSION, 2, 2),
+            feature_update(TRANSACTION_VERSION, 3, 1),
+            feature_update(TRANSACTION_VERSION, -1, 3),
+            feature_update(TRANSACTION_VERSION, 2, 0),
+            feature_update(METADATA_VERSION, 29, 1),
+            feature_update("kraft.version", 1, 1),
+            feature_update("sharp.version", 1, 1),
         ] {
             assert!(level(wrong.clone()).is_err(), "{wrong:?}");
         }
@@ -186,7 +186,8 @@ mod tests {
         {
             let mut image = MetadataImage::default();
             image.features = std::sync::Arc::new([(METADATA_VERSION.to_owned(), from)].into());
-            let decided = update_features(&image, &[asked(METADATA_VERSION, to, if to > from { 1 } else { 3 })]);
+            let decided =
+                update_features(&image, &[feature_update(METADATA_VERSION, to, if to > from { 1 } else { 3 })]);
             assert_eq!(decided.answers[0].is_ok(), is_allowed, "{from} to {to}");
         }
     }
@@ -194,8 +195,10 @@ mod tests {
     #[test]
     fn one_that_is_refused_stands_in_the_way_of_all() {
         let image = MetadataImage::default();
-        let Decision { records, answers } =
-            update_features(&image, &[asked(TRANSACTION_VERSION, 2, 1), asked("sharp.version", 1, 1)]);
+        let Decision { records, answers } = update_features(
+            &image,
+            &[feature_update(TRANSACTION_VERSION, 2, 1), feature_update("sharp.version", 1, 1)],
+        );
         assert!(records.is_empty() && answers.iter().all(Result::is_err));
     }
 }

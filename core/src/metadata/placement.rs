@@ -40,7 +40,7 @@ impl<'a> Placement<'a> {
     }
 
     /// One new partition on the brokers that somebody named; `replicas` is how many its siblings have.
-    pub(super) fn by_hand(&self, nodes: &[i32], replicas: Option<usize>) -> Result<Partition, ApiError> {
+    pub(super) fn manual(&self, nodes: &[i32], replicas: Option<usize>) -> Result<Partition, ApiError> {
         let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
         if nodes.is_empty() {
             return Err(refuse("The manual partition assignment includes an empty replica list.".to_owned()));
@@ -59,7 +59,7 @@ impl<'a> Placement<'a> {
         if replicas.is_some_and(|replicas| replicas != nodes.len()) {
             return Err(refuse("all partitions of a topic need the same number of replicas".to_owned()));
         }
-        self.new_partition(nodes).map_err(|refusal| refuse(refusal.message))
+        self.new_partition(nodes).map_err(|error| refuse(error.message))
     }
 
     fn new_partition(&self, replicas: Vec<NodeId>) -> Result<Partition, ApiError> {
@@ -148,18 +148,18 @@ mod tests {
         }
         assert_eq!(placement.choose(1, 5, 0).unwrap_err().code, ErrorCode::INVALID_REPLICATION_FACTOR);
 
-        let by_hand = placement.by_hand(&[4, 2], Some(2)).unwrap();
-        assert_eq!((by_hand.leader, by_hand.isr), (Some(NodeId(2)), vec![NodeId(2)]));
+        let manual = placement.manual(&[4, 2], Some(2)).unwrap();
+        assert_eq!((manual.leader, manual.isr), (Some(NodeId(2)), vec![NodeId(2)]));
         for (nodes, siblings) in [(&[4][..], 1), (&[1, 2], 3), (&[1, 1], 2), (&[5], 1), (&[], 0)] {
-            let refusal = placement.by_hand(nodes, Some(siblings)).unwrap_err();
-            assert_eq!(refusal.code, ErrorCode::INVALID_REPLICA_ASSIGNMENT, "{nodes:?}");
+            let error = placement.manual(nodes, Some(siblings)).unwrap_err();
+            assert_eq!(error.code, ErrorCode::INVALID_REPLICA_ASSIGNMENT, "{nodes:?}");
         }
     }
 
     #[test]
-    fn without_a_broker_there_is_no_place() {
+    fn placement_fails_without_a_broker() {
         let nobody = MetadataImage::default();
-        let refusal = Placement::new(&nobody).choose(1, 1, 0).unwrap_err();
-        assert_eq!(refusal.code, ErrorCode::INVALID_REPLICATION_FACTOR);
+        let error = Placement::new(&nobody).choose(1, 1, 0).unwrap_err();
+        assert_eq!(error.code, ErrorCode::INVALID_REPLICATION_FACTOR);
     }
 }

@@ -106,8 +106,8 @@ mod tests {
     #[test]
     fn what_is_no_state_is_refused() {
         let whole = QuorumState::leading(NodeId(1), LeaderEpoch(2)).to_text();
-        for cut in 0..whole.len() {
-            assert!(QuorumState::parse(&whole[..cut]).is_err(), "{}", &whole[..cut]);
+        for len in 0..whole.len() {
+            assert!(QuorumState::parse(&whole[..len]).is_err(), "{}", &whole[..len]);
         }
         for bad in [
             "[]",

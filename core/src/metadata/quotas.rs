@@ -237,9 +237,9 @@ mod tests {
             (&[ANN], &[rate(1.0)[0], rate(2.0)[0]], "Duplicate quota key producer_byte_rate"),
         ] {
             let decision = alter_client_quotas(&image, &[entry(entity, ops)]);
-            let refusal = decision.answers[0].1.as_ref().unwrap_err();
-            assert!(refusal.message.contains(words), "{refusal:?}, not {words}");
-            assert_eq!((refusal.code, decision.records.len()), (ErrorCode::INVALID_REQUEST, 0));
+            let error = decision.answers[0].1.as_ref().unwrap_err();
+            assert!(error.message.contains(words), "{error:?}, not {words}");
+            assert_eq!((error.code, decision.records.len()), (ErrorCode::INVALID_REQUEST, 0));
         }
     }
 }

@@ -230,8 +230,8 @@ mod tests {
         for record in one_of_each_record() {
             let bytes = encode_record(&record).unwrap();
             assert_eq!(decode_record(bytes.clone()).as_ref(), Ok(&record));
-            for cut in 0..bytes.len() {
-                assert!(decode_record(bytes.slice(..cut)).is_err(), "{record:?} cut to {cut}");
+            for len in 0..bytes.len() {
+                assert!(decode_record(bytes.slice(..len)).is_err(), "{record:?} cut to {len}");
             }
         }
     }

@@ -73,14 +73,14 @@ pub fn alter_scram_credentials(
     }
     let mut decision = Decision { records: Vec::new(), answers: Vec::new() };
     for (name, change) in changes {
-        let refusal = |(code, message): (ErrorCode, &str)| ApiError::new(code, message.to_owned());
+        let api_error = |(code, message): (ErrorCode, &str)| ApiError::new(code, message.to_owned());
         let change = if twice.contains(name) {
             let message = "A user credential cannot be altered twice in the same request";
             Err((ErrorCode::DUPLICATE_RESOURCE, message))
         } else {
             change
         };
-        let answer = change.map(|record| decision.records.push(record)).map_err(refusal);
+        let answer = change.map(|record| decision.records.push(record)).map_err(api_error);
         decision.answers.push((name.clone(), answer));
     }
     decision

@@ -7,9 +7,9 @@ impl MetadataImage {
     /// The replicas that nobody can use: their broker is gone, or the data directory that they are in.
     #[must_use]
     pub fn offline_replicas(&self, partition: &Partition) -> Vec<NodeId> {
-        let is_online = |place: usize, id: NodeId| {
+        let is_online = |index: usize, id: NodeId| {
             let Some(broker) = self.broker(id).filter(|broker| !broker.fenced) else { return false };
-            match partition.directories.get(place) {
+            match partition.directories.get(index) {
                 Some(&directory::LOST) => false,
                 // Nobody has said yet where it is.
                 None | Some(&directory::MIGRATING | &directory::UNASSIGNED) => true,
@@ -17,7 +17,7 @@ impl MetadataImage {
             }
         };
         let replicas = partition.replicas.iter().copied().enumerate();
-        replicas.filter(|(place, id)| !is_online(*place, *id)).map(|(_, id)| id).collect()
+        replicas.filter(|(index, id)| !is_online(*index, *id)).map(|(_, id)| id).collect()
     }
 
     /// The replica in a consumer's rack that it had better read from (KIP-392); `None` if the leader is there too, or nobody is.

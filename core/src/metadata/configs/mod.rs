@@ -84,9 +84,9 @@ pub fn alter_configs(
             Ok(())
         })
         .collect();
-    if let Some(refusal) = too_many_records(&records) {
+    if let Some(error) = too_many_records(&records) {
         records.clear();
-        answers.iter_mut().filter(|answer| answer.is_ok()).for_each(|answer| *answer = Err(refusal.clone()));
+        answers.iter_mut().filter(|answer| answer.is_ok()).for_each(|answer| *answer = Err(error.clone()));
     }
     if validate_only {
         records.clear();

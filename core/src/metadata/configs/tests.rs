@@ -54,9 +54,9 @@ fn altered(
     let Decision { records, answers } = alter_configs(&image, &wanted, false, &BrokerConfig::default());
     match answers.as_slice() {
         [Ok(())] => {}
-        [Err(refusal)] => {
+        [Err(error)] => {
             assert!(records.is_empty(), "what is refused changes nothing");
-            return Err(refusal.code);
+            return Err(error.code);
         }
         other => panic!("one answer for one resource, not {other:?}"),
     }
@@ -153,15 +153,15 @@ fn broker_settings_that_do_nothing_here_are_stored_and_described() {
     assert_eq!(stored, pairs(&set));
     let broker = BrokerConfig::default().with_dynamic(&ConfigOverrides::new(), &stored.unwrap().into_iter().collect());
     let rows = describe_all_brokers(&broker, None);
-    let mut told: Vec<(&str, Option<&str>)> =
+    let mut described: Vec<(&str, Option<&str>)> =
         rows.iter().map(|row| (row.name.as_str(), row.value.as_deref())).collect();
-    told.sort_unstable();
+    described.sort_unstable();
     let expected = set.map(|(name, value)| match name {
         "confluent.balancer.enable" => (name, None),
         "log.cleaner.min.cleanable.ratio" => (name, Some("0.5")),
         _ => (name, Some(value)),
     });
-    assert_eq!(told, expected);
+    assert_eq!(described, expected);
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_resource_that_is_named_twice_is_refused_both_times_and_others_pass() {
     let broker = alteration(resource(ConfigResourceKind::BROKER, ""), true, &[("log.flush.interval.ms", SET("10"))]);
     let wanted = [set("orders"), broker, set("orders")];
     let Decision { records, answers } = alter_configs(&image, &wanted, false, &BrokerConfig::default());
-    let kinds: Vec<_> = answers.iter().map(|answer| answer.as_ref().err().map(|refusal| refusal.code)).collect();
+    let kinds: Vec<_> = answers.iter().map(|answer| answer.as_ref().err().map(|error| error.code)).collect();
     assert_eq!(kinds, [Some(ErrorCode::INVALID_REQUEST), None, Some(ErrorCode::INVALID_REQUEST)]);
     assert_eq!(records.len(), 1);
     assert!(alter_configs(&image, &wanted, true, &BrokerConfig::default()).records.is_empty(), "only validated");
@@ -180,7 +180,7 @@ fn a_resource_that_is_named_twice_is_refused_both_times_and_others_pass() {
 #[test]
 fn what_is_set_at_run_time_is_stronger_than_the_file_and_weaker_than_the_topic() {
     let file =
-        Setting { name: "log.segment.bytes".to_owned(), value: "2000000".to_owned(), place: SettingSource::BuiltIn };
+        Setting { name: "log.segment.bytes".to_owned(), value: "2000000".to_owned(), location: SettingSource::BuiltIn };
     let (fixed, _) = BrokerConfig::from_settings(&[file]).unwrap();
     let set = |value: &str| ConfigOverrides::from([("log.segment.bytes".to_owned(), value.to_owned())]);
     let none = ConfigOverrides::new();

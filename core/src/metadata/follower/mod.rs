@@ -184,7 +184,7 @@ impl MetadataFollower {
     pub fn restore_snapshot(&mut self, file: &str, bytes: Bytes) -> Result<Offset, ReplayError> {
         self.replay.snapshot(file, bytes)?;
         let position = self.replay.image().position;
-        self.begin_behind(position.end_offset, position.epoch);
+        self.reset_to_snapshot(position.end_offset, position.epoch);
         Ok(position.end_offset)
     }
 
@@ -300,7 +300,7 @@ impl MetadataFollower {
         let Some(partition) = partition else {
             return Followed::FindLeader(Some(format!("the answer has error {error}")));
         };
-        let is_current = self.take_leader(partition.current_leader.leader_id, partition.current_leader.leader_epoch);
+        let is_current = self.update_leader(partition.current_leader.leader_id, partition.current_leader.leader_epoch);
         match partition.error_code {
             ErrorCode::NONE if is_current => self.take_partition(partition),
             // Another leader, or none yet: the answer has said so.
@@ -314,7 +314,7 @@ impl MetadataFollower {
     }
 
     /// Takes over who leads. False if the answer comes from an older epoch than the known one.
-    fn take_leader(&mut self, leader: NodeId, epoch: LeaderEpoch) -> bool {
+    fn update_leader(&mut self, leader: NodeId, epoch: LeaderEpoch) -> bool {
         if epoch < self.epoch {
             return epoch == LeaderEpoch::NONE;
         }
@@ -375,7 +375,7 @@ impl MetadataFollower {
         self.uncommitted.push_back(batch);
     }
 
-    fn begin_behind(&mut self, end_offset: Offset, epoch: LeaderEpoch) {
+    fn reset_to_snapshot(&mut self, end_offset: Offset, epoch: LeaderEpoch) {
         self.uncommitted.clear();
         self.epochs = LeaderEpochs::default();
         self.first_epoch = epoch;
@@ -446,7 +446,7 @@ impl MetadataFollower {
         if let Err(error) = self.replay.snapshot(&metadata_snapshot_name(end_offset, epoch), bytes.clone()) {
             return Followed::FindLeader(Some(format!("a snapshot of the metadata log is damaged: {error}")));
         }
-        self.begin_behind(end_offset, epoch);
+        self.reset_to_snapshot(end_offset, epoch);
         self.changes = vec![LogChange::Snapshot { end_offset, epoch, bytes }];
         match self.check_version() {
             Ok(()) => Followed::Next,

@@ -37,7 +37,7 @@ fn topic(number: u8) -> MetadataRecord {
     MetadataRecord::topic(&format!("t{number}"), Uuid([number; 16]))
 }
 
-fn asked(follower: &MetadataFollower) -> FetchPartition {
+fn next_fetch(follower: &MetadataFollower) -> FetchPartition {
     match follower.request() {
         MetadataRequest::Fetch(request) => request.topics[0].partitions[0].clone(),
         MetadataRequest::FetchSnapshot(_) => panic!("a fetch is expected"),
@@ -50,7 +50,7 @@ fn begun() -> MetadataFollower {
     let refused = PartitionData { error_code: ErrorCode::FENCED_LEADER_EPOCH, ..Default::default() };
     assert_eq!(follower.fetched(answer(refused, 1)), Followed::FindLeader(None));
     assert_eq!(follower.leader(), Some((LEADER, &"c1".into(), 9093)));
-    assert_eq!(asked(&follower).current_leader_epoch, 1);
+    assert_eq!(next_fetch(&follower).current_leader_epoch, 1);
     let change = ControlRecord::LeaderChange { leader: LEADER, voters: vec![LEADER], granting_voters: vec![LEADER] };
     let first = control_batch(Offset(0), LeaderEpoch(1), Timestamp(1), &[change]).unwrap();
     let second = records(1, 1, &[MetadataRecord::feature_level(METADATA_VERSION, 30), topic(1)]);
@@ -66,7 +66,7 @@ fn only_committed_records_are_applied() {
     let (image, delta) = follower.publish().unwrap();
     assert_eq!((image.topic_count(), delta.topics.len()), (1, 1));
     assert_eq!(follower.fetched(answer(sent(records(3, 1, &[topic(2)]), 3), 1)), Followed::Next);
-    assert_eq!((follower.applied_end(), asked(&follower).fetch_offset), (Offset(3), 4));
+    assert_eq!((follower.applied_end(), next_fetch(&follower).fetch_offset), (Offset(3), 4));
     assert!(follower.publish().is_none());
     assert_eq!(follower.fetched(answer(sent(Bytes::new(), 4), 1)), Followed::Next);
     assert_eq!(follower.publish().unwrap().0.topic_count(), 2);
@@ -99,7 +99,7 @@ fn an_uncommitted_tail_gives_way_to_that_of_another_leader() {
     let diverging_epoch = fetch_response::EpochEndOffset { epoch: LeaderEpoch(1), end_offset: Offset(3) };
     let diverging = PartitionData { diverging_epoch, ..Default::default() };
     assert_eq!(follower.fetched(answer(diverging, 2)), Followed::Next);
-    assert_eq!((asked(&follower).fetch_offset, asked(&follower).last_fetched_epoch), (3, 1));
+    assert_eq!((next_fetch(&follower).fetch_offset, next_fetch(&follower).last_fetched_epoch), (3, 1));
     follower.fetched(answer(sent(records(3, 2, &[topic(3)]), 4), 2));
     let (image, _) = follower.publish().unwrap();
     assert!(image.topic("t3").is_some() && image.topic("t2").is_none());
@@ -116,9 +116,9 @@ fn an_uncommitted_tail_gives_way_to_that_of_another_leader() {
 fn batches_of_a_later_epoch_than_the_requests_wait() {
     let mut follower = begun();
     follower.fetched(answer(sent(records(3, 9, &[topic(2)]), 4), 1));
-    assert_eq!(asked(&follower).fetch_offset, 3);
+    assert_eq!(next_fetch(&follower).fetch_offset, 3);
     assert_eq!(follower.fetched(answer(sent(records(3, 1, &[topic(2)]), 4), 0)), Followed::FindLeader(None));
-    assert_eq!(asked(&follower).fetch_offset, 3, "an answer of an older epoch does not count");
+    assert_eq!(next_fetch(&follower).fetch_offset, 3, "an answer of an older epoch does not count");
 }
 
 #[test]
@@ -147,11 +147,12 @@ fn a_snapshot_replaces_everything() {
         let response = FetchSnapshotResponse { topics: vec![topic], ..Default::default() };
         assert_eq!(follower.fetched_snapshot(response), Followed::Next);
     }
-    assert_eq!((asked(&follower).fetch_offset, asked(&follower).last_fetched_epoch), (50, 4));
+    assert_eq!((next_fetch(&follower).fetch_offset, next_fetch(&follower).last_fetched_epoch), (50, 4));
     let (published, delta) = follower.publish().unwrap();
     assert!(published.topic("t5").is_some() && published.topic("t1").is_none());
-    let told: Vec<(&str, bool)> = delta.topics.iter().map(|change| (&*change.name, change.after.is_some())).collect();
-    assert_eq!(told, [("t1", false), ("t5", true)]);
+    let changes: Vec<(&str, bool)> =
+        delta.topics.iter().map(|change| (&*change.name, change.after.is_some())).collect();
+    assert_eq!(changes, [("t1", false), ("t5", true)]);
     assert_eq!(published.kept_records().count(), 1, "unknown records are kept");
 }
 

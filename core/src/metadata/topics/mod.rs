@@ -82,13 +82,13 @@ pub fn create_topics(
     validate_configs: ValidateConfigs<'_>,
     random: &mut dyn FnMut() -> u128,
 ) -> Decision<TopicAnswer<CreatedTopic>> {
-    let refuse_all = |refusal: &ApiError| Decision {
+    let refuse_all = |error: &ApiError| Decision {
         records: Vec::new(),
-        answers: wanted.iter().map(|topic| (topic.name.to_owned(), Err(refusal.clone()))).collect(),
+        answers: wanted.iter().map(|topic| (topic.name.to_owned(), Err(error.clone()))).collect(),
     };
     let repeated = repeated(wanted.iter().map(|topic| topic.name));
     let eligible = |topic: &&NewTopic<'_>| !repeated.contains(topic.name) && topic.name != METADATA_TOPIC_NAME;
-    let partitions: i64 = wanted.iter().filter(eligible).map(|topic| partitions_asked(topic, defaults)).sum();
+    let partitions: i64 = wanted.iter().filter(eligible).map(|topic| requested_partitions(topic, defaults)).sum();
     if partitions > CREATE_TOPICS_PARTITIONS_MAX as i64 {
         let message = format!(
             "Excessively large number of partitions per request. It asks for {partitions}; at most \
@@ -115,8 +115,8 @@ pub fn create_topics(
         };
         answers.push((topic.name.to_owned(), outcome));
     }
-    if let Some(refusal) = too_many_records(&records) {
-        return refuse_all(&refusal);
+    if let Some(error) = too_many_records(&records) {
+        return refuse_all(&error);
     }
     if validate_only {
         records.clear();
@@ -137,10 +137,10 @@ pub fn auto_create_topics(
 ) -> Decision<TopicAnswer<CreatedTopic>> {
     let mut decision = create_topics(image, wanted, false, defaults, validate_configs, random);
     for (name, outcome) in &mut decision.answers {
-        if let Err(refusal) = outcome
+        if let Err(error) = outcome
             && check_topic_name(name).is_ok()
         {
-            refusal.code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+            error.code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         }
     }
     decision
@@ -173,8 +173,8 @@ pub fn create_partitions(
         let outcome = if repeated.contains(topic.name) {
             Err(ApiError::new(ErrorCode::INVALID_REQUEST, DUPLICATE_NAME))
         } else {
-            let room = METADATA_CHANGE_RECORDS_MAX - records.len();
-            grow_topic(image, topic, room, random).map(|mut more| records.append(&mut more))
+            let records_left = METADATA_CHANGE_RECORDS_MAX - records.len();
+            grow_topic(image, topic, records_left, random).map(|mut more| records.append(&mut more))
         };
         answers.push((topic.name.to_owned(), outcome));
     }
@@ -217,7 +217,7 @@ pub fn delete_topics(image: &MetadataImage, unwanted: &[TopicToDelete<'_>]) -> D
         .collect();
 
     let (mut records, mut answers) = (Vec::new(), Vec::new());
-    let (mut asked, mut found) = (BTreeSet::new(), BTreeSet::new());
+    let (mut seen, mut found) = (BTreeSet::new(), BTreeSet::new());
     for topic in unwanted {
         let answer = match (topic.name, topic.id) {
             (None, Uuid::ZERO) => {
@@ -248,18 +248,18 @@ pub fn delete_topics(image: &MetadataImage, unwanted: &[TopicToDelete<'_>]) -> D
         }
         // What was asked twice, in whatever way, is answered once.
         let anonymous = topic.name.is_none() && topic.id == Uuid::ZERO;
-        let again = !asked.insert((topic.name, topic.id));
+        let again = !seen.insert((topic.name, topic.id));
         let found_again = answer.name.is_some() && answer.id != Uuid::ZERO && !found.insert(answer.id);
         if anonymous || !(again || found_again) {
             answers.push(answer);
         }
     }
-    if let Some(refusal) = too_many_records(&records) {
+    if let Some(error) = too_many_records(&records) {
         records.clear();
         answers
             .iter_mut()
             .filter(|answer| answer.outcome.is_ok())
-            .for_each(|answer| answer.outcome = Err(refusal.clone()));
+            .for_each(|answer| answer.outcome = Err(error.clone()));
     }
     Decision { records, answers }
 }
@@ -308,7 +308,7 @@ fn create_topic(
         return Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
     }
     let configs = check_configs(&topic.configs, validate_configs)?;
-    let partitions = place_partitions(image, topic, defaults, random)?;
+    let partitions = assign_replicas(image, topic, defaults, random)?;
 
     let id = Uuid::from_random(random());
     let resource = ConfigResource { kind: ConfigResourceKind::TOPIC, name: topic.name.to_owned() };
@@ -343,7 +343,7 @@ fn check_configs<'a>(
     Ok(checked)
 }
 
-fn place_partitions(
+fn assign_replicas(
     image: &MetadataImage,
     topic: &NewTopic<'_>,
     defaults: TopicDefaults,
@@ -351,7 +351,7 @@ fn place_partitions(
 ) -> Result<Vec<Partition>, ApiError> {
     if !topic.assignments.is_empty() {
         let counted = match (topic.replication_factor, topic.partition_count) {
-            (-1, -1) => return place_by_hand(image, &topic.assignments),
+            (-1, -1) => return assign_manually(image, &topic.assignments),
             (-1, _) => "numPartitions",
             _ => "replication factor",
         };
@@ -377,13 +377,13 @@ fn place_partitions(
     Placement::new(image).choose(partitions, replicas, random())
 }
 
-fn place_by_hand(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Result<Vec<Partition>, ApiError> {
+fn assign_manually(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Result<Vec<Partition>, ApiError> {
     let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
     let placement = Placement::new(image);
     let mut by_index = BTreeMap::new();
     let replicas = assignments.first().map(|(_, replicas)| replicas.len());
     for (index, nodes) in assignments {
-        let partition = placement.by_hand(nodes, replicas)?;
+        let partition = placement.manual(nodes, replicas)?;
         if by_index.insert(*index, partition).is_some() {
             return Err(refuse(format!("Found multiple manual partition assignments for partition {index}")));
         }
@@ -399,7 +399,7 @@ fn place_by_hand(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Resu
 fn grow_topic(
     image: &MetadataImage,
     wanted: &NewPartitions<'_>,
-    room: usize,
+    records_left: usize,
     random: &mut dyn FnMut() -> u128,
 ) -> Result<Vec<MetadataRecord>, ApiError> {
     let Some(topic) = image.topic(wanted.name) else {
@@ -420,7 +420,7 @@ fn grow_topic(
             return Err(ApiError::new(ErrorCode::INVALID_PARTITIONS, message));
         }
     };
-    if added > room {
+    if added > records_left {
         let message = format!(
             "{added} more partitions are too many for one request; at most {METADATA_CHANGE_RECORDS_MAX} are possible"
         );
@@ -438,7 +438,7 @@ fn grow_topic(
             return Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         }
         Some(assignments) => {
-            assignments.iter().map(|nodes| placement.by_hand(nodes, Some(replicas))).collect::<Result<_, _>>()?
+            assignments.iter().map(|nodes| placement.manual(nodes, Some(replicas))).collect::<Result<_, _>>()?
         }
     };
     let partitions = (present..).zip(partitions);
@@ -450,7 +450,7 @@ pub(super) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSe
     items.filter(|item| !seen.insert(*item)).collect()
 }
 
-fn partitions_asked(topic: &NewTopic<'_>, defaults: TopicDefaults) -> i64 {
+fn requested_partitions(topic: &NewTopic<'_>, defaults: TopicDefaults) -> i64 {
     match (topic.assignments.len(), topic.partition_count) {
         (0, -1) => i64::from(defaults.partition_count),
         (0, count) => i64::from(count.max(0)),

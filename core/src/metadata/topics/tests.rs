@@ -57,7 +57,7 @@ fn with<'a>(topic: NewTopic<'a>, configs: &[(&'a str, Option<&'a str>)]) -> NewT
 }
 
 fn codes<T>(answers: &[TopicAnswer<T>]) -> Vec<(&str, i16)> {
-    let code = |outcome: &Result<T, ApiError>| outcome.as_ref().err().map_or(0, |refusal| refusal.code.0);
+    let code = |outcome: &Result<T, ApiError>| outcome.as_ref().err().map_or(0, |error| error.code.0);
     answers.iter().map(|(name, outcome)| (name.as_str(), code(outcome))).collect()
 }
 
@@ -121,8 +121,8 @@ fn create_topics_refuses_what_kafka_refuses() {
         let decision = create(&image, std::slice::from_ref(&wanted));
         assert_eq!(codes(&decision.answers), [(wanted.name, code)], "{label}");
         assert_eq!(decision.records.is_empty(), code != 0, "{label}");
-        if let Err(refusal) = &decision.answers[0].1 {
-            assert!(refusal.message.len() > 10, "{label}: {}", refusal.message);
+        if let Err(error) = &decision.answers[0].1 {
+            assert!(error.message.len() > 10, "{label}: {}", error.message);
         }
         let checked = create_topics(&image, &[wanted], true, DEFAULTS, &validate_configs, &mut counter(&image));
         assert!(checked.records.is_empty());
@@ -226,7 +226,7 @@ fn delete_topics_refuses_what_kafka_refuses() {
         let decision = delete_topics(&image, &unwanted);
         let next = applied(&image, &decision.records);
         let left: Vec<String> = next.topics().map(|topic| topic.name.to_string()).collect();
-        let code = |outcome: Result<(), ApiError>| outcome.err().map_or(0, |refusal| refusal.code.0);
+        let code = |outcome: Result<(), ApiError>| outcome.err().map_or(0, |error| error.code.0);
         let answers: Vec<_> = decision.answers.into_iter().map(|one| (one.name, one.id, code(one.outcome))).collect();
         (answers, left.concat())
     };

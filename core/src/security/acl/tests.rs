@@ -148,7 +148,7 @@ fn filters_select_as_in_kafka() {
     };
     let selected = |filter: &AclFilter| -> Vec<usize> {
         let all = stored.iter().enumerate();
-        all.filter(|(_, acl)| filter.selects(acl)).map(|(place, _)| place).collect()
+        all.filter(|(_, acl)| filter.selects(acl)).map(|(index, _)| index).collect()
     };
     let named =
         |name: &'static str, pattern_type| AclFilter { resource_name: Some(name.into()), pattern_type, ..any.clone() };
@@ -203,8 +203,8 @@ fn only_what_can_mean_something_is_added() {
         ),
         (Acl { principal: text("me"), ..good.clone() }, "Could not parse principal from `me`"),
     ] {
-        let refusal = wrong.check().unwrap_err();
-        assert!(refusal.message.starts_with(message), "{refusal}");
+        let error = wrong.check().unwrap_err();
+        assert!(error.message.starts_with(message), "{error}");
     }
 }
 

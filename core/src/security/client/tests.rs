@@ -102,12 +102,12 @@ fn a_broker_that_does_not_know_the_password_is_no_broker() {
 #[test]
 fn a_listener_without_the_mechanism_is_told_from_one_without_logins() {
     let mut login = Login::new(credentials(PLAIN, PASSWORD), 1);
-    let mut refusal = |error_code| {
+    let mut error = |error_code| {
         let answer = SaslHandshakeResponse { error_code, mechanisms: vec!["GSSAPI".into()] };
         login.begin(&answer).err().unwrap().to_string()
     };
-    assert!(refusal(ErrorCode::UNSUPPORTED_SASL_MECHANISM).contains("no logins by PLAIN, only by GSSAPI"));
-    assert!(refusal(ErrorCode::ILLEGAL_SASL_STATE).contains("it has no logins"));
+    assert!(error(ErrorCode::UNSUPPORTED_SASL_MECHANISM).contains("no logins by PLAIN, only by GSSAPI"));
+    assert!(error(ErrorCode::ILLEGAL_SASL_STATE).contains("it has no logins"));
 }
 
 #[test]

@@ -27,15 +27,15 @@ impl Exchange {
             return Err(refused);
         }
         let (authorization_id, token) = parse(message).ok_or_else(|| {
-            let told = "Authentication failed during authentication due to invalid credentials with SASL mechanism \
+            let client_message = "Authentication failed during authentication due to invalid credentials with SASL mechanism \
                         OAUTHBEARER";
-            LoginError { told: told.to_owned(), reason: "the message is malformed" }
+            LoginError { told: client_message.to_owned(), reason: "the message is malformed" }
         })?;
         match users.bearer(token) {
             Ok(bearer) if authorization_id.as_ref().is_some_and(|id| **id != *bearer.name) => {
-                let told = "Authentication failed: Client requested an authorization id that is different from the \
+                let client_message = "Authentication failed: Client requested an authorization id that is different from the \
                             token's principal name";
-                Err(LoginError { told: told.to_owned(), reason: "the client asks to act as another user" })
+                Err(LoginError { told: client_message.to_owned(), reason: "the client asks to act as another user" })
             }
             Ok(bearer) => Ok(Step::Done(Principal::user(bearer.name), Bytes::new(), Some(bearer.expires_at))),
             Err(reason) => {

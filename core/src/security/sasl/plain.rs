@@ -56,13 +56,14 @@ impl PlainUsers {
         let hash = |password: &str| digest(&SHA256, password.as_bytes());
         let fits = are_equal(hash(known.map_or("", String::as_str)).as_ref(), hash(password).as_ref());
         if known.is_none() || !fits {
-            let told = "Authentication failed: Invalid username or password".to_owned();
-            return Err(LoginError { told, reason: "the user or the password is wrong" });
+            let client_message = "Authentication failed: Invalid username or password".to_owned();
+            return Err(LoginError { told: client_message, reason: "the user or the password is wrong" });
         }
         if !authorization_id.is_empty() && authorization_id != name {
-            let told = "Authentication failed: Client requested an authorization id that is different from username"
-                .to_owned();
-            return Err(LoginError { told, reason: "the client asks to act as another user" });
+            let client_message =
+                "Authentication failed: Client requested an authorization id that is different from username"
+                    .to_owned();
+            return Err(LoginError { told: client_message, reason: "the client asks to act as another user" });
         }
         Ok(Principal::user(KafkaString::copied(name)))
     }
@@ -77,10 +78,10 @@ mod tests {
         let options = [("user_alice", "s\u{e9}cret"), ("user_", "x"), ("username", "admin"), ("password", "p")];
         let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let users = PlainUsers::from_options(options.into_iter().collect());
-        let told = |message: &str| users.check(message.as_bytes()).map_err(|error| error.told);
+        let check = |message: &str| users.check(message.as_bytes()).map_err(|error| error.told);
         let alice = Ok(Principal::user("alice".into()));
-        assert_eq!(told("\0alice\0s\u{e9}cret"), alice);
-        assert_eq!(told("alice\0alice\0s\u{e9}cret"), alice);
+        assert_eq!(check("\0alice\0s\u{e9}cret"), alice);
+        assert_eq!(check("alice\0alice\0s\u{e9}cret"), alice);
         let wrong = "Authentication failed: Invalid username or password";
         for (message, expected) in [
             ("\0alice\0secret", wrong),
@@ -94,7 +95,7 @@ mod tests {
             ("\0alice\0", "password not specified"),
             ("", "expected 3 tokens"),
         ] {
-            let error = told(message).unwrap_err();
+            let error = check(message).unwrap_err();
             assert!(error.contains(expected), "{message:?}: {error}");
         }
         assert!(users.check(b"\0alice\0\xff").is_err());

@@ -184,8 +184,9 @@ impl Exchange {
 
     fn failure(&self, reason: &'static str) -> LoginError {
         let mechanism = Mechanism::Scram(self.hash).name();
-        let told = "Authentication failed during authentication due to invalid credentials with SASL mechanism";
-        LoginError { told: format!("{told} {mechanism}"), reason }
+        let client_message =
+            "Authentication failed during authentication due to invalid credentials with SASL mechanism";
+        LoginError { told: format!("{client_message} {mechanism}"), reason }
     }
 
     fn begin(&mut self, text: &str, users: &dyn Users) -> Result<Step, LoginError> {
@@ -413,8 +414,8 @@ mod tests {
             let error = client.log_in(&users, |last| last.replace(from, to)).unwrap_err();
             assert!(error.reason.contains("nonce") || error.reason.contains("header"), "{from} {to}: {error}");
         }
-        let cut = client.log_in(&users, |last| last.trim_end_matches('7').to_owned()).unwrap_err();
-        assert_eq!(cut.reason, "the nonce is not ours");
+        let truncated = client.log_in(&users, |last| last.trim_end_matches('7').to_owned()).unwrap_err();
+        assert_eq!(truncated.reason, "the nonce is not ours");
     }
 
     #[test]

@@ -16,7 +16,7 @@ use crate::limits::KEY_STORE_ITERATIONS_MAX;
 
 /// Why something cannot be decrypted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Undecrypted {
+pub(super) enum DecryptError {
     /// The password is wrong, or the bytes are damaged.
     WrongPassword,
     /// It is encrypted in a way that is not known here, or not in the form that it says.
@@ -42,15 +42,15 @@ pub(super) enum Purpose {
 }
 
 /// Decrypts what `algorithm`, the contents of an AlgorithmIdentifier, describes.
-pub(super) fn decrypt(algorithm: &[u8], encrypted: &[u8], password: &str) -> Result<Vec<u8>, Undecrypted> {
+pub(super) fn decrypt(algorithm: &[u8], encrypted: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
     let mut algorithm = Reader::new(algorithm);
-    let name = algorithm.take(tag::OBJECT_IDENTIFIER).ok_or(Undecrypted::UnknownForm)?;
-    let parameters = algorithm.enter(tag::SEQUENCE).ok_or(Undecrypted::UnknownForm)?;
+    let name = algorithm.take(tag::OBJECT_IDENTIFIER).ok_or(DecryptError::UnknownForm)?;
+    let parameters = algorithm.enter(tag::SEQUENCE).ok_or(DecryptError::UnknownForm)?;
     if name == PBES2 {
         return decrypt_pbes2(parameters, encrypted, password);
     }
     let Some(([kind], parameters)) = name.strip_prefix(PKCS12_PBE).map(|kind| (kind, parameters)) else {
-        return Err(Undecrypted::UnknownForm);
+        return Err(DecryptError::UnknownForm);
     };
     decrypt_pkcs12(*kind, parameters, encrypted, password)
 }
@@ -90,8 +90,9 @@ impl<'a> Pbes2<'a> {
     }
 }
 
-fn decrypt_pbes2(parameters: Reader<'_>, encrypted: &[u8], password: &str) -> Result<Vec<u8>, Undecrypted> {
-    let Pbes2 { salt, iterations, digest, cipher, vector } = Pbes2::read(parameters).ok_or(Undecrypted::UnknownForm)?;
+fn decrypt_pbes2(parameters: Reader<'_>, encrypted: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
+    let Pbes2 { salt, iterations, digest, cipher, vector } =
+        Pbes2::read(parameters).ok_or(DecryptError::UnknownForm)?;
     let key = |bytes: usize| {
         let mut key = vec![0; bytes];
         pbkdf2::derive(digest, iterations, salt, password.as_bytes(), &mut key);
@@ -104,7 +105,7 @@ fn decrypt_pbes2(parameters: Reader<'_>, encrypted: &[u8], password: &str) -> Re
         Some([2]) => decrypt_cbc::<Decryptor<Aes128>>(&key(16), vector, encrypted),
         Some([22]) => decrypt_cbc::<Decryptor<Aes192>>(&key(24), vector, encrypted),
         Some([42]) => decrypt_cbc::<Decryptor<Aes256>>(&key(32), vector, encrypted),
-        _ => Err(Undecrypted::UnknownForm),
+        _ => Err(DecryptError::UnknownForm),
     }
 }
 
@@ -114,9 +115,9 @@ fn decrypt_pkcs12(
     mut parameters: Reader<'_>,
     encrypted: &[u8],
     password: &str,
-) -> Result<Vec<u8>, Undecrypted> {
-    let salt = parameters.take(tag::OCTET_STRING).ok_or(Undecrypted::UnknownForm)?;
-    let iterations = parameters.number().and_then(iterations).ok_or(Undecrypted::UnknownForm)?;
+) -> Result<Vec<u8>, DecryptError> {
+    let salt = parameters.take(tag::OCTET_STRING).ok_or(DecryptError::UnknownForm)?;
+    let iterations = parameters.number().and_then(iterations).ok_or(DecryptError::UnknownForm)?;
     let derive =
         |purpose, bytes| derive_pkcs12(&digest::SHA1_FOR_LEGACY_USE_ONLY, password, salt, iterations, purpose, bytes);
     let vector = derive(Purpose::InitializationVector, 8);
@@ -125,7 +126,7 @@ fn decrypt_pkcs12(
         4 => decrypt_cbc::<Decryptor<TdesEde2>>(&derive(Purpose::Key, 16), &vector, encrypted),
         5 => decrypt_cbc::<Decryptor<Rc2>>(&derive(Purpose::Key, 16), &vector, encrypted),
         6 => decrypt_cbc::<Decryptor<Rc2>>(&derive(Purpose::Key, 5), &vector, encrypted),
-        _ => Err(Undecrypted::UnknownForm),
+        _ => Err(DecryptError::UnknownForm),
     }
 }
 
@@ -133,9 +134,9 @@ fn decrypt_cbc<D: KeyIvInit + BlockModeDecrypt>(
     key: &[u8],
     vector: &[u8],
     encrypted: &[u8],
-) -> Result<Vec<u8>, Undecrypted> {
-    let cipher = D::new_from_slices(key, vector).map_err(|_| Undecrypted::UnknownForm)?;
-    cipher.decrypt_padded_vec::<Pkcs7>(encrypted).map_err(|_| Undecrypted::WrongPassword)
+) -> Result<Vec<u8>, DecryptError> {
+    let cipher = D::new_from_slices(key, vector).map_err(|_| DecryptError::UnknownForm)?;
+    cipher.decrypt_padded_vec::<Pkcs7>(encrypted).map_err(|_| DecryptError::WrongPassword)
 }
 
 /// A number of iterations that a file names: one with too many would keep the start waiting for hours.

@@ -4,7 +4,7 @@ use ring::hmac;
 
 use super::StoreError::{self, Pkcs12Damaged};
 use super::der::{Reader, tag};
-use super::encryption::{Purpose, Undecrypted, decrypt, derive_pkcs12, digest_of, iterations};
+use super::encryption::{DecryptError, Purpose, decrypt, derive_pkcs12, digest_of, iterations};
 use super::{Contents, KeyEntry, Kind, PrivateKey};
 
 pub(super) const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x01];
@@ -84,7 +84,7 @@ fn check_mac(mut mac: Reader<'_>, safes: &[u8], password: &str, kind: Kind) -> R
     hmac::verify(&hmac::Key::new(hmac, &key), safes, expected).map_err(|_| StoreError::Pkcs12WrongPassword(kind))
 }
 
-fn decrypt_safe(encrypted: &[u8], password: &str) -> Result<Vec<u8>, Undecrypted> {
+fn decrypt_safe(encrypted: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
     let parts = |encrypted| {
         let mut data = Reader::new(encrypted).enter(tag::SEQUENCE)?;
         let _version = data.number()?;
@@ -92,28 +92,28 @@ fn decrypt_safe(encrypted: &[u8], password: &str) -> Result<Vec<u8>, Undecrypted
         let _type = info.take(tag::OBJECT_IDENTIFIER)?;
         Some((info.take(tag::SEQUENCE)?, info.take(tag::IMPLICIT_0)?))
     };
-    let (algorithm, encrypted) = parts(encrypted).ok_or(Undecrypted::UnknownForm)?;
+    let (algorithm, encrypted) = parts(encrypted).ok_or(DecryptError::UnknownForm)?;
     decrypt(algorithm, encrypted, password)
 }
 
 /// Gives the plain key of an EncryptedPrivateKeyInfo.
-pub(super) fn decrypt_key(bytes: &[u8], password: &str) -> Result<Vec<u8>, Undecrypted> {
+pub(super) fn decrypt_key(bytes: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
     let parts = |bytes| {
         let mut info = Reader::new(bytes).enter(tag::SEQUENCE)?;
         Some((info.take(tag::SEQUENCE)?, info.take(tag::OCTET_STRING)?))
     };
-    let (algorithm, encrypted) = parts(bytes).ok_or(Undecrypted::UnknownForm)?;
+    let (algorithm, encrypted) = parts(bytes).ok_or(DecryptError::UnknownForm)?;
     let key = decrypt(algorithm, encrypted, password)?;
     // One wrong password of 256 leaves something that ends as it should.
     let is_key = Reader::new(&key).enter(tag::SEQUENCE).is_some_and(|mut key| key.number().is_some());
-    if is_key { Ok(key) } else { Err(Undecrypted::WrongPassword) }
+    if is_key { Ok(key) } else { Err(DecryptError::WrongPassword) }
 }
 
 /// `setting` names the password that was tried.
-pub(super) fn explain(why: &Undecrypted, setting: &str) -> StoreError {
+pub(super) fn explain(why: &DecryptError, setting: &str) -> StoreError {
     match why {
-        Undecrypted::WrongPassword => StoreError::Decryption { setting: setting.to_owned() },
-        Undecrypted::UnknownForm => StoreError::UnsupportedProtection,
+        DecryptError::WrongPassword => StoreError::Decryption { setting: setting.to_owned() },
+        DecryptError::UnknownForm => StoreError::UnsupportedProtection,
     }
 }
 

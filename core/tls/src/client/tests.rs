@@ -82,8 +82,8 @@ fn pass<E: crate::Engine>(records: &[u8], to: &mut Session<E>) -> Result<(), Tls
 fn a_server_must_be_the_host_that_was_connected_to_unless_that_is_switched_off() {
     let signed = Signed::new("broker.example.org", false);
     assert_eq!(signed.connect("broker.example.org", &[]), Ok(()));
-    let told = signed.connect("10.0.0.1", &[]).unwrap_err();
-    assert!(told.contains("is not for 10.0.0.1, but for") && told.contains("broker.example.org"), "{told}");
+    let error = signed.connect("10.0.0.1", &[]).unwrap_err();
+    assert!(error.contains("is not for 10.0.0.1, but for") && error.contains("broker.example.org"), "{error}");
     assert_eq!(signed.connect("10.0.0.1", &[("ssl.endpoint.identification.algorithm", "")]), Ok(()));
     assert_eq!(Signed::new("127.0.0.1", false).connect("127.0.0.1", &[]), Ok(()));
 }
@@ -93,8 +93,8 @@ fn only_those_are_trusted_whom_the_trust_store_names() {
     let (signed, other) = (Signed::new("localhost", false), Signed::new("localhost", false));
     let trust =
         [("ssl.truststore.type", "PEM"), ("ssl.truststore.certificates", &pem("CERTIFICATE", other.authority.der()))];
-    let told = signed.connect_with("localhost", &trust).unwrap_err();
-    assert!(told.contains("signed by nobody in the trust store"), "{told}");
+    let error = signed.connect_with("localhost", &trust).unwrap_err();
+    assert!(error.contains("signed by nobody in the trust store"), "{error}");
     let checks_nothing = [&trust[..], &[("ssl.endpoint.identification.algorithm", "")]].concat();
     assert!(signed.connect_with("localhost", &checks_nothing).is_err());
     let nobody = signed.connect_with("localhost", &[]).unwrap_err();
@@ -104,8 +104,11 @@ fn only_those_are_trusted_whom_the_trust_store_names() {
 #[test]
 fn a_client_shows_its_certificate_if_it_has_one() {
     let signed = Signed::new("localhost", true);
-    let told = signed.connect("localhost", &[]).unwrap_err();
-    assert!(told.contains("it wants a certificate of its clients") && told.contains("ssl.keystore.location"), "{told}");
+    let error = signed.connect("localhost", &[]).unwrap_err();
+    assert!(
+        error.contains("it wants a certificate of its clients") && error.contains("ssl.keystore.location"),
+        "{error}"
+    );
     let own = |authority: &CertifiedIssuer<'static, KeyPair>| {
         let key = KeyPair::generate().unwrap();
         let certificate = CertificateParams::new(Vec::new()).unwrap().signed_by(&key, authority).unwrap();
@@ -117,6 +120,6 @@ fn a_client_shows_its_certificate_if_it_has_one() {
         signed.connect("localhost", &store)
     };
     assert_eq!(show(&own(&signed.authority)), Ok(()));
-    let told = show(&own(&Signed::new("localhost", true).authority)).unwrap_err();
-    assert!(told.contains("refuses the certificate in ssl.keystore.location"), "{told}");
+    let error = show(&own(&Signed::new("localhost", true).authority)).unwrap_err();
+    assert!(error.contains("refuses the certificate in ssl.keystore.location"), "{error}");
 }

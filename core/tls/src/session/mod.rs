@@ -187,16 +187,16 @@ impl<E: Engine> Session<E> {
     /// Decrypts all records that are complete, and appends up to `bytes_max` plain bytes to `buffer`. After an error,
     /// an alert for the client is among the records to send.
     pub fn decrypt(&mut self, buffer: &mut BytesMut, bytes_max: usize) -> Result<(), TlsError> {
-        let mut room = bytes_max;
-        let kept = self.received.len().min(room);
+        let mut capacity = bytes_max;
+        let kept = self.received.len().min(capacity);
         buffer.extend_from_slice(&self.received[..kept]);
         self.received.advance(kept);
-        room -= kept;
+        capacity -= kept;
         let decrypted = self.process(|plain, received| {
-            let (taken, rest) = plain.split_at(plain.len().min(room));
+            let (taken, rest) = plain.split_at(plain.len().min(capacity));
             buffer.extend_from_slice(taken);
             received.extend_from_slice(rest);
-            room -= taken.len();
+            capacity -= taken.len();
         });
         // A connection on which nothing happens keeps no memory.
         for emptied in [&mut self.incoming, &mut self.received] {
@@ -224,7 +224,7 @@ impl<E: Engine> Session<E> {
                     true
                 }
                 Ok(ConnectionState::EncodeTlsData(mut message)) => {
-                    append(&mut self.outgoing, 0, |room| message.encode(room).map_err(encode_needs))?;
+                    append(&mut self.outgoing, 0, |out| message.encode(out).map_err(encode_needs))?;
                     true
                 }
                 Ok(ConnectionState::TransmitTlsData(transmit)) => {
@@ -264,7 +264,7 @@ impl<E: Engine> Session<E> {
             let UnbufferedStatus { state, .. } = self.connection.process(&mut self.incoming);
             let Ok(ConnectionState::EncodeTlsData(mut message)) = state else { return };
             let len = self.outgoing.len();
-            if append(&mut self.outgoing, 0, |room| message.encode(room).map_err(encode_needs)).is_err() {
+            if append(&mut self.outgoing, 0, |out| message.encode(out).map_err(encode_needs)).is_err() {
                 return;
             }
             let record = &self.outgoing[len..];
@@ -303,14 +303,14 @@ impl<E: Engine> Session<E> {
         if plain.is_empty() {
             return Ok(());
         }
-        let room = plain.len() + plain.len().div_ceil(RECORD_BYTES) * RECORD_EXTRA_BYTES + RECORD_EXTRA_BYTES;
-        self.write(room, |writer, room| writer.encrypt(plain, room))
+        let capacity = plain.len() + plain.len().div_ceil(RECORD_BYTES) * RECORD_EXTRA_BYTES + RECORD_EXTRA_BYTES;
+        self.write(capacity, |writer, out| writer.encrypt(plain, out))
     }
 
     /// Adds the notice that nothing more will come, and gives all records that are to be sent.
     pub fn close(&mut self) -> Bytes {
         // A session that failed, or has not begun, has none.
-        let _ = self.write(RECORD_EXTRA_BYTES, |writer, room| writer.queue_close_notify(room));
+        let _ = self.write(RECORD_EXTRA_BYTES, |writer, out| writer.queue_close_notify(out));
         self.is_over = true;
         self.take_outgoing()
     }
@@ -322,7 +322,7 @@ impl<E: Engine> Session<E> {
 
     fn write(
         &mut self,
-        room: usize,
+        capacity: usize,
         mut write: impl FnMut(&mut WriteTraffic<'_, E::Data>, &mut [u8]) -> Result<usize, EncryptError>,
     ) -> Result<(), TlsError> {
         // Nothing complete is left in `incoming`, but the engine wants to see what it has noted of it.
@@ -332,7 +332,7 @@ impl<E: Engine> Session<E> {
         }
         match self.connection.process(&mut self.incoming).state? {
             ConnectionState::WriteTraffic(mut writer) => {
-                append(&mut self.outgoing, room, |room| write(&mut writer, room).map_err(encrypt_needs))
+                append(&mut self.outgoing, capacity, |out| write(&mut writer, out).map_err(encrypt_needs))
             }
             other => Err(TlsError::new(format!("nothing can be sent in this state: {other:?}"))),
         }
@@ -342,11 +342,11 @@ impl<E: Engine> Session<E> {
 /// Has `write` append to `buffer`, with more room if it asks for that: the error is the size that it needs.
 fn append(
     buffer: &mut BytesMut,
-    room: usize,
+    capacity: usize,
     mut write: impl FnMut(&mut [u8]) -> Result<usize, Result<usize, TlsError>>,
 ) -> Result<(), TlsError> {
     let len = buffer.len();
-    buffer.resize(len + room, 0);
+    buffer.resize(len + capacity, 0);
     let mut written = write(&mut buffer[len..]);
     if let Err(Ok(needed)) = written {
         buffer.resize(len + needed, 0);
