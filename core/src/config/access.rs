@@ -1,5 +1,5 @@
-//! How listeners of others are reached: by the tools, whose settings are those of Kafka's clients, and by a broker, which
-//! connects to the controllers and to other brokers with the settings that it has for their listeners.
+//! Settings for outgoing connections. The tools use the settings of Kafka's clients. A broker connects to controllers
+//! and other brokers with the settings that it has for their listeners.
 
 use std::sync::Arc;
 
@@ -13,15 +13,15 @@ use crate::security::client::Credentials;
 const PROTOCOL: &str = "security.protocol";
 const MECHANISM: &str = "sasl.mechanism";
 const JAAS: &str = "sasl.jaas.config";
-/// What Kafka takes where nobody names a mechanism.
+/// Kafka's default mechanism.
 const KERBEROS: &str = "GSSAPI";
 
-/// How a listener is reached.
+/// The settings needed to connect to a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
-    /// Its protocol, and whom to trust and what to show where it has TLS.
+    /// The protocol, and with TLS the trust store and the key store.
     pub security: ListenerSecurity,
-    /// As whom to log in, where it has SASL.
+    /// The login, if the listener has SASL.
     pub credentials: Option<Arc<Credentials>>,
 }
 
@@ -29,7 +29,7 @@ impl Access {
     /// Reads the settings of a client: `security.protocol`, `sasl.*` and `ssl.*`.
     ///
     /// # Errors
-    /// Which of them is wrong, and what to do about it.
+    /// A setting is invalid. The error names it and the remedy.
     pub fn of_client(settings: &[Setting]) -> Result<Self, ConfigError> {
         let find = |name: &str| settings.iter().rfind(|setting| setting.name == name);
         let value = |name: &str| find(name).map(|setting| setting.value.trim());
@@ -60,11 +60,11 @@ impl Access {
 }
 
 impl Reader {
-    /// The listener of the controllers, which a broker of a cluster connects to and does not open, and its protocol.
+    /// The controller listener and its protocol. A broker of a cluster connects to it and does not open it.
     pub(super) fn controllers(&self) -> Option<(Listener, Option<SecurityProtocol>)> {
         let name = elements(self.text("controller.listener.names")).next().filter(|_| self.in_cluster)?;
         let name = name.to_ascii_uppercase();
-        // Where nobody maps names to protocols, Kafka takes the controllers' listener for a plain one.
+        // Without a protocol map, Kafka assumes that the controller listener is PLAINTEXT.
         let is_mapped = self.set.contains_key("listener.security.protocol.map");
         let protocol = match self.security_protocols().get(&name) {
             Some(protocol) => SecurityProtocol::parse(protocol),
@@ -80,7 +80,7 @@ impl Reader {
         self.access(&listener, protocol, "sasl.mechanism.controller.protocol")
     }
 
-    /// How a broker connects to the others, which have the same listener.
+    /// How a broker connects to other brokers. They use the same listener settings as it does.
     pub(super) fn access_to_brokers(&mut self, listener: Option<&Listener>) -> Access {
         const SETTING: &str = "sasl.mechanism.inter.broker.protocol";
         let Some(listener) = listener else { return self.access_to_controllers() };

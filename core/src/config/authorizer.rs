@@ -11,13 +11,13 @@ const WITHOUT_ACL: &str = "allow.everyone.if.no.acl.found";
 /// The class that comes with Kafka, whose rules are built in here.
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// Whether a name is a setting of the authorizer. Kafka's own list of settings has only that of its class.
+/// Whether the authorizer reads this setting. Kafka's table of broker settings lists only the authorizer's class.
 pub(super) fn reads(name: &str) -> bool {
     name == SUPER_USERS || name == WITHOUT_ACL
 }
 
 impl Reader {
-    /// The rules beside the ACLs; `None` if nobody is asked who may do what.
+    /// The rules that apply in addition to the ACLs; `None` if authorization is off.
     pub(super) fn authorizer(&mut self) -> Option<AclRules> {
         match self.text(CLASS).trim() {
             "" => {
@@ -43,7 +43,7 @@ impl Reader {
         if let Some(wrong) = super_users.iter().find(|name| !name.contains(':')) {
             self.fail(SUPER_USERS, format!("`{wrong}` has no type; write User:{wrong}, with semicolons between users"));
         } else if text.contains(",User:") {
-            // Names of certificates have commas, so Kafka does not split there.
+            // Subjects of certificates contain commas, so Kafka does not split at them.
             let message = format!("{SUPER_USERS} names one user here: {text}; between users there are semicolons");
             self.notice(SUPER_USERS, message);
         }

@@ -21,7 +21,7 @@ use crate::security::acl::AclRules;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// Largest `node.id` of a node with core-direct listeners: there the ids of brokers are made of it and of a shard's number.
+/// Largest `node.id` of a node with core-direct listeners, where broker ids combine it with the shard's number.
 pub const CORE_DIRECT_NODE_ID_MAX: NodeId = NodeId(90_000);
 
 /// The advice for a node with tiered storage. Removing the setting alone would leave its tiered topics offline.
@@ -32,9 +32,8 @@ const TIERED_REMEDY: &str = "partitions of topics with remote.storage.enable=tru
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{location}: {message}")]
 pub struct ConfigError {
-    /// Where it was given.
     pub location: SettingSource,
-    /// What is wrong, and how to mend it.
+    /// The problem and its remedy.
     pub message: String,
 }
 
@@ -44,12 +43,10 @@ impl ConfigError {
     }
 }
 
-/// A setting that was accepted and that the user should know has no effect.
+/// A warning about an accepted setting, usually that it has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// Where it was given.
     pub location: SettingSource,
-    /// Which setting has no effect, and why.
     pub message: String,
 }
 
@@ -68,86 +65,86 @@ pub struct BrokerConfig {
     /// Set at run time for every broker.
     dynamic_default: BTreeMap<String, String>,
 
-    // Who this is.
+    // Identity.
     /// This broker's id (`node.id`).
     pub node_id: NodeId,
     /// Its rack (`broker.rack`).
     pub rack: Option<String>,
 
-    /// What a broker of a cluster is told besides; none for a single node.
+    /// Additional settings of a broker of a cluster; `None` on a single node.
     pub cluster: Option<ClusterConfig>,
 
-    // Where clients reach it.
+    // Listeners.
     /// Endpoints to open (`listeners`), without the controller's.
     pub listeners: Vec<Listener>,
-    /// What clients are told (`advertised.listeners`), one for each of `listeners`; an empty host stands for the
-    /// machine's own name, which [`name_machine`](Self::name_machine) puts there.
+    /// The addresses given to clients (`advertised.listeners`), one for each of `listeners`. An empty host stands for
+    /// the machine's name, which [`name_machine`](Self::name_machine) fills in.
     pub advertised: Vec<Listener>,
-    /// How clients are protected and known on each of `listeners`.
+    /// Encryption and authentication for each of `listeners`.
     pub security: Vec<ListenerSecurity>,
 
-    // Where it keeps its data.
+    // Storage.
     /// The data directory, the first of `log_dirs`.
     pub log_dir: String,
     /// All data directories (`log.dirs`, `log.dir`).
     pub log_dirs: Vec<String>,
 
     // Topics.
-    /// Partitions of a topic that does not say (`num.partitions`).
+    /// Default partition count of a new topic (`num.partitions`).
     pub num_partitions: i32,
-    /// Replicas of a topic that does not say (`default.replication.factor`).
+    /// Default replication factor of a new topic (`default.replication.factor`).
     pub default_replication_factor: i16,
     /// Naming an unknown topic creates it (`auto.create.topics.enable`).
     pub auto_create_topics: bool,
     /// Topics can be deleted (`delete.topic.enable`).
     pub delete_topics: bool,
-    /// Who may do what beside what ACLs say; `None` if nobody is asked (`authorizer.class.name`).
+    /// The rules that apply in addition to the ACLs; `None` if authorization is off (`authorizer.class.name`).
     pub authorizer: Option<AclRules>,
 
-    // Bounds.
+    // Limits.
     /// Bytes of the largest request (`socket.request.max.bytes`).
     pub request_max_bytes: u32,
-    /// Bytes of the largest answer to a fetch (`fetch.max.bytes`).
+    /// Maximum size of a fetch response (`fetch.max.bytes`).
     pub fetch_max_bytes: u32,
     /// Fetch sessions that are kept (`max.incremental.fetch.session.cache.slots`).
     pub fetch_sessions_max: u32,
     /// Milliseconds after its last write that an idempotent producer is remembered (`producer.id.expiration.ms`).
     pub producer_id_expiration_ms: i64,
-    /// A transaction begins in a partition only once its coordinator has said that it may
+    /// A transaction begins in a partition only after its coordinator has verified it
     /// (`transaction.partition.verification.enable`).
     pub verifies_transactions: bool,
-    /// How many connections there may be, and how fast new ones may come (`max.connection*`).
+    /// Limits on the number of connections and on their creation rate (`max.connection*`).
     pub connection_limits: ConnectionLimits,
     /// How quotas of clients are measured (`quota.window.num`, `quota.window.size.seconds`).
     pub quota_window: Window,
     /// The same for changes of metadata (`controller.quota.window.num`, `controller.quota.window.size.seconds`).
     pub controller_quota_window: Window,
-    /// How fast replicas are copied that are throttled; set at run time only.
+    /// Rates for throttled replicas. They can be set at run time only.
     pub replication_rates: ReplicationRates,
 
     // The metadata log.
-    /// Bytes at which a segment of it is full (`metadata.log.segment.bytes`, or `internal.metadata.log.segment.bytes`,
-    /// which goes below its minimum).
+    /// Size at which a segment rolls: `metadata.log.segment.bytes`, or `internal.metadata.log.segment.bytes`, which has
+    /// no minimum.
     pub metadata_segment_bytes: u32,
-    /// Milliseconds after which a segment of it is full (`metadata.log.segment.ms`).
+    /// Age at which a segment rolls (`metadata.log.segment.ms`).
     pub metadata_segment_ms: i64,
-    /// Its snapshots, and what is kept beside the newest (`metadata.log.max.*`, `metadata.max.retention.*`).
+    /// When snapshots are taken and how long they are retained (`metadata.log.max.*`, `metadata.max.retention.*`).
     pub metadata_snapshots: SnapshotRules,
 
-    // Our own.
-    /// Host and port at which health checks and metrics are served over HTTP, if they are (`corelane.admin.address`).
+    // Corelane's own settings.
+    /// The HTTP address for health checks and metrics, if any (`corelane.admin.address`).
     pub admin_address: Option<(String, u16)>,
     /// The console and the schema registry, if one of them is served.
     pub web: Option<WebConfig>,
     /// How appended records get to their files (`corelane.append.engine`).
     pub append_engine: AppendEngine,
-    /// Whether connections move to the shard that owns what they ask for (`corelane.connections.move`).
+    /// Whether a connection moves to the shard that owns the partitions it uses (`corelane.connections.move`).
     pub connections_move: bool,
     /// Names of those of `listeners` on which each shard is a broker of its own (`corelane.core.direct.listeners`).
     core_direct: Vec<String>,
-    /// What shards wait for the kernel with (`corelane.io.engine`).
+    /// The kernel interface that shards use for I/O (`corelane.io.engine`).
     pub io_engine: IoEngine,
-    /// Microseconds for which a shard that has nothing to do looks around before it sleeps (`corelane.spin.us`).
+    /// How long an idle shard polls before it sleeps (`corelane.spin.us`).
     pub spin_us: u32,
 }
 
@@ -163,13 +160,13 @@ impl fmt::Debug for BrokerConfig {
 /// How appended records get to their files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AppendEngine {
-    /// What was measured to be best: [`Direct`](Self::Direct), on every file system that can.
+    /// The fastest engine in measurements: [`Direct`](Self::Direct), on every file system that supports it.
     #[default]
     Auto,
-    /// Into the page cache by a positioned write of the shard's own; a sync, where the topic wants one, follows.
+    /// The shard writes to the page cache with a positioned write, and then syncs if the topic requires it.
     Inline,
-    /// Topics with `flush.messages=1` go past the page cache by the shard's ring and are on the device when that is done;
-    /// all others as [`Inline`](Self::Inline).
+    /// Topics with `flush.messages=1` use direct I/O through the shard's ring, and are durable when the write
+    /// completes. All other topics are written as with [`Inline`](Self::Inline).
     Direct,
 }
 
@@ -181,7 +178,7 @@ impl AppendEngine {
     }
 }
 
-/// What shards wait for the kernel with.
+/// The kernel interface that shards use for I/O.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IoEngine {
     /// io_uring where it can be used, else epoll.
@@ -202,15 +199,15 @@ impl Default for BrokerConfig {
     }
 }
 
-/// The one broker setting with a value of its own here that may change at run time.
+/// These two settings have a field in [`BrokerConfig`] and can change at run time.
 const PRODUCER_ID_EXPIRATION: &str = "producer.id.expiration.ms";
 const TRANSACTION_VERIFICATION: &str = "transaction.partition.verification.enable";
 
 impl BrokerConfig {
-    /// Checks `settings`, a later one of the same name taking the place of an earlier one, and derives the values.
+    /// Checks `settings` and derives the values. If a name is repeated, the last value wins.
     ///
     /// # Errors
-    /// Everything that is wrong, in the order of the settings.
+    /// All invalid settings, in the order in which they were given.
     pub fn from_settings(settings: &[Setting]) -> Result<(Self, Vec<Notice>), Vec<ConfigError>> {
         let mut reader = Reader { in_cluster: cluster::is_joined_by(settings), ..Reader::default() };
         for setting in settings {
@@ -220,40 +217,40 @@ impl BrokerConfig {
         if reader.errors.is_empty() { Ok((config, reader.notices)) } else { Err(reader.errors) }
     }
 
-    /// For how long a partition may wait to take part in a transaction, while the one before is being ended.
+    /// How long a partition may wait to join a transaction while the previous one is being ended.
     #[must_use]
     pub fn add_partition_timeout_ms(&self) -> u64 {
         let value = self.value("add.partitions.to.txn.retry.backoff.max.ms");
         value.and_then(|text| text.parse().ok()).unwrap_or_default()
     }
 
-    /// Whether each shard is a broker of its own for the clients of a listener, which is named by its place in `listeners`.
+    /// Whether each shard appears as a broker of its own on this listener, given as an index into `listeners`.
     #[must_use]
     pub fn is_core_direct(&self, listener: usize) -> bool {
         self.listeners.get(listener).is_some_and(|listener| self.core_direct.contains(&listener.name))
     }
 
-    /// How clients log in on a listener, which is named by its place in `listeners`, if it has SASL.
+    /// The SASL settings of a listener, given as an index into `listeners`; `None` if it has no SASL.
     #[must_use]
     pub fn sasl(&self, listener: usize) -> Option<&SaslConfig> {
         self.security.get(listener)?.sasl.as_ref()
     }
 
-    /// Whether clients of some listener are told the machine's own name, since the settings name no host for it.
+    /// Whether some listener has no configured host, and so advertises the machine's name.
     #[must_use]
     pub fn advertises_machine(&self) -> bool {
         self.advertised.iter().any(|listener| listener.host.is_empty())
     }
 
-    /// Has clients be told `name` where the settings name no host.
+    /// Advertises `name` on the listeners that have no configured host.
     pub fn name_machine(&mut self, name: &str) {
         for listener in self.advertised.iter_mut().filter(|listener| listener.host.is_empty()) {
             name.clone_into(&mut listener.host);
         }
     }
 
-    /// These settings with what the metadata says was set at run time: for this broker, and for every broker. What
-    /// cannot change at run time, or does not fit, as another broker may have stored it, counts as absent.
+    /// A copy with the dynamic settings from the metadata: those of this broker, and the defaults of all brokers.
+    /// Another broker may have stored values that are invalid or cannot change at run time. These are ignored.
     #[must_use]
     pub fn with_dynamic(&self, own: &BTreeMap<String, String>, of_all: &BTreeMap<String, String>) -> Self {
         let fitting = |settings: &BTreeMap<String, String>, for_all| {
@@ -270,14 +267,14 @@ impl BrokerConfig {
         changed
     }
 
-    /// Value of `name` if anybody set it, as Kafka would show it: at run time for this broker, else for every broker,
-    /// else in the file or on the command line.
+    /// The configured value of `name`, as Kafka would show it. A dynamic value for this broker wins over a dynamic
+    /// default, which wins over the file and the command line.
     #[must_use]
     pub fn set(&self, name: &str) -> Option<&str> {
         SET_BY.iter().find_map(|source| self.set_by(*source, name))
     }
 
-    /// Every name that somebody set, wherever.
+    /// Every name that is set by any source.
     pub(super) fn names_set(&self) -> impl Iterator<Item = &str> {
         let dynamic = self.dynamic.keys().chain(self.dynamic_default.keys());
         let names: BTreeSet<&str> = self.set.keys().chain(dynamic).map(String::as_str).collect();
@@ -328,7 +325,7 @@ impl Reader {
                 };
                 let default = definition.default.map(|text| normalize(definition, text));
                 match definition.effect_on(self.in_cluster) {
-                    // What it does is known once the listeners are.
+                    // Its effect depends on the listeners, and is checked later.
                     _ if name.starts_with(LISTENER_PREFIX) => None,
                     Effect::Acts => None,
                     Effect::Idle(reason) => Some(reason.to_owned()),
@@ -391,7 +388,7 @@ impl Reader {
         self.notices.push(Notice { location, message });
     }
 
-    /// Checks what concerns several settings, and derives the values.
+    /// Checks the rules that involve several settings, and derives the values.
     fn build(&mut self) -> BrokerConfig {
         let node_id = self.node_id();
         if !self.in_cluster {
@@ -494,7 +491,7 @@ impl Reader {
         }
     }
 
-    /// What is set, with what goes without saying here and must be written in Kafka's file, where tools look for it.
+    /// The configured settings, plus those that are implicit here. Kafka requires them, so tools look for them.
     fn shown(&self, node_id: NodeId) -> BTreeMap<String, (String, SettingSource)> {
         let mut set = self.set.clone();
         for (name, value) in [
@@ -519,13 +516,13 @@ impl Reader {
         NodeId(i32::try_from(node.or(broker).unwrap_or(1)).unwrap_or(1))
     }
 
-    /// What is set for groups of the consumer protocol must go together, and the classic protocol cannot be taken away.
+    /// Checks that the consumer protocol's settings are consistent, and that the classic protocol is enabled.
     fn check_groups(&mut self) {
         let protocols = "group.coordinator.rebalance.protocols";
         if !self.text(protocols).split(',').any(|protocol| protocol.trim().eq_ignore_ascii_case("classic")) {
             self.fail(protocols, "the classic protocol cannot be disabled; add classic to the list".to_owned());
         }
-        // Kafka's default names one that is not there.
+        // Kafka's default includes `streams`, which is not supported.
         let default = find(BROKER, protocols).and_then(|definition| definition.default);
         if self.set.contains_key(protocols) && default != Some(self.text(protocols)) {
             let named = elements(self.text(protocols));
@@ -580,8 +577,8 @@ impl Reader {
         }
     }
 
-    /// Old names for the broker's address do nothing beside the new ones. Alone they must not be ignored: the broker would
-    /// be reached elsewhere, or from everywhere.
+    /// Rejects the obsolete address settings unless their successor is set. Ignoring them would make the broker listen
+    /// on another address, or on all addresses.
     fn check_old_addresses(&mut self) {
         for (name, successor, harmless) in foreign::OLD_ADDRESSES {
             let value = self.set.get(*name).map(|(value, _)| value.trim().to_owned());
@@ -594,7 +591,7 @@ impl Reader {
         }
     }
 
-    /// Nothing replaces `${provider:…}` in a value. That matters in those that act.
+    /// Rejects `${provider:…}` in settings that have an effect, because config providers are not supported.
     fn check_providers(&mut self, has_tls: bool) {
         let providers: Vec<String> =
             elements(self.text("config.providers")).map(|provider| format!("${{{provider}:")).collect();

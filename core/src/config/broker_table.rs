@@ -1,4 +1,4 @@
-//! Kafka's broker configurations, and what each of them does here. Those that begin with `corelane.` are our own.
+//! Kafka's broker settings, and the effect of each in this broker. Those that begin with `corelane.` are our own.
 
 use super::definition::{Definition, boolean, class, double, int, list, long, password, short, string};
 
@@ -18,7 +18,6 @@ const HANDOVER: &str = "a broker always hands its partitions over before it stop
 const PURGATORY: &str = "there is no purgatory for waiting requests";
 const NO_RETRY: &str = "a partition waits at the transaction coordinator and does not retry";
 const METRICS: &str = "there are no JMX metrics";
-/// Replicas stay in the data directory that they were made in.
 const NO_DIRECTORY_MOVES: &str = "replicas do not move between data directories yet";
 const QUOTA_CALLBACK: &str = "Kafka's own rules decide whose quota holds";
 const CLEANER_PIECES: &str = "logs are compacted in pieces of a fixed size";
@@ -526,7 +525,7 @@ pub static BROKER: &[Definition] = &[
     boolean("unstable.feature.versions.enable").default("false").internal().idle(UNSTABLE),
 ];
 
-/// Broker settings that exist at run time only, sorted by name: kafka-reassign-partitions sets them while it moves replicas.
+/// Dynamic-only broker settings, sorted by name. kafka-reassign-partitions sets them while it moves replicas.
 pub(super) static THROTTLES: &[Definition] = &[
     long("follower.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
     long("leader.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),

@@ -7,17 +7,17 @@ use super::listener::{Listener, parse_address};
 use super::properties::Setting;
 use crate::base::NodeId;
 
-/// What a broker of a cluster is told beside what every broker is told (`process.roles=broker`).
+/// Additional settings of a broker of a cluster (`process.roles=broker`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
-    /// Where controllers can be reached at first: `controller.quorum.bootstrap.servers`, else the addresses of
+    /// The initial addresses of the controllers: `controller.quorum.bootstrap.servers`, else those in
     /// `controller.quorum.voters`.
     pub bootstrap_servers: Vec<(String, u16)>,
     /// The voters, where the settings name them (`controller.quorum.voters`).
     pub voters: Vec<(NodeId, String, u16)>,
     /// Name of the listener of the controllers (the first of `controller.listener.names`), in upper case.
     pub controller_listener: String,
-    /// The listener by which brokers reach each other, as a place in `listeners`.
+    /// The inter-broker listener, as an index into `listeners`.
     pub inter_broker_listener: usize,
     /// How this broker connects to the controllers.
     pub controllers: Access,
@@ -50,8 +50,8 @@ pub struct ReplicaFetchConfig {
     pub backoff_ms: u64,
 }
 
-/// What to do about a setting whose promise a broker of a cluster cannot keep. To remove it on this node alone would leave
-/// a gap in what the whole cluster promises.
+/// The advice for a setting that a broker of a cluster cannot honour. Removing it on this node alone would break a
+/// guarantee of the whole cluster.
 pub(super) const REMEDY: &str = "run Apache Kafka on this node, or do without it in the whole cluster";
 
 const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
@@ -74,7 +74,7 @@ impl BrokerConfig {
 }
 
 impl Reader {
-    /// Checks what only a broker of a cluster is told.
+    /// Checks the settings that only a broker of a cluster has.
     pub(super) fn cluster(&mut self, node_id: NodeId, listeners: &[Listener]) -> ClusterConfig {
         if !self.set.contains_key("node.id") && self.number("broker.id") < 0 {
             self.lacks("node.id, a number that no other broker or controller has; add a line like node.id=2");
@@ -125,7 +125,7 @@ impl Reader {
         is_by_rack
     }
 
-    /// Reports a setting that is not there, at the line that calls for it.
+    /// Reports a missing setting at the `process.roles` line, which makes it necessary.
     pub(super) fn lacks(&mut self, what: &str) {
         self.fail("process.roles", format!("a broker of a cluster needs {what}"));
     }
@@ -188,7 +188,7 @@ impl Reader {
         voters
     }
 
-    /// The listener of the controllers, which this node does not open and by which it reaches them.
+    /// The name of the controller listener. This node connects to it and does not open it.
     fn controller_listener(&mut self) -> String {
         const NAME: &str = "controller.listener.names";
         const MAP: &str = "listener.security.protocol.map";
@@ -207,7 +207,7 @@ impl Reader {
         first
     }
 
-    /// The place of the listener by which brokers reach each other.
+    /// The index of the inter-broker listener in `listeners`.
     fn inter_broker_listener(&mut self, listeners: &[Listener]) -> usize {
         const NAME: &str = "inter.broker.listener.name";
         const PROTOCOL: &str = "security.inter.broker.protocol";
@@ -240,7 +240,7 @@ mod tests {
     use super::*;
     use crate::config::{BROKER, BrokerConfig, Effect, parse_properties};
 
-    /// The least that a broker of a cluster is told.
+    /// The minimal settings of a broker of a cluster.
     const LEAST: &str = "process.roles=broker\nnode.id=2\ncontroller.quorum.bootstrap.servers=c1:9093\ncontroller.listener.names=CONTROLLER\n";
 
     fn read(text: &str) -> Result<(BrokerConfig, Vec<String>), Vec<String>> {

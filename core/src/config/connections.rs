@@ -9,7 +9,7 @@ pub(super) const RATE: &str = "max.connection.creation.rate";
 const PER_ADDRESS: &str = "max.connections.per.ip";
 pub(super) const OF_HOSTS: &str = "max.connections.per.ip.overrides";
 
-/// The limits that settings come to. Each listener may have its own, under its own names.
+/// Derives the limits from the settings. A listener can override them with its prefix.
 pub(super) fn limits(config: &BrokerConfig) -> ConnectionLimits {
     let limit = |prefix: &str| {
         let value = |name: &str| config.set(&format!("{prefix}{name}")).or_else(|| config.value(name));

@@ -1,14 +1,13 @@
-//! What is known of one setting, and the check of a value against it.
+//! The definition of a setting, and the validation of its values.
 
 /// Type of a setting's value; the numbers are those that DescribeConfigs carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigType {
-    /// That of a name which is not in the tables.
+    /// The type of a name that is in no table.
     Unknown = 0,
     /// `true` or `false`, in any case.
     Boolean = 1,
-    /// Text.
     String = 2,
     /// 32-bit integer.
     Int = 3,
@@ -26,10 +25,10 @@ pub enum ConfigType {
     Password = 9,
 }
 
-/// Values that a setting takes beyond those that its type allows.
+/// Restrictions on a setting's value beyond its type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Allowed {
-    /// Whatever the type allows.
+    /// Any value of the type.
     Any,
     /// Integers from the bound up.
     AtLeast(i64),
@@ -62,30 +61,28 @@ pub enum Dynamic {
     ClusterWide,
 }
 
-/// What a setting does in this broker.
+/// The effect of a setting in this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// It acts as in Kafka.
     Acts,
-    /// It tunes or limits something that is not here, for the reason given; any value is accepted, with a notice.
+    /// It tunes or limits something that does not exist here, for the reason given. Any valid value is accepted, with a
+    /// notice.
     Idle(&'static str),
-    /// What it promises does not exist yet, and to ignore it would change who may do what, or what becomes of data; only
-    /// the default is accepted.
+    /// The feature is not implemented, and ignoring the setting would affect access control or data. Only the default
+    /// is accepted.
     DefaultOnly,
 }
 
 /// One setting of Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Definition {
-    /// Its name.
     pub name: &'static str,
-    /// Type of its value.
     pub kind: ConfigType,
     /// Default in Kafka's text form; none is Kafka's `null`.
     pub default: Option<&'static str>,
-    /// Values beyond what the type says.
     pub allowed: Allowed,
-    /// Broker settings that supply a topic's default, the strongest first.
+    /// Broker settings that supply a topic's default, highest precedence first.
     pub inherits: &'static [&'static str],
     /// Whether it may change at run time.
     pub dynamic: Dynamic,
@@ -93,9 +90,8 @@ pub struct Definition {
     pub internal: bool,
     /// It appeared in Kafka 4.4, after the release that this broker presents itself as.
     pub since_4_4: bool,
-    /// What it does here.
     pub effect: Effect,
-    /// What it does on a broker of a cluster, if that is something else.
+    /// The effect on a broker of a cluster, if it differs from `effect`.
     pub effect_in_cluster: Option<Effect>,
 }
 
@@ -127,7 +123,7 @@ macro_rules! constructors {
     };
 }
 
-// The words that the tables are written in.
+// The constructors that the tables use.
 constructors!(
     boolean Boolean, string String, int Int, short Short, long Long, double Double, list List, class Class,
     password Password
@@ -240,14 +236,14 @@ impl Definition {
         self
     }
 
-    /// What it does on a broker of a cluster, or on a single node.
+    /// The effect on a broker of a cluster, or on a single node.
     #[must_use]
     pub fn effect_on(&self, in_cluster: bool) -> Effect {
         self.effect_in_cluster.filter(|_| in_cluster).unwrap_or(self.effect)
     }
 
-    /// Checks `text`, which a client sets at run time, as [`check`](Self::check) does. It refuses as well what Kafka
-    /// refuses at run time and what older versions of this broker stored: an empty element in a list of words.
+    /// Checks a value that a client sets at run time. In addition to [`check`](Self::check), it rejects an empty
+    /// element in a list of words, as Kafka does. Older versions of this broker stored such values.
     ///
     /// # Errors
     /// The value has the wrong type, is out of range, or has an empty element.
@@ -294,7 +290,7 @@ impl Definition {
             ConfigType::Short => integer("SHORT", i64::from(i16::MIN), i64::from(i16::MAX)),
             ConfigType::Int => integer("INT", i64::from(i32::MIN), i64::from(i32::MAX)),
             ConfigType::Long => integer("LONG", i64::MIN, i64::MAX),
-            // Java allows a letter for the type behind the number.
+            // Java allows a type suffix after the number.
             ConfigType::Double => match text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text).parse::<f64>() {
                 Ok(n) if n.is_finite() => Ok(java_double(n)),
                 _ => Err(no_number("DOUBLE", "a number".to_owned())),
@@ -396,7 +392,7 @@ impl Definition {
     }
 }
 
-/// A number as Java writes it, which is how Kafka's answers have it.
+/// Formats a number as Java does, to match Kafka's responses.
 fn java_double(number: f64) -> String {
     if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
         return format!("{number:?}");
@@ -425,13 +421,13 @@ pub fn find(table: &'static [Definition], name: &str) -> Option<&'static Definit
     table.binary_search_by(|definition| definition.name.cmp(name)).ok().and_then(|i| table.get(i))
 }
 
-/// Value `text` of `name` as the definition would show it, or unchanged if it does not fit.
+/// Returns `text` as Kafka would show it, or unchanged if it is invalid.
 #[must_use]
 pub fn normalize(definition: &Definition, text: &str) -> String {
     definition.check(text).unwrap_or_else(|_| text.to_owned())
 }
 
-/// The name in `table` nearest to `name`, if one is near enough to be a slip of the finger.
+/// The one of `names` nearest to `name`, if it is near enough to suggest a typo.
 pub(super) fn nearest<'a>(names: impl Iterator<Item = &'a str>, name: &str) -> Option<&'a str> {
     let bound = (name.len() / 4).clamp(1, 4);
     names

@@ -1,4 +1,4 @@
-//! The rows that DescribeConfigs answers.
+//! The rows of a DescribeConfigs response.
 
 use super::broker::BrokerConfig;
 use super::broker_table::{BROKER, THROTTLES};
@@ -19,7 +19,6 @@ pub enum ConfigSource {
     DynamicDefaultBroker = 3,
     /// Set in the broker's file or on its command line.
     StaticBroker = 4,
-    /// Nobody set it.
     Default = 5,
     /// Set on the subscription to client metrics.
     ClientMetrics = 7,
@@ -27,37 +26,32 @@ pub enum ConfigSource {
     Group = 8,
 }
 
-/// Who may set a broker setting, the strongest first.
+/// The sources of a broker setting, highest precedence first.
 pub(super) const SET_BY: [ConfigSource; 3] =
     [ConfigSource::DynamicBroker, ConfigSource::DynamicDefaultBroker, ConfigSource::StaticBroker];
 
-/// One value that a row's value was chosen from.
+/// One of the candidates for a row's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// Name of the setting.
     pub name: String,
     /// Its value; none if it is null or must not be shown.
     pub value: Option<String>,
-    /// Who set it.
     pub source: ConfigSource,
 }
 
-/// One row of an answer to DescribeConfigs.
+/// One row of a DescribeConfigs response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigRow {
-    /// Name of the setting.
     pub name: String,
     /// Its value; none if it is null or must not be shown.
     pub value: Option<String>,
-    /// Who set it.
     pub source: ConfigSource,
     /// The value must not be shown.
     pub is_sensitive: bool,
     /// It cannot be changed while the broker runs.
     pub read_only: bool,
-    /// Type of the value.
     pub kind: ConfigType,
-    /// Values that it was chosen from, the strongest first.
+    /// The candidates for the value, highest precedence first.
     pub synonyms: Vec<ConfigSynonym>,
 }
 
@@ -93,8 +87,8 @@ pub fn describe_topic(broker: &BrokerConfig, overrides: &TopicOverrides, wanted:
         .collect()
 }
 
-/// Rows of this broker: all of them, or those of `wanted` that exist. Names that somebody set and that Kafka does not know
-/// come last, and their values are not shown: they may be a plug-in's passwords.
+/// Rows of this broker: all of them, or those of `wanted` that exist. Configured names that Kafka does not know come
+/// last. Their values are hidden, because they may be a plug-in's passwords.
 #[must_use]
 pub fn describe_broker(broker: &BrokerConfig, wanted: Option<&[&str]>) -> Vec<ConfigRow> {
     let others = broker.names_set().filter(|name| find(BROKER, name).is_none());
@@ -123,7 +117,7 @@ fn describe_setting(broker: &BrokerConfig, name: &str) -> ConfigRow {
     }
 }
 
-/// A definition by its name, in which the one listener that it is for may come first.
+/// Looks a definition up by a name that may have a listener prefix.
 fn definition_of(name: &str) -> Option<&'static Definition> {
     let general = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')).map(|(_, rest)| rest);
     let name = general.unwrap_or(name);
@@ -134,7 +128,7 @@ fn is_sensitive(kind: ConfigType) -> bool {
     matches!(kind, ConfigType::Password | ConfigType::Unknown)
 }
 
-/// Rows of what was set at run time on all brokers: all of them, or those of `wanted`.
+/// Rows of the dynamic defaults of all brokers: all of them, or those of `wanted`.
 #[must_use]
 pub fn describe_all_brokers(broker: &BrokerConfig, wanted: Option<&[&str]>) -> Vec<ConfigRow> {
     let set = |name: &str| broker.set_by(ConfigSource::DynamicDefaultBroker, name).is_some();
@@ -150,7 +144,7 @@ pub fn describe_all_brokers(broker: &BrokerConfig, wanted: Option<&[&str]>) -> V
         .collect()
 }
 
-/// Rows of a group, which may not exist. What is not set on it is the broker's, whose names are the same behind `group.`.
+/// Rows of a group, which need not exist. An unset value comes from the broker setting with the prefix `group.`.
 #[must_use]
 pub fn describe_group(broker: &BrokerConfig, overrides: &GroupOverrides, wanted: Option<&[&str]>) -> Vec<ConfigRow> {
     describe_overrides(GROUP, overrides, ConfigSource::Group, wanted, |name| {
@@ -164,7 +158,7 @@ pub fn describe_client_metrics(overrides: &GroupOverrides, wanted: Option<&[&str
     describe_overrides(CLIENT_METRICS, overrides, ConfigSource::ClientMetrics, wanted, |_| None)
 }
 
-/// Rows of a resource that has some settings of its own. For the others, `inherited` names the broker's, if there are any.
+/// Rows of a resource with overrides. `inherited` returns the broker settings that a name falls back to, if any.
 fn describe_overrides(
     table: &'static [Definition],
     overrides: &GroupOverrides,
@@ -190,7 +184,7 @@ fn describe_overrides(
     shown(table, wanted).map(row).collect()
 }
 
-/// A broker setting and those that it falls back to: what a topic configuration inherits from, from that name on.
+/// A broker setting and its fallbacks: the `inherits` list of a topic configuration, from that name on.
 fn chain_from<'a>(name: &'a &'static str) -> &'a [&'static str] {
     let chains = TOPIC.iter().map(|definition| definition.inherits);
     let rest =
@@ -198,8 +192,8 @@ fn chain_from<'a>(name: &'a &'static str) -> &'a [&'static str] {
     chains.into_iter().find_map(rest).unwrap_or(std::slice::from_ref(name))
 }
 
-/// The values of a chain of broker settings, set ones before defaults, and none at all unless the first of the chain
-/// has one: so Kafka answers, and tools compare its answers.
+/// The values of a chain of broker settings, configured values before defaults. The list is empty unless the first
+/// setting has a value. Kafka responds in this way, and tools compare against its responses.
 fn broker_synonyms(broker: &BrokerConfig, chain: &[&str]) -> Vec<ConfigSynonym> {
     let synonym = |name: &str, value: &str, source| {
         let kind = definition_of(name).map_or(ConfigType::Unknown, |definition| definition.kind);
@@ -214,7 +208,7 @@ fn broker_synonyms(broker: &BrokerConfig, chain: &[&str]) -> Vec<ConfigSynonym> 
     set.chain(defaults).skip_while(|synonym| synonym.name != first).collect()
 }
 
-/// Who set the value that holds.
+/// The source of the effective value.
 fn source_of(synonyms: &[ConfigSynonym]) -> ConfigSource {
     synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source)
 }

@@ -1,8 +1,8 @@
-//! Broker settings that change while the broker runs: which may, and what they may be.
+//! Dynamic broker settings: which ones can change at run time, and to which values.
 //!
-//! Kafka keeps them in the metadata log, for one broker or for all of them. Those that it lets change and that act here
-//! are taken over at once. Those that do nothing here are stored and described, so that infrastructure scripts work and
-//! the settings act wherever the data directory is used next.
+//! Kafka keeps them in the metadata log, for one broker or for all. Those that have an effect here are applied at once.
+//! The others are stored and described, so that infrastructure scripts work and the settings take effect wherever the
+//! data directory is used next.
 
 use super::broker::BrokerConfig;
 use super::broker_table::{BROKER, THROTTLES};
@@ -12,7 +12,7 @@ use super::foreign;
 use super::security::{SecurityProtocol, definition_of};
 use super::tls::{STORES, is_of_store};
 
-/// Why a broker setting cannot be changed at run time; goes to the client with INVALID_REQUEST, as Kafka has it.
+/// Why a broker setting cannot be changed at run time. The client gets INVALID_REQUEST, as from Kafka.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidBrokerConfig {
     #[error("These security configs can be dynamically updated only per-listener using the listener prefix: [{0}]")]
@@ -34,15 +34,14 @@ pub enum InvalidBrokerConfig {
     OutOfBounds { name: &'static str, comparison: &'static str, limit: &'static str, allowed: i64 },
 }
 
-/// Limits on connections, which one listener may have for itself, and which change while it runs.
+/// Connection limits, which can be set per listener at run time.
 const OF_CONNECTIONS: &[&str] = &[connections::COUNT, connections::RATE];
 
 fn known(name: &str) -> Option<&'static Definition> {
     find(BROKER, name).filter(|definition| !definition.since_4_4).or_else(|| find(THROTTLES, name))
 }
 
-/// The value of a setting that the metadata has, for one broker or for all, as it counts here. None if it does not: it
-/// cannot change at run time, or does not fit.
+/// The effective value of a setting from the metadata. `None` if it cannot change at run time or is invalid.
 pub(super) fn stored(name: &str, value: &str, for_all: bool) -> Option<String> {
     let Some(definition) = known(name) else { return Some(value.to_owned()) };
     let can_change = match definition.dynamic {
@@ -58,7 +57,7 @@ pub(super) fn stored(name: &str, value: &str, for_all: bool) -> Option<String> {
 /// As in Kafka, names that it does not know are accepted: plug-ins may have them.
 ///
 /// # Errors
-/// The setting cannot change at run time, the value does not fit, or to ignore it would change who may do what.
+/// The setting cannot change at run time, the value is invalid, or ignoring it would affect access control.
 pub fn validate_broker_config(
     broker: &BrokerConfig,
     name: &str,
@@ -87,8 +86,8 @@ pub fn validate_broker_config(
     }
 }
 
-/// Kafka stores the settings of one listener and never acts on them, but for key and trust stores. Who sets them means to
-/// change who gets in.
+/// Checks a setting with a listener prefix. Kafka stores these but applies only key stores and trust stores. The others
+/// are rejected on a secure listener, because the user expects them to change who can connect.
 fn check_of_listener(broker: &BrokerConfig, name: &str, value: &str, for_all: bool) -> Result<(), InvalidBrokerConfig> {
     if broker.listener_of_store(name).is_some() {
         if for_all {
@@ -109,7 +108,7 @@ fn check_of_listener(broker: &BrokerConfig, name: &str, value: &str, for_all: bo
     }
 }
 
-/// Why a setting of a table does nothing here; none if it acts. Only those of brokers have names that no table has.
+/// Why a setting has no effect here; `None` if it has one. Only broker settings can have names that are in no table.
 #[must_use]
 pub fn why_idle(table: &'static [Definition], name: &str, in_cluster: bool) -> Option<String> {
     match find(table, name).or_else(|| find(THROTTLES, name)).map(|definition| definition.effect_on(in_cluster)) {
@@ -120,7 +119,7 @@ pub fn why_idle(table: &'static [Definition], name: &str, in_cluster: bool) -> O
     }
 }
 
-/// Checks a value against the settings that bound it, which are the file's.
+/// Checks a value against its bounds, which are static settings.
 fn check_bounds(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidBrokerConfig> {
     const INTERVAL: &str = "group.consumer.assignment.interval.ms";
     if name == connections::OF_HOSTS {

@@ -1,5 +1,5 @@
-//! Settings from the environment variables that the container images of Kafka take: those of apache/kafka (`KAFKA_…`), which
-//! Confluent's image has too, and those of Bitnami's (`KAFKA_CFG_…`, `ALLOW_PLAINTEXT_LISTENER`).
+//! Settings from the environment variables of Kafka's container images: apache/kafka and Confluent (`KAFKA_…`), and
+//! Bitnami (`KAFKA_CFG_…`, `ALLOW_PLAINTEXT_LISTENER`).
 //!
 //! A variable that names a setting is checked like a line of a file. The rest of this file is about the others.
 
@@ -11,12 +11,12 @@ use super::security::{LISTENER_PREFIX, SecurityProtocol};
 use std::collections::BTreeMap;
 
 const PREFIX: &str = "KAFKA_";
-/// What Bitnami's image has before the names of settings.
+/// Bitnami's prefix for settings.
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
-/// What Bitnami's image has before its own variables for TLS.
+/// Bitnami's prefix for its own TLS variables.
 const BITNAMI_TLS_PREFIX: &str = "KAFKA_TLS_";
 const CLIENT_AUTH: &str = "ssl.client.auth";
-/// The option of the Java VM that has it refuse revoked certificates, in lower case.
+/// The JVM option that turns on revocation checks, in lower case.
 const CHECKS_REVOCATION: &str = "-dcom.sun.net.ssl.checkrevocation=true";
 
 const JAVA: &str = "there is no Java VM here";
@@ -52,7 +52,7 @@ const IDLE: &[(&str, &str)] = &[
     ("KAFKA_VERSION", "the program has a version of its own"),
 ];
 
-/// Users and passwords of Bitnami's image. Whoever gives them relies on them.
+/// Users and passwords of Bitnami's image. They are rejected, because a user who sets them relies on them.
 const CREDENTIALS: &[&str] = &[
     "KAFKA_BROKER_PASSWORD",
     "KAFKA_BROKER_USER",
@@ -65,7 +65,7 @@ const CREDENTIALS: &[&str] = &[
     "KAFKA_INTER_BROKER_USER",
 ];
 
-/// Names that Bitnami's image has for settings beside those that the rules make.
+/// Bitnami's additional names for settings, which do not follow the naming rule.
 const ALIASES: &[(&str, &str)] = &[
     ("KAFKA_LOGS_DIRS", "log.dirs"),
     ("KAFKA_MAX_MESSAGE_BYTES", "message.max.bytes"),
@@ -75,13 +75,13 @@ const ALIASES: &[(&str, &str)] = &[
 /// Variables that say which cluster the node belongs to. The first that is set counts.
 const CLUSTER_IDS: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
-/// A variable that names the folder with `server.properties`, for those who start the program.
+/// The variable that names the directory of `server.properties`. The caller reads that file.
 pub const MOUNTED_CONFIG: &str = "KAFKA_MOUNTED_CONF_DIR";
 
-/// What the variables of a container say.
+/// The configuration in a container's environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Environment {
-    /// Settings, those that win last.
+    /// Later settings override earlier ones.
     pub settings: Vec<Setting>,
     /// Variables that have no effect.
     pub notices: Vec<Notice>,
@@ -94,7 +94,7 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// Takes every variable of the process; those of others are passed over.
+    /// Reads all variables of the process, and skips those of other programs.
     ///
     /// # Errors
     /// Every variable that must not be ignored, and every value that cannot be read.
@@ -136,13 +136,13 @@ impl Environment {
         if errors.is_empty() { Ok(read) } else { Err(errors) }
     }
 
-    /// The image of apache/kafka opens the ports that it advertises, if nobody says more.
+    /// Without `KAFKA_LISTENERS`, the apache/kafka image opens the ports that it advertises.
     fn listen_where_advertised(&mut self) {
         let Some(advertised) = self.settings.iter().find(|setting| setting.name == "advertised.listeners") else {
             return;
         };
         let listeners: Result<Vec<Listener>, _> = elements(&advertised.value).map(Listener::parse).collect();
-        // One that cannot be read is reported as what it is: an advertised one.
+        // A malformed listener is reported later, under `advertised.listeners`.
         let Ok(listeners) = listeners else { return };
         let everywhere = |listener| Listener { host: "0.0.0.0".to_owned(), ..listener }.to_string();
         let value = listeners.into_iter().map(everywhere).collect::<Vec<_>>().join(",");
@@ -153,11 +153,11 @@ impl Environment {
         }
     }
 
-    /// These settings after those of a file, which they win over. A node that nobody told where it is reached can be reached
-    /// on port 9092 of the machine that runs the container, as one of apache/kafka.
+    /// Appends these settings to those of a file, which they override. Without listener settings, the node advertises
+    /// port 9092 of the container's host, as the apache/kafka image does.
     #[must_use]
     pub fn over(&self, file: Vec<Setting>) -> Vec<Setting> {
-        // Beside a file, Bitnami's image has no defaults of its own.
+        // With a file, Bitnami's image applies no defaults of its own.
         let has_bitnami_defaults = (self.is_bitnami || self.has_bitnami_tls) && file.is_empty();
         let mut settings = file;
         settings.extend(self.settings.iter().cloned());
@@ -190,7 +190,7 @@ fn has_tls_listener(settings: &[Setting]) -> bool {
     })
 }
 
-/// The prefix alone does not tell: Kubernetes makes such variables for a service that is called kafka-tls.
+/// The prefix is not enough: Kubernetes creates such variables for a service called kafka-tls.
 fn is_bitnami_tls(variable: &str) -> bool {
     matches!(variable, "KAFKA_TLS_TYPE" | "KAFKA_TLS_TRUSTSTORE_FILE") || client_auth_setting(variable).is_some()
 }
@@ -205,9 +205,8 @@ fn client_auth_setting(variable: &str) -> Option<String> {
     }
 }
 
-/// What a variable is.
 enum Meaning {
-    /// Somebody else's, or one that says how things are anyway.
+    /// It belongs to another program, or changes nothing.
     Nothing,
     /// It has no effect, for this reason.
     Idle(&'static str),
@@ -268,8 +267,8 @@ fn meaning(name: &str, value: &str) -> Meaning {
     })
 }
 
-/// Whether Kubernetes, or a link of Docker's, made the variable because a service is called kafka. `KAFKA_PORT` would be taken
-/// for the setting `port` otherwise.
+/// Whether Kubernetes or a Docker link created the variable for a service called kafka. Otherwise `KAFKA_PORT` would be
+/// taken for the setting `port`.
 fn is_service_link(rest: &str, value: &str) -> bool {
     let is_address = value.starts_with("tcp://") || value.starts_with("udp://");
     let of_port = |rest: &str| {
@@ -457,7 +456,7 @@ mod tests {
         let notices: Vec<String> = environment.notices.iter().map(ToString::to_string).collect();
         assert_eq!(notices, ["KAFKA_HEAP_OPTS: it has no effect: there is no Java VM here"]);
         assert_eq!((pairs(&environment), environment.cluster_id.as_deref()), (vec![], Some("abc")));
-        // The setting of old releases is one all the same.
+        // With a plain number, it is the obsolete setting `port`.
         assert_eq!(pairs(&read(&[("KAFKA_PORT", "9093")]).unwrap()), [("port", "9093")]);
     }
 }

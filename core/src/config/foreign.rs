@@ -1,5 +1,5 @@
-//! Names that are no settings of a Kafka 4 broker, and are found in people's files all the same: settings of older
-//! releases, of clients and of other vendors, and slips of the finger. Kafka ignores them; so do we, with a notice.
+//! Names that appear in users' files but are not Kafka 4 broker settings: settings of older releases, of clients and of
+//! other vendors, and typos. Kafka ignores them; so do we, with a notice.
 
 use super::broker_table::{BROKER, ZOOKEEPER};
 use super::definition::nearest;
@@ -10,7 +10,7 @@ const AUTHORIZER: &str = "it acts in the file of a broker only";
 const SINGLE_LISTENER: &str = "nothing on this listener depends on it";
 const VENDOR: &str = "it belongs to another distribution of Kafka";
 
-/// Beginnings of names, with the reason why they have no effect.
+/// Prefixes of names, with the reason why they have no effect.
 const FAMILIES: &[(&str, &str)] = &[
     ("zookeeper.", ZOOKEEPER),
     ("confluent.", VENDOR),
@@ -70,8 +70,8 @@ const NAMES: &[(&str, &str)] = &[
     ("super.users", AUTHORIZER),
 ];
 
-/// Settings of old releases that say where the broker is reached, with the setting that took their place and the value
-/// that changes nothing. To ignore them would open the broker elsewhere, `host.name=localhost` even to the network.
+/// Obsolete address settings, each with its successor and its harmless value. Ignoring them would make the broker
+/// listen elsewhere; ignoring `host.name=localhost` would even open it to the network.
 pub(super) const OLD_ADDRESSES: &[(&str, &str, &str)] = &[
     ("host.name", "listeners", ""),
     ("port", "listeners", "9092"),
@@ -101,7 +101,7 @@ mod tests {
     fn names_are_in_order_and_no_broker_settings() {
         assert!(NAMES.windows(2).all(|pair| pair[0].0 < pair[1].0));
         let known = BROKER.iter().map(|row| row.name).find(|name| FAMILIES.iter().any(|(f, _)| name.starts_with(f)));
-        // These belong to the broker, like nothing else that begins so.
+        // Broker settings share only the prefix `producer.` with these families.
         assert_eq!(known, Some("producer.id.expiration.check.interval.ms"));
         assert!(NAMES.iter().chain(FAMILIES).all(|(name, _)| find(BROKER, name).is_none()));
     }

@@ -1,4 +1,4 @@
-//! Kafka's configurations of groups and of client metrics. Those of groups of the consumer protocol act.
+//! Kafka's configurations of groups and of client metrics. Only the `consumer.*` group settings have an effect.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::broker::BrokerConfig;
 use super::broker_table::GROUPS;
 use super::definition::{Definition, InvalidUpdate, boolean, find, int, list, long, string};
 
-/// What was set for one group, by name.
+/// The overrides of one group, by name.
 pub type GroupOverrides = BTreeMap<String, String>;
 
 /// Why a group configuration is refused; goes to the client with INVALID_CONFIG.
@@ -60,10 +60,10 @@ pub static GROUP: &[Definition] = &[
 pub static CLIENT_METRICS: &[Definition] =
     &[int("interval.ms").default("300000"), list("match").default(""), list("metrics").default("")];
 
-/// Checks the settings that a group is to have: each of them, and that they go together. What the broker allows bounds them.
+/// Checks a group's overrides: each against the broker's bounds, and all for consistency.
 ///
 /// # Errors
-/// A name is unknown, or a value does not fit.
+/// A name is unknown, or a value is invalid.
 pub fn validate_group_configs(broker: &BrokerConfig, all: &GroupOverrides) -> Result<(), InvalidGroupConfig> {
     for (name, value) in all {
         validate_group_config(broker, name, value)?;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// An endpoint that the broker opens or that it tells clients to use.
+/// An endpoint that the broker opens or advertises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     /// Its name, in upper case.
@@ -27,7 +27,7 @@ impl Listener {
     /// Kafka: the last colon is before the port.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The text is malformed, or the port is invalid.
     pub fn parse(text: &str) -> Result<Self, InvalidListener> {
         let wrong = || InvalidListener::Malformed { text: text.to_owned() };
         let (name, address) = text.split_once("://").ok_or_else(wrong)?;
@@ -37,7 +37,7 @@ impl Listener {
         Ok(Self { name: name.to_ascii_uppercase(), host, port })
     }
 
-    /// Whether the host stands for every address of the machine. That can be listened on, and not be connected to.
+    /// Whether the host is the wildcard address, which a broker can bind but a client cannot connect to.
     #[must_use]
     pub fn is_everywhere(&self) -> bool {
         self.host.is_empty() || self.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())

@@ -1,28 +1,27 @@
-//! What is set for the care of all logs at once: how often it is looked what can go, and what cleaning may take.
+//! Broker-wide retention intervals and cleaner limits.
 
 use super::broker::BrokerConfig;
 
-/// Care of logs, as the broker's settings have it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct LogCleanupConfig {
-    /// Milliseconds after a start before the first look (`log.initial.task.delay.ms`).
+    /// Delay of the first check after a start (`log.initial.task.delay.ms`).
     pub initial_delay_ms: u64,
-    /// Milliseconds between looks for segments that are too old, or too many (`log.retention.check.interval.ms`).
+    /// Interval between retention checks (`log.retention.check.interval.ms`).
     pub retention_interval_ms: u64,
-    /// Logs are cleaned at all (`log.cleaner.enable`).
+    /// Whether logs are compacted at all (`log.cleaner.enable`).
     pub cleans: bool,
-    /// Milliseconds between looks for logs to clean, if there was none (`log.cleaner.backoff.ms`).
+    /// Pause of the cleaner when no log needs compaction (`log.cleaner.backoff.ms`).
     pub cleaner_backoff_ms: u64,
     /// Bytes of memory for keys, of all shards together (`log.cleaner.dedupe.buffer.size`).
     pub key_bytes: usize,
-    /// Share of that which is used (`log.cleaner.io.buffer.load.factor`).
+    /// The share of that memory which is filled (`log.cleaner.io.buffer.load.factor`).
     pub key_load: f64,
-    /// Bytes a second that may be read and written for it (`log.cleaner.io.max.bytes.per.second`).
+    /// Limit on the cleaner's reads and writes (`log.cleaner.io.max.bytes.per.second`).
     pub bytes_per_second: f64,
 }
 
 impl BrokerConfig {
-    /// How logs are cared for, by the settings of now.
+    /// The current retention and cleaner settings.
     #[must_use]
     pub fn log_cleanup(&self) -> LogCleanupConfig {
         let text = |name| self.value(name).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! Loggers and their levels, as Kafka lets them be described and changed while a broker runs (KIP-412). They last until it
-//! is started again.
+//! Loggers and their levels, which clients can describe and change at run time (KIP-412). Changes last until the next
+//! restart.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,18 +9,18 @@ use crate::protocol::ErrorCode;
 /// The logger that all others inherit from.
 pub const ROOT_LOGGER: &str = "root";
 
-/// What a logger writes: what is as bad as its level, and what is worse.
+/// A logger writes the events of its level and of all more severe levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
-    /// Nothing: the broker ends at what is fatal, and says why on its way.
+    /// Logs nothing: a fatal error stops the broker, which reports it as it exits.
     Fatal,
-    /// What is lost or broken.
+    /// Something is lost or broken.
     Error,
-    /// What somebody should look at.
+    /// An operator should look at it.
     Warn,
-    /// What happens rarely.
+    /// Rare events.
     Info,
-    /// What helps to find a mistake.
+    /// Details for finding a fault.
     Debug,
     /// Everything.
     Trace,
@@ -30,7 +30,6 @@ impl LogLevel {
     /// In the order of their names, as Kafka lists them.
     const ALL: [Self; 6] = [Self::Debug, Self::Error, Self::Fatal, Self::Info, Self::Trace, Self::Warn];
 
-    /// The level of that name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|level| level.to_string() == name)
@@ -53,16 +52,15 @@ impl fmt::Display for LogLevel {
 /// An operation on a logger, by its number in IncrementalAlterConfigs.
 #[derive(Clone, Copy, Debug)]
 pub struct LogLevelChange<'a> {
-    /// The logger.
     pub logger: &'a str,
-    /// 0 sets its level, 1 has it inherit again.
+    /// 0 sets the level; 1 makes the logger inherit it again.
     pub operation: i8,
     /// The level to set.
     pub value: Option<&'a str>,
 }
 
-/// The loggers of a broker. Names are paths with `::` between their parts; a logger without a level of its own has that of
-/// the nearest one above it.
+/// The loggers of a broker. Names are paths separated by `::`. A logger without a level inherits that of its nearest
+/// ancestor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogLevels {
     root: LogLevel,
@@ -70,7 +68,7 @@ pub struct LogLevels {
 }
 
 impl LogLevels {
-    /// Loggers and the levels that they begin with, under a root.
+    /// Creates the loggers with their initial levels.
     #[must_use]
     pub fn new<'a>(root: LogLevel, loggers: impl IntoIterator<Item = (&'a str, LogLevel)>) -> Self {
         let mut levels = Self { root, own: BTreeMap::new() };
@@ -111,10 +109,10 @@ impl LogLevels {
         all.into_iter()
     }
 
-    /// The loggers after all of these changes, or none of them.
+    /// Returns the levels after all of these changes. They apply atomically.
     ///
     /// # Errors
-    /// Kafka's code for the first that cannot be, and what would be right.
+    /// Kafka's error code and a message for the first invalid change.
     pub fn changed(&self, changes: &[LogLevelChange<'_>]) -> Result<Self, (ErrorCode, String)> {
         let mut levels = self.clone();
         for (at, LogLevelChange { logger, operation, value }) in changes.iter().enumerate() {

@@ -1,9 +1,8 @@
-//! Configuration: every name that Kafka knows with its type, default and range; what of it acts here; the values that
-//! result from topic overrides, the broker's file and the defaults; and the rows that DescribeConfigs answers.
+//! Configuration: every setting that Kafka knows, with its type, default, range and effect in this broker. The module
+//! resolves values from topic overrides, the broker's file and the defaults, and builds the rows of DescribeConfigs.
 //!
-//! A setting never fails to act in silence. One that acts is applied. One that can have no effect here is accepted with a
-//! notice: it tunes machinery of Kafka's own, or Kafka does not know it either. One is refused only if ignoring it would
-//! change who may do what, or what becomes of data.
+//! No setting is ignored silently. One that can have no effect is accepted with a notice: it tunes Kafka's internals,
+//! or Kafka does not know it either. A setting is rejected only if ignoring it would affect access control or data.
 
 mod access;
 mod authorizer;

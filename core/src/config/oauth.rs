@@ -1,7 +1,7 @@
 //! How bearer tokens are checked on a listener with OAUTHBEARER.
 //!
-//! Kafka takes unsigned tokens if nobody names a validator, and any URL that Java was told about. Here both need a setting of
-//! their own, and without the issuer and the audience to expect there is no start, as in Kafka 4.4.
+//! Kafka accepts unsigned tokens if no validator is configured, and opens the URLs that a JVM property allows. Here
+//! each needs an explicit setting. As in Kafka 4.4, the broker does not start without an expected issuer and audience.
 
 use super::broker::{BrokerConfig, Reader};
 use super::definition::elements;
@@ -47,7 +47,7 @@ pub(super) const OF_OAUTHBEARER: &[&str] = &[
     UNSIGNED,
 ];
 
-/// Kafka's names for what this broker does with tokens.
+/// Kafka's classes whose checks this broker implements.
 const CALLBACKS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler",
     "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
@@ -60,24 +60,23 @@ const VALIDATORS: [&str; 2] = [
 /// How tokens are checked on one listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OauthConfig {
-    /// What they must say.
+    /// The required claims.
     pub rules: TokenRules,
-    /// Where the keys are by which they must be signed; `None` if anybody may make one.
+    /// The source of the signing keys; `None` if tokens are unsigned.
     pub keys: Option<KeySource>,
 }
 
 /// Where the keys of an identity provider are published.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySource {
-    /// The file, or the URL.
     pub location: KeyLocation,
-    /// Milliseconds after which they are fetched anew.
+    /// Interval at which the keys are fetched again.
     pub refresh_ms: u64,
-    /// Milliseconds between the first two attempts, if one fails.
+    /// Delay of the first retry after a failed fetch.
     pub retry_ms: u64,
-    /// Milliseconds after which there is no further one.
+    /// Time after which retries stop.
     pub retry_ms_max: u64,
-    /// The authorities that the server of the URL is trusted by; `None` is those of the system.
+    /// The authorities trusted for an HTTPS URL; `None` for those of the system.
     pub trust_store: Option<TrustStore>,
 }
 
@@ -101,9 +100,7 @@ impl fmt::Display for KeyLocation {
 /// A file with certificates of authorities.
 #[derive(Clone, PartialEq, Eq)]
 pub struct TrustStore {
-    /// Its path.
     pub path: String,
-    /// Its password, if it has one.
     pub password: Option<String>,
 }
 
@@ -115,7 +112,7 @@ impl fmt::Debug for TrustStore {
 }
 
 impl BrokerConfig {
-    /// Where the keys are by which tokens on a listener must be signed; none if it takes no tokens, or unsigned ones.
+    /// The source of a listener's signing keys; `None` if it accepts no tokens, or unsigned ones.
     #[must_use]
     pub fn key_source(&self, listener: usize) -> Option<&KeySource> {
         self.sasl(listener)?.oauth.as_ref()?.keys.as_ref()
@@ -203,7 +200,7 @@ impl Reader {
         OauthConfig { rules, keys: Some(keys) }
     }
 
-    /// Takes over the options of Kafka's validator of unsigned tokens.
+    /// Applies the options of Kafka's validator for unsigned tokens.
     fn unsigned(&mut self, security: &ListenerSecurity, options: &BTreeMap<String, String>, rules: &mut TokenRules) {
         for (option, value) in options.iter().filter(|(option, _)| option.starts_with("unsecuredValidator")) {
             match option.as_str() {

@@ -1,4 +1,4 @@
-//! Java's properties format, in which `server.properties` is written, with the place of every setting kept for errors.
+//! A parser for Java's properties format, as in `server.properties`. Each setting keeps its line number for errors.
 
 use super::broker::ConfigError;
 use std::fmt;
@@ -20,7 +20,7 @@ pub enum SettingSource {
     Argument(&'static str),
     /// An environment variable, by its name.
     Environment(Arc<str>),
-    /// The program itself, where the user said nothing.
+    /// A value that the program supplies when the user gave none.
     BuiltIn,
 }
 
@@ -43,7 +43,6 @@ pub struct Setting {
     pub name: String,
     /// Value, not yet checked.
     pub value: String,
-    /// Where it was given.
     pub location: SettingSource,
 }
 
@@ -55,14 +54,14 @@ impl fmt::Debug for Setting {
 }
 
 impl Setting {
-    /// A setting that the program makes where the user said nothing.
+    /// A setting that the program supplies when the user gave none.
     #[must_use]
     pub fn built_in(name: &str, value: &str) -> Self {
         Self { name: name.to_owned(), value: value.to_owned(), location: SettingSource::BuiltIn }
     }
 }
 
-/// Takes `key=value` of an `--override` apart.
+/// Parses the `key=value` of an `--override`.
 ///
 /// # Errors
 /// The text has no `=` or no name.
@@ -87,7 +86,7 @@ pub fn decode_properties(bytes: &[u8]) -> String {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units = bytes.chunks(2).map(|pair| match *pair {
             [first, second] => unit([first, second]),
-            // Half a character: the file was cut, or something else was appended to it.
+            // Half a code unit: the file was truncated, or text in another encoding was appended.
             _ => 0xfffd,
         });
         char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
@@ -106,9 +105,9 @@ pub fn decode_properties(bytes: &[u8]) -> String {
 
 /// Parses the text of a properties file; `path` is only for errors.
 ///
-/// The rules are Java's: a line ends with `\n`, `\r\n` or `\r`, comments begin with `#` or `!`, a backslash at the end of
-/// a line continues it, name and value are parted by `=`, `:` or blanks, and `\t`, `\n`, `\r`, `\f`, `\uXXXX` and `\`
-/// before any other character are escapes.
+/// The rules are Java's. A line ends with `\n`, `\r\n` or `\r`, and a trailing backslash continues it. Comments begin
+/// with `#` or `!`. Name and value are separated by `=`, `:` or blanks. The escapes are `\t`, `\n`, `\r`, `\f`,
+/// `\uXXXX`, and `\` before any other character.
 ///
 /// # Errors
 /// Every line that is malformed.
@@ -128,7 +127,7 @@ pub fn parse_properties(path: &str, text: &str) -> Result<Vec<Setting>, Vec<Conf
 
 /// Blanks that may stand before a name and around its `=`.
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
-/// The mark that some editors put before the first character of a file. Files that were joined have it in the middle.
+/// Some editors put this at the start of a file. Concatenated files have it in the middle.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Lines with continuations joined, comments and blank lines left out, each with the number of its first line.
@@ -277,7 +276,7 @@ mod tests {
         ] {
             assert_eq!(pairs(&decode_properties(&bytes)), expected, "{bytes:?}");
         }
-        // GBK, and a UTF-16 file that was cut in the middle of a character.
+        // GBK, and a UTF-16 file that was truncated in the middle of a character.
         assert_eq!(pairs(&decode_properties(b"# \xb1\xa3\xc1\xf4\na=1"))[0], expected[1]);
         assert_eq!(decode_properties(b"\xff\xfea\0=\0\n"), "a=\u{fffd}");
         assert_eq!(decode_properties(b""), "");

@@ -34,8 +34,8 @@ const OAUTHBEARER_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.O
 /// How clients log in on one listener.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SaslConfig {
-    /// The mechanisms that clients may choose from (`sasl.enabled.mechanisms`), with the milliseconds after which a client
-    /// must log in anew, if it must (`connections.max.reauth.ms`).
+    /// The enabled mechanisms (`sasl.enabled.mechanisms`), each with the milliseconds after which a client must
+    /// re-authenticate, if it must (`connections.max.reauth.ms`).
     pub mechanisms: BTreeMap<Mechanism, Option<u64>>,
     /// The users of PLAIN (`sasl.jaas.config`).
     pub plain_users: PlainUsers,
@@ -43,12 +43,12 @@ pub struct SaslConfig {
     pub oauth: Option<OauthConfig>,
     /// Bytes of the largest request before the login (`sasl.server.max.receive.size`).
     pub request_bytes_max: usize,
-    /// Milliseconds that a client waits for the answer to a failed login (`connection.failed.authentication.delay.ms`).
+    /// Delay of the response to a failed login (`connection.failed.authentication.delay.ms`).
     pub failure_delay_ms: u64,
 }
 
 impl BrokerConfig {
-    /// How delegation tokens are signed and how long they live; none if there are none.
+    /// The secret and lifetimes of delegation tokens; `None` if tokens are disabled.
     #[must_use]
     pub fn token_rules(&self) -> Option<TokenRules> {
         let time_ms = |name| self.value(name).and_then(|text| text.parse().ok()).unwrap_or_default();
@@ -57,7 +57,7 @@ impl BrokerConfig {
         Some(TokenRules::new(secret, time_ms("delegation.token.expiry.time.ms"), lifetime_ms))
     }
 
-    /// Milliseconds between two looks for tokens that have ended.
+    /// Interval between checks for expired tokens.
     #[must_use]
     pub fn token_check_ms(&self) -> u64 {
         let text = self.value("delegation.token.expiry.check.interval.ms");
@@ -130,7 +130,7 @@ impl Reader {
         self.errors.push(security.error(MECHANISMS, &format!("this version does not have {what}, only {known}")));
     }
 
-    /// What the settings say of the login module of a mechanism. SCRAM needs none: its users are in the metadata.
+    /// The JAAS entry of a mechanism. SCRAM needs none, because its users are in the metadata.
     fn login_module(
         &mut self,
         listener: &Listener,
@@ -165,7 +165,7 @@ impl Reader {
         None
     }
 
-    /// Names the settings of logins for all listeners that do nothing.
+    /// Adds a notice for each broker-wide SASL setting that has no effect.
     pub(super) fn note_idle_logins(&mut self, has_sasl: bool, has_oauth: bool) {
         let of_tokens = OF_OAUTHBEARER.iter().filter(|name| !has_oauth && self.set.contains_key(**name));
         for key in of_tokens.copied().collect::<Vec<_>>() {

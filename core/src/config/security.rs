@@ -1,8 +1,8 @@
 //! The security of each listener: its protocol, and its settings with Kafka's precedence.
 //!
 //! `listener.name.external.plain.sasl.jaas.config` is for one mechanism of the listener EXTERNAL, and
-//! `listener.name.external.ssl.keystore.location` for the whole listener. Both are stronger than `ssl.keystore.location`,
-//! which is for every listener.
+//! `listener.name.external.ssl.keystore.location` is for the whole listener. Both override a setting without a prefix,
+//! such as `ssl.keystore.location`, which applies to every listener.
 
 use super::broker::{BrokerConfig, ConfigError, Reader};
 use super::broker_table::BROKER;
@@ -14,13 +14,12 @@ use super::sasl::{OF_SASL, SaslConfig};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// What the names of settings of one listener begin with.
 pub(super) const LISTENER_PREFIX: &str = "listener.name.";
 
-/// SASL mechanisms that Kafka has, as they stand in names of settings.
+/// Kafka's SASL mechanisms, as they appear in the names of settings.
 const MECHANISMS: &[&str] = &["plain", "scram-sha-256", "scram-sha-512", "oauthbearer", "gssapi"];
 
-/// Settings that one listener may have for itself, beside `ssl.*` and `sasl.*`.
+/// Settings that can be set per listener, besides `ssl.*` and `sasl.*`.
 const OF_LISTENERS: &[&str] = &[
     "connections.max.reauth.ms",
     "max.connection.creation.rate",
@@ -29,7 +28,7 @@ const OF_LISTENERS: &[&str] = &[
     "principal.builder.class",
 ];
 
-/// How clients of a listener are protected and known.
+/// How a listener encrypts connections and authenticates clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SecurityProtocol {
     /// Neither encryption nor logins.
@@ -45,7 +44,7 @@ pub enum SecurityProtocol {
 impl SecurityProtocol {
     const ALL: [Self; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
-    /// Kafka's number of it.
+    /// Kafka's id of the protocol.
     #[must_use]
     pub const fn number(self) -> i16 {
         match self {
@@ -86,7 +85,7 @@ impl SecurityProtocol {
     }
 }
 
-/// One setting as somebody gave it.
+/// One setting as the user gave it.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Given {
     /// Its name with the listener's prefix, if it has one.
@@ -98,16 +97,16 @@ pub(super) struct Given {
 /// The security of one listener.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ListenerSecurity {
-    /// How its clients are protected and known.
     pub protocol: SecurityProtocol,
-    /// How they log in, if they do so by SASL.
+    /// Present if the protocol has SASL.
     pub sasl: Option<SaslConfig>,
-    /// What is set for it, by the names without its prefix. A mechanism may stand in front, as in `plain.sasl.jaas.config`.
+    /// Its settings, by name without the listener prefix. A name may begin with a mechanism, as in
+    /// `plain.sasl.jaas.config`.
     pub(super) settings: BTreeMap<String, Given>,
 }
 
 impl ListenerSecurity {
-    /// What the settings of a client say about the listener that it connects to.
+    /// Builds the security of an outgoing connection from a client's settings.
     #[must_use]
     pub fn of_client(protocol: SecurityProtocol, settings: &[Setting]) -> Self {
         let given = |setting: &Setting| {
@@ -123,7 +122,7 @@ impl ListenerSecurity {
         self.set(name).or_else(|| find(BROKER, name).and_then(|definition| definition.default))
     }
 
-    /// As [`value`](Self::value), but none if nobody set it.
+    /// As [`value`](Self::value), but without the default.
     #[must_use]
     pub fn set(&self, name: &str) -> Option<&str> {
         self.settings.get(name).map(|given| given.value.as_str())
@@ -148,7 +147,7 @@ impl ListenerSecurity {
         self.error(if self.settings.contains_key(&own) { &own } else { name }, message)
     }
 
-    /// An error about a setting of this listener, at the place where it was given.
+    /// An error about a setting of this listener, with the location where it was given.
     #[must_use]
     pub fn error(&self, name: &str, message: &str) -> ConfigError {
         let given = self.settings.get(name);
@@ -171,7 +170,7 @@ impl fmt::Debug for ListenerSecurity {
 }
 
 impl BrokerConfig {
-    /// The listeners that other machines can reach and on which clients need not say who they are.
+    /// The listeners that other machines can reach without authentication.
     pub fn open_to_everybody(&self) -> impl Iterator<Item = &Listener> {
         let is_open = |security: &ListenerSecurity| match security.protocol {
             SecurityProtocol::Plaintext => true,
@@ -204,7 +203,7 @@ impl Reader {
             .collect()
     }
 
-    /// The security of each of `listeners`. What this version does not have is refused.
+    /// The security of each of `listeners`. Unsupported settings are reported as errors.
     pub(super) fn security(&mut self, listeners: &[Listener]) -> Vec<ListenerSecurity> {
         let map = self.security_protocols();
         let mut all = Vec::with_capacity(listeners.len());
@@ -247,7 +246,7 @@ impl Reader {
         ListenerSecurity { protocol, sasl: None, settings: self.settings_of(listener) }
     }
 
-    /// What is set for one listener, with its prefix or for all.
+    /// The settings that apply to a listener: its own, and those without a prefix.
     fn settings_of(&self, listener: &Listener) -> BTreeMap<String, Given> {
         let given = |key: &String, value: &(String, SettingSource)| Given {
             key: key.clone(),
@@ -262,7 +261,7 @@ impl Reader {
         settings
     }
 
-    /// Names the settings with a listener's prefix that do nothing.
+    /// Adds a notice for each setting with a listener prefix that has no effect.
     fn note_idle_of_listeners(&mut self, protocols: &[(Listener, SecurityProtocol)]) {
         let prefixes = protocols.iter().map(|(listener, protocol)| (listener.settings_prefix(), *protocol));
         let prefixes: Vec<_> = prefixes.collect();
@@ -299,7 +298,7 @@ impl Reader {
 }
 
 impl Listener {
-    /// What names of settings begin with that are for this listener alone.
+    /// The prefix of this listener's own settings.
     pub(super) fn settings_prefix(&self) -> String {
         format!("{LISTENER_PREFIX}{}.", self.name.to_ascii_lowercase())
     }

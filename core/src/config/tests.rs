@@ -1,4 +1,4 @@
-//! Every row of the tables, the stock file, and what refuses to start.
+//! Tests of the tables, of Kafka's stock file, and of settings that prevent a start.
 
 use super::definition::find;
 use super::*;
@@ -442,7 +442,7 @@ fn topic_configurations_that_contradict_each_other_are_refused() {
     assert_eq!(check(&[("min.compaction.lag.ms", "11")]), Err(expected.to_owned()));
 }
 
-/// What the rows say of where values come from is what Apache Kafka 4.3.1 answers with the same settings.
+/// The expected sources are those that Apache Kafka 4.3.1 reports with the same settings.
 #[test]
 fn rows_say_where_a_value_comes_from() {
     let (config, _) = broker("log.roll.ms=5000000\nlog.roll.jitter.hours=1\nlog.segment.bytes=3000000");

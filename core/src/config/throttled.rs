@@ -1,4 +1,4 @@
-//! Which replicas are copied no faster than a rate, and how fast that is: kafka-reassign-partitions sets both while it moves
+//! Replication throttles: the throttled replicas and their rates. kafka-reassign-partitions sets both while it moves
 //! replicas.
 
 use std::collections::BTreeSet;
@@ -11,9 +11,9 @@ use crate::base::{NodeId, PartitionIndex};
 /// The throttled replicas of a topic (`*.replication.throttled.replicas`).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ThrottledReplicas {
-    /// Where the leader is slow.
+    /// Replicas that are throttled as leaders.
     pub leader: ReplicaList,
-    /// Where the follower is.
+    /// Replicas that are throttled as followers.
     pub follower: ReplicaList,
 }
 
@@ -26,7 +26,7 @@ pub enum ReplicaList {
     These(BTreeSet<(PartitionIndex, NodeId)>),
 }
 
-/// Bytes a second for which the throttled replicas of a broker are copied; `None` is no limit.
+/// A broker's limits for throttled replicas, in bytes per second. `None` is no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicationRates {
     /// To followers (`leader.replication.throttled.rate`).
@@ -64,7 +64,7 @@ impl ReplicaList {
 }
 
 impl ThrottledReplicas {
-    /// What a topic's own settings say.
+    /// Reads the lists from a topic's overrides.
     #[must_use]
     pub fn of(overrides: &TopicOverrides) -> Self {
         let list = |name: &str| overrides.get(name).map(|text| ReplicaList::parse(text)).unwrap_or_default();

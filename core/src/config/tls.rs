@@ -1,4 +1,4 @@
-//! Settings of TLS: which of them change while the broker runs, and those that do nothing because no listener has TLS.
+//! TLS settings: the stores that can change at run time, and notices for settings that no listener uses.
 
 use super::broker::{BrokerConfig, Reader};
 use super::broker_table::BROKER;
@@ -8,8 +8,8 @@ use super::listener::Listener;
 use super::properties::SettingSource;
 use super::security::{Given, LISTENER_PREFIX, ListenerSecurity};
 
-/// The key store and the trust store. Kafka changes them for a listener with TLS, named in front of them, and never for the
-/// whole broker.
+/// The settings of the key store and the trust store. Kafka changes them at run time only with the prefix of a TLS
+/// listener, never for the whole broker.
 pub const STORES: &[&str] = &[
     "ssl.key.password",
     "ssl.keystore.certificate.chain",
@@ -46,7 +46,7 @@ impl BrokerConfig {
         self.security.get(listener).is_some_and(|security| security.protocol.has_tls())
     }
 
-    /// The security of a listener, with the stores that it got while the broker runs.
+    /// The security of a listener, with the stores that were set at run time.
     #[must_use]
     pub fn renewed_security(&self, listener: usize) -> Option<ListenerSecurity> {
         Some(self.with_renewed_stores(self.security.get(listener)?, &self.listeners.get(listener)?.name))
@@ -69,7 +69,7 @@ impl BrokerConfig {
 }
 
 impl Reader {
-    /// Names the settings of TLS that somebody has changed and no listener reads.
+    /// Adds a notice for each changed TLS setting if no listener has TLS.
     pub(super) fn note_idle_tls(&mut self, has_tls: bool) {
         let acts = |key: &str, value: &str| {
             let definition = find(BROKER, key).filter(|_| key.starts_with("ssl."));

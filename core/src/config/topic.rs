@@ -1,4 +1,4 @@
-//! The configuration of one topic: checks of what a client asks for, and the values that result.
+//! The configuration of one topic: validation of overrides, and the resulting values.
 
 use super::broker::BrokerConfig;
 use super::definition::{Effect, InvalidUpdate, find, nearest, normalize};
@@ -7,7 +7,7 @@ use crate::log::{CompactionRules, RetentionRules};
 use crate::record::{AppendRules, Codec, Compression, CompressionRule, TimestampType};
 use std::collections::BTreeMap;
 
-/// What was set for one topic, by name.
+/// The overrides of one topic, by name.
 pub type TopicOverrides = BTreeMap<String, String>;
 
 /// Why a topic configuration is refused; goes to the client with INVALID_CONFIG.
@@ -29,11 +29,11 @@ fn suggestion(nearest: Option<&str>) -> String {
 
 /// Checks one configuration that a client sets on a topic.
 ///
-/// One that can do nothing here is stored all the same: it acts when it can, here or where the data directory is used
-/// next. One that would change what becomes of the data is refused unless the value is Kafka's default.
+/// A setting without effect is still stored, so that it can take effect wherever the data directory is used next. An
+/// unimplemented setting that would affect the data is rejected unless it has Kafka's default.
 ///
 /// # Errors
-/// The name is unknown, the value does not fit, or the configuration would change what becomes of the data.
+/// The name is unknown, the value is invalid, or the setting is unimplemented and would affect the data.
 pub fn validate_topic_config(name: &str, value: &str) -> Result<(), InvalidTopicConfig> {
     let Some(definition) = find(TOPIC, name) else {
         let nearest = nearest(TOPIC.iter().map(|definition| definition.name), name);
@@ -48,7 +48,7 @@ pub fn validate_topic_config(name: &str, value: &str) -> Result<(), InvalidTopic
     Err(InvalidTopicConfig::DefaultOnly { name: definition.name, default })
 }
 
-/// Checks what is set for a topic, each of which is good by itself, together and with what the broker's settings add.
+/// Checks that a topic's overrides, each valid by itself, agree with each other and with the broker's defaults.
 ///
 /// # Errors
 /// Two contradict each other.
@@ -64,24 +64,24 @@ pub fn validate_topic_configs(broker: &BrokerConfig, overrides: &TopicOverrides)
 /// The values that hold for one topic: its overrides, else the broker's settings, else Kafka's defaults.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicConfig {
-    // When a segment is full.
-    /// Bytes at which a segment is full (`segment.bytes`, or `internal.segment.bytes`, which goes below its minimum).
+    // Segment rolling.
+    /// Size at which a segment rolls: `segment.bytes`, or `internal.segment.bytes`, which has no minimum.
     pub segment_bytes: u32,
-    /// Milliseconds after which a segment is full (`segment.ms`).
+    /// Age at which a segment rolls (`segment.ms`).
     pub segment_ms: i64,
     /// At most this is taken off `segment_ms`, at random for each segment (`segment.jitter.ms`).
     pub segment_jitter_ms: i64,
 
-    // Its indexes.
+    // Indexes.
     /// Bytes appended between two index entries (`index.interval.bytes`).
     pub index_interval_bytes: u32,
     /// Bytes at which an index is full (`segment.index.bytes`).
     pub segment_index_bytes: u32,
 
-    // What may be appended.
-    /// Bytes of the largest batch, with the 12 bytes before its length ends (`max.message.bytes`).
+    // Validation of appends.
+    /// Maximum size of a batch, including the 12 bytes of its offset and length (`max.message.bytes`).
     pub max_message_bytes: u32,
-    /// Whose clock timestamps come from (`message.timestamp.type`).
+    /// Whether timestamps come from the producer or the broker (`message.timestamp.type`).
     pub timestamp_type: TimestampType,
     /// How far in the past a producer's timestamp may lie (`message.timestamp.before.max.ms`).
     pub timestamp_before_max_ms: i64,
@@ -92,13 +92,13 @@ pub struct TopicConfig {
     /// Replicas in sync that acks=all needs (`min.insync.replicas`).
     pub min_insync_replicas: i32,
 
-    // When an append is durable.
+    // Durability.
     /// Records after which the log is synced; 1 is before each acknowledgement (`flush.messages`).
     pub flush_messages: i64,
-    /// Milliseconds after which what was appended is synced (`flush.ms`).
+    /// Maximum time between an append and its sync (`flush.ms`).
     pub flush_ms: i64,
 
-    // What is deleted.
+    // Retention and compaction.
     /// Segments are deleted when the log is too large or old (`cleanup.policy`).
     pub cleanup_delete: bool,
     /// Only the last record of each key is kept (`cleanup.policy`).
@@ -111,9 +111,9 @@ pub struct TopicConfig {
     pub file_delete_delay_ms: u64,
     /// Share of a log that must be uncleaned before it is compacted (`min.cleanable.dirty.ratio`).
     pub dirty_ratio_min: f64,
-    /// Milliseconds that a record is not compacted (`min.compaction.lag.ms`).
+    /// Minimum age of a record before it is compacted (`min.compaction.lag.ms`).
     pub compaction_lag_min_ms: i64,
-    /// Milliseconds after which a record is (`max.compaction.lag.ms`).
+    /// Maximum age of a record before it is compacted (`max.compaction.lag.ms`).
     pub compaction_lag_max_ms: i64,
     /// Milliseconds that compaction keeps tombstones (`delete.retention.ms`).
     pub delete_retention_ms: i64,
@@ -124,7 +124,7 @@ pub struct TopicConfig {
 impl TopicConfig {
     /// The values that hold for a topic with `overrides` on a broker with `broker`'s settings.
     ///
-    /// An override that does not fit its definition, as another broker may have stored it, counts as absent.
+    /// An invalid override, which another broker may have stored, is ignored.
     #[must_use]
     pub fn resolve(broker: &BrokerConfig, overrides: &TopicOverrides) -> Self {
         let text = |name: &str| effective(broker, overrides, name).unwrap_or_default();
@@ -165,7 +165,7 @@ impl TopicConfig {
         }
     }
 
-    /// Whether any topic has the same values on both brokers.
+    /// Whether every topic gets the same values under both broker configurations.
     #[must_use]
     pub fn has_same_defaults(one: &BrokerConfig, other: &BrokerConfig) -> bool {
         let beside = |broker: &BrokerConfig| (broker.producer_id_expiration_ms, broker.verifies_transactions);
@@ -179,7 +179,6 @@ impl TopicConfig {
         Self::resolve(&BrokerConfig::default(), &TopicOverrides::new())
     }
 
-    /// What decides about an append.
     #[must_use]
     pub fn append_rules(&self) -> AppendRules {
         AppendRules {
@@ -193,7 +192,6 @@ impl TopicConfig {
         }
     }
 
-    /// Which segments need not be kept.
     #[must_use]
     pub fn retention_rules(&self) -> RetentionRules {
         RetentionRules {
@@ -214,7 +212,8 @@ impl TopicConfig {
         })
     }
 
-    /// Milliseconds that a segment spans at most: one that is appended to is not compacted.
+    /// The maximum time span of a segment. The compaction lag limits it too, because the active segment is never
+    /// compacted.
     #[must_use]
     pub fn segment_span_ms(&self) -> i64 {
         if self.cleanup_compact { self.segment_ms.min(self.compaction_lag_max_ms) } else { self.segment_ms }

@@ -36,7 +36,7 @@ pub struct WebConfig {
 /// How the console and the registry reach the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WebAccess {
-    /// Through a listener, which is named by its place in `listeners`.
+    /// Through a listener, given as an index into `listeners`.
     Listener(usize),
     /// As this file of client settings says.
     ClientConfig(String),

@@ -1,4 +1,4 @@
-//! Creating and deleting ACLs: what is asked, what the image says, and the records that follow.
+//! Turns requests to create and delete ACLs into metadata records.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::protocol::records::RemoveAccessControlEntryRecord;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::security::acl::{Acl, AclFilter};
 
-/// Adds ACLs. One that is there already is a success without a record.
+/// Adds ACLs. One that already exists succeeds without a record.
 pub fn create_acls(
     image: &MetadataImage,
     wanted: &[Acl],
@@ -42,7 +42,8 @@ pub fn create_acls(
     Decision { records, answers }
 }
 
-/// Removes what filters select. Gives the ACLs of each filter; one that several select is among those of each.
+/// Removes the ACLs that the filters match, and returns them per filter. An ACL is listed under every filter that
+/// matches it.
 #[must_use]
 pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Result<Vec<Acl>, ApiError>> {
     let mut removed = BTreeSet::new();
@@ -122,7 +123,7 @@ mod tests {
     #[test]
     fn what_is_created_is_stored_once_and_can_be_deleted() {
         let mut image = MetadataImage::default();
-        // The second id is drawn twice, as if chance would have it.
+        // The second id is drawn twice, to simulate a collision.
         let mut drawn = [1, 2, 2, 3].into_iter();
         let wanted =
             [acl("a", "User:a"), acl("b", "User:a"), acl("a", "User:a"), acl("c", "nobody"), acl("c", "User:a")];

@@ -1,7 +1,7 @@
-//! What a record does to an image.
+//! Applies metadata records to an image.
 //!
-//! A log that Kafka or we wrote never holds a record that contradicts those before it, so a contradiction means damage
-//! or a log of somebody else: it is refused, never guessed around.
+//! A log that Kafka or Corelane wrote never has a record that contradicts earlier ones. A contradiction therefore means
+//! damage or a foreign log, and is an error.
 
 use std::sync::Arc;
 
@@ -125,7 +125,7 @@ pub fn apply(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), A
     Ok(())
 }
 
-/// A copy that shares nothing: decoded text would keep the whole batch alive that it came in.
+/// A deep copy. Decoded strings would keep their whole batch in memory.
 fn kept(registration: &BrokerRegistration) -> BrokerRegistration {
     let mut kept = registration.clone();
     let endpoints = kept.end_points.iter_mut().flat_map(|endpoint| [&mut endpoint.name, &mut endpoint.host]);
@@ -155,7 +155,7 @@ fn change_registration(image: &mut MetadataImage, change: &BrokerRegistrationCha
         registration.fenced = change.fenced > 0;
     }
     registration.in_controlled_shutdown |= change.in_controlled_shutdown > 0;
-    // Empty is the default of a field that is not there: a broker has always one.
+    // An empty list means that the field is absent: a broker always has a directory.
     if !change.log_dirs.is_empty() {
         registration.log_dirs.clone_from(&change.log_dirs);
     }
@@ -180,7 +180,7 @@ fn add_partition(image: &mut MetadataImage, record: &PartitionRecord) -> Result<
     }
 }
 
-/// What a change has in place of a leader and a recovery state that stay as they are.
+/// The values that mean "unchanged" in a PartitionChangeRecord.
 const LEADER_UNCHANGED: NodeId = NodeId(-2);
 const RECOVERY_STATE_UNCHANGED: i8 = -1;
 
@@ -226,7 +226,7 @@ fn change_partition(image: &mut MetadataImage, change: &PartitionChangeRecord) -
 fn clear_elr(image: &mut MetadataImage, topic: &str) {
     for (id, index) in partitions_with_elr(image, topic) {
         if let Some(partition) = image.partition_mut(id, index) {
-            // Like any other change: leaders name the state that they know.
+            // Bump the epoch as for any other change, because leaders send it with their requests.
             partition.partition_epoch = PartitionEpoch(partition.partition_epoch.0.wrapping_add(1));
             partition.eligible_leader_replicas.clear();
             partition.last_known_elr.clear();

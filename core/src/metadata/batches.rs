@@ -1,4 +1,4 @@
-//! Batches of the metadata log: records of the cluster in ordinary batches, records about the log in control batches.
+//! Batches of the metadata log. Metadata records go into data batches, and control records into control batches.
 
 use bytes::Bytes;
 use corelane_protocol::wire::EncodeError;
@@ -17,7 +17,7 @@ pub enum EncodeBatchError {
     Batch(CodecError),
 }
 
-/// Encoded records of the cluster, each with its time, as one batch.
+/// Builds one batch from encoded metadata records and their timestamps.
 pub(super) fn data_batch<'a>(
     base_offset: Offset,
     leader_epoch: LeaderEpoch,
@@ -30,7 +30,6 @@ pub(super) fn data_batch<'a>(
     builder.build().map_err(EncodeBatchError::Batch)
 }
 
-/// Records about the log as one batch.
 pub(super) fn control_batch(
     base_offset: Offset,
     leader_epoch: LeaderEpoch,

@@ -1,4 +1,4 @@
-//! What a broker changes in the cluster by starting, and the blocks of producer ids that it draws.
+//! The metadata records of a broker's start, and the allocation of producer ids.
 
 use corelane_protocol::records::{PartitionChangeRecord, ProducerIdsRecord};
 
@@ -27,11 +27,9 @@ pub(super) const METADATA_VERSION_LEVEL_MAX: i16 = 33;
 /// A broker at its start.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StartingBroker {
-    /// Node id.
     pub id: NodeId,
-    /// Random identity of this run of the process.
+    /// A random id for this run of the process.
     pub incarnation_id: Uuid,
-    /// Where clients reach it.
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
@@ -41,8 +39,8 @@ pub struct StartingBroker {
     pub cleanly_stopped: Option<BrokerEpoch>,
 }
 
-/// The records that an empty metadata log begins with. Every other feature stays at level 0 until the broker does what
-/// the level promises, since clients change their ways by it.
+/// The first records of an empty metadata log. Every other feature stays at level 0 until the broker implements it,
+/// because clients change their behaviour by the level.
 #[must_use]
 pub fn bootstrap_records() -> Vec<MetadataRecord> {
     vec![
@@ -52,7 +50,7 @@ pub fn bootstrap_records() -> Vec<MetadataRecord> {
     ]
 }
 
-/// What was chosen when a directory was formatted, beyond [`bootstrap_records`]: a higher `metadata.version`, and users.
+/// The records chosen at format time in addition to [`bootstrap_records`]: a higher `metadata.version`, and users.
 #[must_use]
 pub fn formatted_records(formatted: &MetadataImage) -> Vec<MetadataRecord> {
     let level = formatted.feature_level(METADATA_VERSION);
@@ -62,11 +60,11 @@ pub fn formatted_records(formatted: &MetadataImage) -> Vec<MetadataRecord> {
     level.into_iter().chain(users).collect()
 }
 
-/// The records of a broker's start. `first_offset` is where the first of them will stand: it becomes the broker epoch.
+/// The records of a broker's start. `first_offset` is the offset of the first record, and becomes the broker epoch.
 ///
-/// The broker takes the leadership of its partitions that have no leader, as Kafka leaves them when it stops. After an
-/// unclean stop it takes that of its others anew: records that were lost with the machine's memory, and those that get
-/// their offsets now, must differ in the leader epoch, or a consumer that saw the lost ones would never notice.
+/// The broker becomes the leader of its leaderless partitions, which is how Kafka leaves them at shutdown. After an
+/// unclean shutdown it also bumps the leader epoch of the partitions that it led. Otherwise a consumer that read
+/// records which were lost from the page cache would not notice that their offsets are reused.
 #[must_use]
 pub fn register_broker(image: &MetadataImage, broker: &StartingBroker, first_offset: Offset) -> Vec<MetadataRecord> {
     let earlier = image.broker(broker.id).map(|registration| registration.broker_epoch);
@@ -92,8 +90,8 @@ pub fn register_broker(image: &MetadataImage, broker: &StartingBroker, first_off
     records
 }
 
-/// A block of producer ids for a broker, and the record that must be on disk before the first of them is given out.
-/// `None` if all ids that can be are used up.
+/// Allocates a block of producer ids. The record must be durable before the first id is handed out. Returns `None` if
+/// the ids are exhausted.
 #[must_use]
 pub fn allocate_producer_ids(image: &MetadataImage, broker: BrokerId) -> Option<(MetadataRecord, ProducerIdBlock)> {
     let first = image.next_producer_id;
@@ -103,7 +101,7 @@ pub fn allocate_producer_ids(image: &MetadataImage, broker: BrokerId) -> Option<
     Some((record.into(), ProducerIdBlock { next: first, end: next_producer_id }))
 }
 
-/// Producer ids that a broker may give out without asking again.
+/// Producer ids that a broker may hand out without another allocation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProducerIdBlock {
     next: ProducerId,
@@ -111,25 +109,23 @@ pub struct ProducerIdBlock {
 }
 
 impl ProducerIdBlock {
-    /// So many ids from `first` on.
+    /// A block of `count` ids that starts at `first`.
     #[must_use]
     pub fn new(first: ProducerId, count: i64) -> Self {
         Self { next: first, end: ProducerId(first.0.saturating_add(count)) }
     }
 
-    /// Whether the block is used up.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.next >= self.end
     }
 
-    /// How many ids are left.
     #[must_use]
     pub fn left(&self) -> i64 {
         self.end.0.saturating_sub(self.next.0)
     }
 
-    /// The next id, which nobody else ever gets; `None` if the block is used up.
+    /// The next unique id; `None` if the block is used up.
     pub fn take(&mut self) -> Option<ProducerId> {
         let id = self.next;
         (id < self.end).then(|| {

@@ -1,4 +1,4 @@
-//! Control records: what a metadata log and its snapshots say about themselves rather than about the cluster.
+//! Control records, which describe the metadata log and its snapshots rather than the cluster.
 
 use bytes::Bytes;
 use corelane_protocol::wire::{DecodeError, EncodeError, Reader, Writer};
@@ -10,14 +10,11 @@ use crate::record::ControlType;
 /// The quorum protocol whose voters are in the log itself (KIP-853).
 pub const KRAFT_VERSION_DYNAMIC: i16 = 1;
 
-/// One control record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ControlRecord {
     /// First record of each leader epoch.
     LeaderChange {
-        /// The leader.
         leader: NodeId,
-        /// All voters.
         voters: Vec<NodeId>,
         /// Those that voted for the leader.
         granting_voters: Vec<NodeId>,
@@ -38,7 +35,6 @@ pub enum ControlRecord {
 /// A voter of the metadata quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Voter {
-    /// Node id.
     pub id: NodeId,
     /// Its metadata directory; the same node with an empty disk is another voter.
     pub directory_id: Uuid,
@@ -55,9 +51,7 @@ pub struct Voter {
 pub struct VoterEndpoint {
     /// Listener name.
     pub listener: String,
-    /// Host name or address.
     pub host: String,
-    /// Port.
     pub port: u16,
 }
 
@@ -74,7 +68,7 @@ impl ControlRecord {
     /// Reads key and value of one record of a control batch.
     ///
     /// # Errors
-    /// What is wrong with it, by name.
+    /// The type is unknown, or the value is malformed.
     pub fn decode(key: &[u8], value: &[u8]) -> Result<Self, ControlRecordError> {
         Ok(match ControlType::of_key(key) {
             Some(ControlType::LeaderChange) => {

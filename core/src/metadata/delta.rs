@@ -1,8 +1,8 @@
-//! What differs between two images, found without searching them.
+//! The difference between two images, computed without scanning them.
 //!
-//! Whoever applies records notes in a [`Touched`] what each of them is about. When the image is published, that becomes a
-//! [`MetadataDelta`]: each thing that was touched as it was, and as it is. The delta goes to everybody who follows the
-//! metadata together with the image, so that all of them do work for what has changed and for nothing else.
+//! The code that applies records notes their subjects in a [`Touched`]. When the image is published, this becomes a
+//! [`MetadataDelta`] with the old and new state of each. Every subscriber gets the delta with the image, so its work is
+//! proportional to the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::image::{ConfigResource, ConfigResourceKind, MetadataImage, Topic};
 use super::records::MetadataRecord;
 use crate::base::{PartitionIndex, TopicId};
 
-/// What records were about that were applied to an image. Something that was changed and changed back counts too.
+/// The topics and resources that applied records have touched. This includes those that were changed and changed back.
 #[derive(Clone, Debug, Default)]
 pub struct Touched {
     topics: BTreeMap<TopicId, BTreeSet<PartitionIndex>>,
@@ -21,12 +21,13 @@ pub struct Touched {
 }
 
 impl Touched {
-    /// Notes a record that is kept whole.
+    /// Notes a record that is stored as raw bytes.
     pub(super) fn note_kept(&mut self) {
         self.has_others = true;
     }
 
-    /// Whether something has changed that two images are not compared by: users who log in, quotas, or records that are kept whole.
+    /// Whether something changed that a comparison of images does not cover: SCRAM users, tokens, quotas or raw
+    /// records.
     pub(super) fn has_others(&self) -> bool {
         self.has_others
     }
@@ -51,8 +52,8 @@ impl Touched {
             | MetadataRecord::DelegationToken(_)
             | MetadataRecord::RemoveDelegationToken(_)
             | MetadataRecord::ClientQuota(_) => self.has_others = true,
-            // Brokers, features and producer ids are few, and images without a change of ACLs share them: who needs them
-            // compares them.
+            // Subscribers compare these themselves. Brokers, features and producer ids are few, and images share their
+            // ACLs until one changes.
             MetadataRecord::RegisterBroker(_)
             | MetadataRecord::UnregisterBroker(_)
             | MetadataRecord::FenceBroker(_)
@@ -72,7 +73,7 @@ impl Touched {
         }
     }
 
-    /// Notes everything that an image has, as when it was read whole from a snapshot.
+    /// Notes everything in an image, for example after a snapshot was loaded.
     pub fn note_all(&mut self, image: &MetadataImage) {
         self.has_others = true;
         for topic in image.topics() {
@@ -83,7 +84,7 @@ impl Touched {
         self.configs.extend(image.other_configs().map(|(resource, _)| resource.clone()));
     }
 
-    /// Adds what was touched later.
+    /// Adds the entries of a later set.
     pub fn merge(&mut self, later: Self) {
         for (topic, mut partitions) in later.topics {
             self.topics.entry(topic).or_default().append(&mut partitions);
@@ -100,8 +101,8 @@ impl Touched {
 /// How an image differs from the one that was published before it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetadataDelta {
-    /// Topics that came, went or changed. Those that went stand first, so that one which was deleted and made again is torn
-    /// down before it is set up.
+    /// Topics that were created, deleted or changed. Deletions come first, so that a recreated topic is torn down
+    /// before it is set up.
     pub topics: Vec<TopicChange>,
     /// Resources other than topics whose settings were set.
     pub configs: Vec<ConfigResource>,
@@ -110,20 +111,18 @@ pub struct MetadataDelta {
 /// A topic that differs between two images.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicChange {
-    /// Its identity.
     pub id: TopicId,
-    /// Its name.
     pub name: Arc<str>,
     /// As it was; `None` if it is new.
     pub before: Option<Arc<Topic>>,
     /// As it is; `None` if it is gone.
     pub after: Option<Arc<Topic>>,
-    /// Partitions that came, went or changed, by number.
+    /// Partitions that were created, deleted or changed, in ascending order.
     pub partitions: Vec<PartitionIndex>,
 }
 
 impl MetadataDelta {
-    /// What of `touched` differs between two images. It has to be all that was touched in between.
+    /// Computes the delta. `touched` must cover every record that was applied between the two images.
     #[must_use]
     pub fn between(before: &MetadataImage, after: &MetadataImage, mut touched: Touched) -> Self {
         let mut configs = Vec::new();
@@ -138,7 +137,7 @@ impl MetadataDelta {
             let (before, after) = (before.topic_by_id(id).cloned(), after.topic_by_id(id).cloned());
             let name = Arc::clone(&after.as_ref().or(before.as_ref())?.name);
             let partitions = match (&before, &after) {
-                // A deletion is one record, whatever the topic had.
+                // A deletion is a single record, so its partitions are not in `touched`.
                 (Some(gone), None) => gone.partitions().map(|(index, _)| index).collect(),
                 _ => partitions.into_iter().collect(),
             };
@@ -162,7 +161,7 @@ mod tests {
 
     const NAMES: u8 = 6;
 
-    /// What somebody knows who was told deltas only.
+    /// State that is built from deltas only.
     #[derive(Default, Debug, PartialEq)]
     struct Follower {
         topics: BTreeMap<TopicId, Arc<Topic>>,
@@ -198,7 +197,7 @@ mod tests {
         }
     }
 
-    /// Records that fit the image: a topic comes, or it goes, grows, changes, or has other settings.
+    /// Valid records for the image. They create, delete, grow, change or reconfigure a topic.
     fn records(image: &MetadataImage, name: u8, what: u8, fresh: u8) -> Vec<MetadataRecord> {
         let name = format!("t.{name}");
         let resource = ConfigResource { kind: ConfigResourceKind::TOPIC, name: name.clone() };
@@ -243,7 +242,7 @@ mod tests {
                     prop_assert_eq!(image.partition_count(), follower.partitions.len());
                 }
             }
-            // Who begins is told everything.
+            // A new subscriber gets everything in one delta.
             let mut all = Touched::default();
             all.note_all(&image);
             let mut beginner = Follower::default();

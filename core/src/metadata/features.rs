@@ -1,6 +1,6 @@
-//! Features: what this software can run, and finalizing levels (KIP-584).
+//! The feature levels that this release supports, and their finalization (KIP-584).
 //!
-//! Clients change their ways by what is finalized. A feature is supported from the level on that acts here.
+//! Clients change their behaviour by the finalized levels, so only implemented levels are supported.
 
 use super::broker::{
     METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL_MAX, METADATA_VERSION_WITH_ADDRESS_RANGES,
@@ -51,14 +51,14 @@ pub fn supported_features() -> Vec<SupportedFeature> {
     ]
 }
 
-/// What a level is changed for.
+/// The direction in which a level may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpgradeType {
     /// Only upwards.
     Upgrade,
-    /// Downwards, if nothing is lost by it.
+    /// Downwards, if no metadata is lost.
     SafeDowngrade,
-    /// Downwards, whatever is lost by it.
+    /// Downwards, even if metadata is lost.
     UnsafeDowngrade,
     /// No such type.
     Unknown,
@@ -77,18 +77,16 @@ impl UpgradeType {
     }
 }
 
-/// A level that is asked for.
+/// A requested change of a feature level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureUpdate {
-    /// The feature.
     pub name: String,
-    /// Its new level; 0 takes it away.
+    /// Level 0 disables the feature.
     pub level: i16,
-    /// In which direction it may go.
     pub upgrade_type: UpgradeType,
 }
 
-/// Decides on levels; all of them change, or none: then each answer has the first refusal.
+/// Decides an UpdateFeatures request. The updates are atomic: if one is rejected, every answer carries the first error.
 #[must_use]
 pub fn update_features(image: &MetadataImage, updates: &[FeatureUpdate]) -> Decision<Result<(), ApiError>> {
     if let Some(why) = updates.iter().find_map(|update| rejection_reason(image, update)) {

@@ -1,9 +1,9 @@
-//! What the cluster is, at one position of its metadata log.
+//! The state of the cluster at one position of the metadata log.
 //!
-//! An image is immutable once published: each shard holds one `Arc` of it. The next image begins as a clone, which shares
-//! everything with the last; `apply` then changes what a record says, at a cost that hardly depends on how many topics there
-//! are. What differs between two images is told by a [`MetadataDelta`](super::MetadataDelta), so that nobody has to search
-//! for it. Nothing but applying records makes an image, so two nodes that read the same log see the same cluster.
+//! An image is immutable once published, and each shard holds an `Arc` of it. The next image begins as a clone that
+//! shares all data. `apply` then changes it, at a cost that hardly depends on the number of topics. A
+//! [`MetadataDelta`](super::MetadataDelta) lists the differences between two images. Images change only by applying
+//! records, so two nodes that read the same log see the same cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -32,29 +32,28 @@ pub struct MetadataImage {
     pub position: MetadataPosition,
     /// Finalized levels by feature name; a feature that is not listed is at 0.
     pub features: Arc<BTreeMap<String, i16>>,
-    /// Level of `kraft.version`: the protocol that the voters speak. It is the quorum's own, so no feature record has it.
+    /// Level of `kraft.version`, the quorum's protocol. It comes from a control record, not from a feature record.
     pub kraft_version: i16,
     /// Registered brokers.
     pub brokers: Arc<BTreeMap<NodeId, Arc<BrokerRegistration>>>,
     /// First producer id that no block holds yet.
     pub next_producer_id: ProducerId,
-    /// Who may do what. Images between which no ACL has changed share them.
+    /// Images share this until an ACL changes.
     pub acls: Arc<Acls>,
-    /// What clients may use of a broker.
     pub quotas: ClientQuotas,
 
     topics: SharedMap<TopicId, Arc<Topic>>,
     topic_ids: SharedMap<Arc<str>, TopicId>,
     /// Partitions of all topics.
     partition_count: usize,
-    /// Names with `.` or `_`, by the form in which they would be one metric name.
+    /// Names that contain `.` or `_`, grouped by their metric name.
     similar_names: SharedMap<Arc<str>, Arc<BTreeSet<Arc<str>>>>,
     topic_configs: SharedMap<Arc<str>, Arc<ConfigOverrides>>,
     other_configs: SharedMap<ConfigResource, Arc<ConfigOverrides>>,
     pub(super) scram: SharedMap<ScramKey, ScramCredential>,
     /// Delegation tokens, by id.
     pub(super) tokens: SharedMap<KafkaString, Arc<schema::DelegationTokenRecord>>,
-    /// Records that this broker does not act on, by what they are about.
+    /// Raw records that this broker does not interpret, by subject.
     pub(super) kept: SharedMap<KeptKey, Bytes>,
     /// Records of unknown types, in their order.
     pub(super) unknown_records: Arc<Vec<Bytes>>,
@@ -71,19 +70,16 @@ pub struct MetadataPosition {
     pub appended_at: Timestamp,
 }
 
-/// One topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Identity; another topic of this name later has another one.
+    /// A topic that is recreated under the same name gets a new id.
     pub id: TopicId,
-    /// Name.
     pub name: Arc<str>,
     /// Partitions by number. Dense from 0 for every topic that Kafka or we made.
     pub(super) partitions: SmallSharedMap<PartitionIndex, Arc<Partition>>,
 }
 
 impl Topic {
-    /// One partition.
     #[must_use]
     pub fn partition(&self, index: PartitionIndex) -> Option<&Partition> {
         self.partitions.get(&index).map(Arc::as_ref)
@@ -101,7 +97,7 @@ impl Topic {
     }
 }
 
-/// One partition's place in the cluster.
+/// A partition's replicas and leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
     /// The replicas, preferred leader first.
@@ -116,9 +112,8 @@ pub struct Partition {
     pub adding_replicas: Vec<NodeId>,
     /// Replicas outside the ISR that hold everything up to the high watermark (KIP-966).
     pub eligible_leader_replicas: Vec<NodeId>,
-    /// The last replicas that were known to, once there is nobody left (KIP-966).
+    /// The last known eligible leaders, kept when the ISR and the ELR are empty (KIP-966).
     pub last_known_elr: Vec<NodeId>,
-    /// Who leads it, if anybody.
     pub leader: Option<NodeId>,
     /// Whether the leader was elected in sync; Kafka's number, 0 recovered, 1 recovering.
     pub leader_recovery_state: i8,
@@ -128,7 +123,7 @@ pub struct Partition {
     pub partition_epoch: PartitionEpoch,
 }
 
-/// What the record has for a partition without a leader.
+/// The record's value for a partition without a leader.
 const NO_LEADER: NodeId = NodeId(-1);
 
 impl From<&schema::PartitionRecord> for Partition {
@@ -194,10 +189,9 @@ pub use schema::register_broker_record::BrokerEndpoint as Endpoint;
 /// Levels of one feature that a broker can run.
 pub use schema::register_broker_record::BrokerFeature as SupportedFeature;
 
-/// What a setting belongs to. Topics are looked up by [`MetadataImage::topic_config`].
+/// The owner of a setting. For topics, use [`MetadataImage::topic_config`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigResource {
-    /// Kind.
     pub kind: ConfigResourceKind,
     /// Name; empty for the default of all brokers.
     pub name: String,
@@ -234,19 +228,16 @@ impl fmt::Debug for ConfigResourceKind {
 }
 
 impl MetadataImage {
-    /// The topic of that name.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(self.topic_ids.get(name)?)
     }
 
-    /// The topic of that identity.
     #[must_use]
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics.get(&id)
     }
 
-    /// The identity of the topic of that name.
     #[must_use]
     pub fn topic_id(&self, name: &str) -> Option<TopicId> {
         self.topic_ids.get(name).copied()
@@ -259,7 +250,6 @@ impl MetadataImage {
         similar.iter().map(Arc::as_ref).find(|other| *other != name)
     }
 
-    /// Number of topics.
     #[must_use]
     pub fn topic_count(&self) -> usize {
         self.topics.len()
@@ -276,12 +266,12 @@ impl MetadataImage {
         self.topic_ids().filter_map(|id| self.topics.get(&id))
     }
 
-    /// The identities of all topics, by name.
+    /// The ids of all topics, ordered by name.
     pub fn topic_ids(&self) -> impl Iterator<Item = TopicId> {
         self.topic_ids.into_iter().map(|(_, id)| *id)
     }
 
-    /// The topics whose name is `first` or sorts after it, by name: one page of a listing after another.
+    /// The topics whose name is `first` or sorts after it, ordered by name. Listings use it for pagination.
     pub fn topics_from<'a>(&'a self, first: &'a str) -> impl Iterator<Item = &'a Arc<Topic>> {
         let from = (Bound::Included(first), Bound::Unbounded);
         self.topic_ids.range::<str, _>(from).filter_map(|(_, id)| self.topics.get(id))
@@ -302,12 +292,12 @@ impl MetadataImage {
         }
     }
 
-    /// The topics that have settings of their own, by name, and these.
+    /// The overrides of all topics that have some, ordered by name.
     pub fn topic_configs(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<ConfigOverrides>)> {
         self.topic_configs.into_iter()
     }
 
-    /// Every resource but topics that has settings, and these.
+    /// The settings of all resources other than topics.
     pub fn other_configs(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<ConfigOverrides>)> {
         self.other_configs.into_iter()
     }
@@ -320,7 +310,7 @@ impl MetadataImage {
         all.map(|(_, settings)| settings)
     }
 
-    /// Records that this broker does not act on, each with its frame.
+    /// Raw records that this broker does not interpret, each with its frame.
     pub fn kept_records(&self) -> impl Iterator<Item = &Bytes> {
         self.kept.into_iter().map(|(_, value)| value).chain(&*self.unknown_records)
     }
@@ -331,13 +321,12 @@ impl MetadataImage {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// The broker with that node id.
     #[must_use]
     pub fn broker(&self, id: NodeId) -> Option<&Arc<BrokerRegistration>> {
         self.brokers.get(&id)
     }
 
-    // What follows changes an image that is being built; only applying records calls it.
+    // The methods below change an unpublished image. Only `apply` calls them.
 
     pub(super) fn insert_topic(&mut self, id: TopicId, name: &str) {
         let name: Arc<str> = name.into();
@@ -350,7 +339,7 @@ impl MetadataImage {
         self.topics.insert_cow(id, Arc::new(Topic { id, name, partitions: SmallSharedMap::new() }));
     }
 
-    /// Adds a partition to a topic that is there. Whether the topic had none of that number.
+    /// Adds a partition, and returns whether its index is new; `None` if the topic does not exist.
     pub(super) fn insert_partition(
         &mut self,
         id: TopicId,
@@ -395,7 +384,7 @@ impl MetadataImage {
     }
 }
 
-/// Compares what the images say, not how far they are applied nor what they share.
+/// Compares the contents, and ignores the position.
 impl PartialEq for MetadataImage {
     fn eq(&self, other: &Self) -> bool {
         self.features == other.features

@@ -1,8 +1,8 @@
-//! Records that this broker does not act on, kept whole.
+//! Records that this broker does not interpret, stored as raw bytes.
 //!
-//! A broker of a cluster sees every record of its controllers. Those of a known type are stored by what they are about, so
-//! that an image stays as small as the cluster. Records of an unknown type are all stored, in their order. A snapshot writes
-//! them as they came, so nothing is lost when this broker starts from its own one.
+//! A broker of a cluster sees every record of its controllers. Known types are stored by subject, so that the image
+//! does not grow with the log. Records of unknown types are all stored, in order. A snapshot writes them unchanged, so
+//! nothing is lost when the broker starts from its own snapshot.
 
 use bytes::Bytes;
 use corelane_protocol::records::{RegisterControllerRecord, UnregisterControllerRecord};
@@ -13,7 +13,7 @@ use super::image::MetadataImage;
 use super::record_codec::{MetadataRecordError, read, read_frame};
 use crate::base::NodeId;
 
-/// Names what a record is about, among those of its type.
+/// A record's type and subject.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct KeptKey {
     record_type: i16,
@@ -31,11 +31,11 @@ impl KeptKey {
 enum Change {
     Put(KeptKey),
     Remove(KeptKey),
-    /// Nobody knows what it is about.
+    /// The type is unknown, and so is the subject.
     Append,
 }
 
-/// Keeps a record, in place of an earlier one about the same. `value` has its frame.
+/// Stores a record, and replaces an earlier one with the same subject. `value` includes the frame.
 ///
 /// # Errors
 /// The record is malformed.

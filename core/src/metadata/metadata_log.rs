@@ -1,15 +1,15 @@
-//! The metadata log of a node that leads it: changes go in, appends come out, and an image once they are on disk.
+//! The metadata log on its leader. It turns proposed changes into appends, and yields an image once they are durable.
 //!
-//! No I/O. Whoever performs this takes [`next_append`](MetadataLog::next_append), writes its bytes at the end of the
-//! log, syncs, calls [`synced`](MetadataLog::synced) and publishes what [`publish`](MetadataLog::publish) returns. One append is in progress
-//! at a time and is one batch, so a crash leaves a whole log or one broken batch at its end (see `replay`); changes that
-//! come meanwhile join the next. An append that was refused, as on a full disk, calls for
-//! [`refused`](MetadataLog::refused), and the log goes on from what is durable. If it is not known whether the device has
-//! it, [`fail`](MetadataLog::fail) ends the log until it is read again.
+//! No I/O. The caller takes [`next_append`](MetadataLog::next_append), writes its bytes at the end of the log, syncs,
+//! calls [`synced`](MetadataLog::synced), and publishes the result of [`publish`](MetadataLog::publish). Only one
+//! append is in flight, and it is one batch, so a crash leaves at most one torn batch at the end (see `replay`).
+//! Changes that arrive meanwhile join the next append. If a write is rejected, as on a full disk, the caller calls
+//! [`refused`](MetadataLog::refused), and the log continues from its durable end. If the outcome is unknown,
+//! [`fail`](MetadataLog::fail) stops the log until it is read again.
 //!
-//! Two images: `durable` is what shards may see. `proposed` is what the next decision looks at, since two requests for
-//! the same topic name must not both win. Any answer that was read off `proposed`, a refusal too, waits until the log
-//! is durable up to [`end_offset`](MetadataLog::end_offset) as of the decision.
+//! There are two images. Shards may see only `durable`. Decisions use `proposed`, so that two requests for the same
+//! topic name cannot both succeed. Every response based on `proposed`, even an error, waits until the log is durable up
+//! to the [`end_offset`](MetadataLog::end_offset) at the time of the decision.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,15 +32,14 @@ use super::replay::RecoveredMetadata;
 use crate::base::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use crate::limits::{METADATA_BATCH_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX, METADATA_QUEUE_BYTES_MAX};
 
-/// Who this node is in the metadata quorum.
+/// This node's identity in the metadata quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeIdentity {
-    /// Node id.
     pub id: NodeId,
     /// Id of its metadata directory, from `meta.properties`.
     pub directory_id: Uuid,
-    /// Where another controller would reach it. A single node needs none, but Kafka's voter record has one; Kafka puts
-    /// its own there when it starts on the directory.
+    /// Its controller endpoint. A single node needs none, but Kafka's voter record requires one. Kafka replaces it when
+    /// it starts on the directory.
     pub controller: VoterEndpoint,
 }
 
@@ -69,7 +68,7 @@ pub enum LeadError {
     EpochsUsedUp,
 }
 
-/// Why a change was not taken. Nothing of it was.
+/// Why a change was rejected. No part of it was applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// This never happens to a decision that was made on the proposed image.
@@ -96,7 +95,6 @@ pub struct Append {
     pub end_offset: Offset,
     /// Its leader epoch. Where it differs from the one before, the leader epoch checkpoint gets a line.
     pub leader_epoch: LeaderEpoch,
-    /// The batch.
     pub bytes: Bytes,
 }
 
@@ -106,17 +104,17 @@ pub struct MetadataLog {
     node: NodeIdentity,
     voters: Vec<Voter>,
     epoch: LeaderEpoch,
-    /// On disk, and what the shards may see.
+    /// The synced image. Shards may see only this one.
     durable: Arc<MetadataImage>,
-    /// What the shards see, and what was touched between that and `durable`.
+    /// The image that the shards have. `unpublished` covers the records between it and `durable`.
     published: Arc<MetadataImage>,
     unpublished: Touched,
-    /// With everything queued.
+    /// `durable` plus all queued changes.
     proposed: Arc<MetadataImage>,
     queue: VecDeque<Change>,
     queued_bytes: usize,
-    /// What must wait for the disk: the image as of the append that is being written. It becomes `durable` by
-    /// [`synced`](Self::synced) and in no other way, so no answer and no shard can see it before.
+    /// The image after the append in flight. Only [`synced`](Self::synced) makes it `durable`, so no response and no
+    /// shard can see it earlier.
     in_flight: Option<(Arc<MetadataImage>, Touched)>,
     failed: bool,
 }
@@ -138,7 +136,7 @@ enum Content {
 }
 
 impl MetadataLog {
-    /// Takes the leadership of a log that was read, in a new epoch, and queues what a new epoch begins with.
+    /// Becomes the leader of a recovered log in a new epoch, and queues the epoch's first records.
     ///
     /// The returned state must be on disk as `quorum-state` before the first append is written.
     ///
@@ -197,7 +195,7 @@ impl MetadataLog {
         Ok((log, state))
     }
 
-    /// Queues the first records of all, followed by those that were chosen when the directory was `formatted`.
+    /// Queues the bootstrap records, followed by those chosen at format time.
     ///
     /// # Errors
     /// As [`propose`](Self::propose).
@@ -206,8 +204,7 @@ impl MetadataLog {
         self.propose(&records, now)
     }
 
-    /// Queues what this node's broker changes by starting: the first records of all if the log is empty, and its
-    /// registration.
+    /// Queues the broker's registration, after the bootstrap records if the log is empty.
     ///
     /// # Errors
     /// As [`propose`](Self::propose).
@@ -215,7 +212,7 @@ impl MetadataLog {
         if self.proposed.features.is_empty() {
             self.propose(&bootstrap_records(), now)?;
         }
-        // As many partitions as there are may get a new leader; each stands for itself.
+        // Every partition may get a new leader. These changes are independent, so they can be split into batches.
         let records = register_broker(&self.proposed, broker, self.end_offset());
         for part in records.chunks(METADATA_CHANGE_RECORDS_MAX) {
             self.propose(part, now)?;
@@ -223,19 +220,18 @@ impl MetadataLog {
         Ok(self.end_offset())
     }
 
-    /// What is on disk.
     #[must_use]
     pub fn durable(&self) -> &Arc<MetadataImage> {
         &self.durable
     }
 
-    /// What decisions are made on.
+    /// The image with all queued changes. Decisions are made on it.
     #[must_use]
     pub fn proposed(&self) -> &Arc<MetadataImage> {
         &self.proposed
     }
 
-    /// Where the next record will stand.
+    /// The offset of the next record.
     #[must_use]
     pub fn end_offset(&self) -> Offset {
         self.proposed.position.end_offset
@@ -253,10 +249,10 @@ impl MetadataLog {
         &self.voters
     }
 
-    /// Queues a change, which takes effect as a whole, and returns the offset from which on it is durable.
+    /// Queues an atomic change. It is durable once the log is synced up to the returned offset.
     ///
     /// # Errors
-    /// It was not taken.
+    /// The change was rejected, and nothing was queued.
     pub fn propose(&mut self, records: &[MetadataRecord], now: Timestamp) -> Result<Offset, ProposeError> {
         if self.failed {
             return Err(ProposeError::Failed);
@@ -286,7 +282,7 @@ impl MetadataLog {
     /// The next batch to write, if none is being written and something is queued.
     ///
     /// # Errors
-    /// The batch cannot be built, which is a defect of ours: the log takes nothing more.
+    /// The batch cannot be built. This is a bug, and the log accepts no more changes.
     pub fn next_append(&mut self) -> Result<Option<Append>, EncodeBatchError> {
         if self.in_flight.is_some() || self.failed {
             return Ok(None);
@@ -335,22 +331,22 @@ impl MetadataLog {
         Arc::clone(&self.durable)
     }
 
-    /// The image that all shards get, and how it differs from the one that they got before; first, from nothing.
+    /// The image for the shards, and its delta from the last published one. The first delta is from an empty image.
     pub fn publish(&mut self) -> (Arc<MetadataImage>, MetadataDelta) {
         let before = std::mem::replace(&mut self.published, Arc::clone(&self.durable));
         let delta = MetadataDelta::between(&before, &self.durable, std::mem::take(&mut self.unpublished));
         (Arc::clone(&self.durable), delta)
     }
 
-    /// The append in progress failed, and it is not known whether the device has it. So nothing is taken until the log is
-    /// read again, and nothing that was not durable ever becomes it.
+    /// The append in flight failed, and the device may or may not have it. Pending changes are dropped, and no more are
+    /// accepted until the log is read again.
     pub fn fail(&mut self) {
         self.failed = true;
         self.refused();
     }
 
-    /// The append in progress was refused: no start will find it in the log. The next one gets its offsets. What was queued
-    /// behind it is dropped, because it was decided on an image that will never be.
+    /// The append in flight was rejected and is certainly not in the log, so the next one reuses its offsets. Queued
+    /// changes are dropped, because they were decided on an image that included it.
     pub fn refused(&mut self) {
         self.in_flight = None;
         self.queue.clear();
@@ -358,7 +354,7 @@ impl MetadataLog {
         self.proposed = Arc::clone(&self.durable);
     }
 
-    /// Whether the next change fits into a batch that holds so many records and bytes already.
+    /// Whether the next change fits into a batch that already has `records` and `bytes`.
     fn next_joins(&self, records: usize, bytes: usize) -> bool {
         self.queue.front().is_some_and(|next| match &next.content {
             Content::Control(_) => false,
@@ -390,7 +386,7 @@ impl MetadataLog {
     }
 }
 
-/// What a record's frame in a batch adds to its value: length, attributes, two deltas, two lengths, header count.
+/// Upper bound of a record's overhead in a batch: length, attributes, two deltas, two lengths, header count.
 const RECORD_FRAME_BYTES_MAX: usize = 32;
 
 fn check_voters(voters: &[Voter], node: &NodeIdentity) -> Result<(), LeadError> {

@@ -1,8 +1,8 @@
-//! The cluster's metadata: what it is, how the log that says so is written and read, and who may change it how.
+//! The cluster's metadata: its image, the log that stores it, and the decisions that change it.
 //!
-//! Kafka's own record schemas and files (KRaft), so that its tools read our log and its brokers start on it. The state
-//! moves in one direction only: a decision looks at an image and returns records; the records go to the log and to
-//! the disk; applying them there gives the next image. No I/O here: the server performs what [`MetadataLog`] plans.
+//! The records and files are Kafka's own (KRaft), so its tools read our log and its brokers start on it. State moves in
+//! one direction: a decision reads an image and returns records, the records are appended and synced, and applying them
+//! gives the next image. There is no I/O here; the server performs the appends that [`MetadataLog`] returns.
 
 mod acls;
 mod apply;

@@ -1,10 +1,9 @@
-//! Which brokers hold a new partition, and who leads it first.
+//! Assigns the replicas and the first leader of a new partition.
 
 use super::image::{BrokerRegistration, MetadataImage, Partition, PartitionEpoch, directory};
 use crate::base::{LeaderEpoch, NodeId, Uuid};
 use crate::protocol::{ApiError, ErrorCode};
 
-/// The brokers of an image as places for replicas.
 pub(super) struct Placement<'a> {
     image: &'a MetadataImage,
 }
@@ -14,8 +13,8 @@ impl<'a> Placement<'a> {
         Self { image }
     }
 
-    /// `partitions` new partitions with `replicas` each, striped over the brokers from a random one on; brokers that
-    /// may lead come before those that may not.
+    /// Creates `partitions` partitions with `replicas` replicas each, striped over the brokers from a random start.
+    /// Brokers that can lead come first.
     pub(super) fn choose(&self, partitions: usize, replicas: usize, random: u128) -> Result<Vec<Partition>, ApiError> {
         let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message);
         let (able, unable): (Vec<_>, Vec<_>) = self.image.brokers.values().partition(|broker| can_lead(broker));
@@ -39,7 +38,7 @@ impl<'a> Placement<'a> {
         (0..partitions).map(|partition| self.new_partition(stripe(partition))).collect()
     }
 
-    /// One new partition on the brokers that somebody named; `replicas` is how many its siblings have.
+    /// Creates a partition with a manual assignment. `replicas` is the replica count of the topic's other partitions.
     pub(super) fn manual(&self, nodes: &[i32], replicas: Option<usize>) -> Result<Partition, ApiError> {
         let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
         if nodes.is_empty() {
@@ -88,7 +87,7 @@ fn can_lead(broker: &BrokerRegistration) -> bool {
     !broker.fenced && !broker.in_controlled_shutdown
 }
 
-/// The directory that the broker will use, when there is nothing to choose.
+/// The broker's directory if it has exactly one, else `UNASSIGNED`.
 fn only_directory(broker: &BrokerRegistration) -> Uuid {
     match broker.log_dirs.as_slice() {
         [only] => *only,

@@ -1,8 +1,8 @@
-//! The file `quorum-state` beside the metadata log: who leads it in which epoch, as far as this node knows.
+//! The file `quorum-state` beside the metadata log: the latest epoch, leader and vote that this node knows.
 //!
-//! JSON, as Kafka writes and reads it. It must be on disk before the first batch of a new epoch, so that an epoch is
-//! never used twice whatever is lost. Version 1 goes with voters that are in the log itself; version 0, with voters from
-//! the configuration, is only read.
+//! The format is Kafka's JSON. The file must be durable before the first batch of a new epoch, so that no crash lets an
+//! epoch be used twice. Version 1 is for voters that are in the log. Version 0, for voters from the configuration, is
+//! only read.
 
 use serde_json::{Map, Value};
 
@@ -15,11 +15,10 @@ pub struct QuorumState {
     pub epoch: LeaderEpoch,
     /// Its leader, if known.
     pub leader: Option<NodeId>,
-    /// Whom this node voted for in that epoch, if anybody.
+    /// The candidate that this node voted for in that epoch, if any.
     pub voted: Option<(NodeId, Uuid)>,
 }
 
-/// Why a file is no quorum state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumStateError {
     #[error("quorum-state: not one JSON object")]
@@ -52,10 +51,10 @@ impl QuorumState {
         )
     }
 
-    /// Reads either version. Fields that say nothing about epoch and vote are passed over.
+    /// Reads either version, and ignores other fields.
     ///
     /// # Errors
-    /// What is missing or not JSON.
+    /// The text is not a JSON object, or a field is missing or invalid.
     pub fn parse(text: &str) -> Result<Self, QuorumStateError> {
         let fields: Map<String, Value> = serde_json::from_str(text).map_err(|_| QuorumStateError::NotAnObject)?;
         let number = |name: &'static str| {

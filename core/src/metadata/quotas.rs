@@ -1,4 +1,4 @@
-//! Changes of quotas (KIP-546): what is asked, what the image says, and the records that follow.
+//! Turns requests to change client quotas (KIP-546) into metadata records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,10 +67,10 @@ fn record(entity: &QuotaEntity, key: &KafkaString, value: Option<f64>) -> Metada
     ClientQuotaRecord { entity, key: key.clone(), value: value.unwrap_or_default(), remove: value.is_none() }.into()
 }
 
-/// An entity as the request names it, and what became of its quotas.
+/// An entity as the request names it, and the result of its change.
 pub type AlteredQuotas = (Vec<EntityData>, Result<(), ApiError>);
 
-/// Sets and removes quotas. Each entity gets one answer; the good changes are made though others are refused.
+/// Sets and removes quotas. Each entity gets one answer, and valid changes apply even if others are rejected.
 #[must_use]
 pub fn alter_client_quotas(image: &MetadataImage, entries: &[EntryData]) -> Decision<AlteredQuotas> {
     let parts = |entry: &EntryData| -> BTreeMap<KafkaString, Option<KafkaString>> {
@@ -99,7 +99,7 @@ pub fn alter_client_quotas(image: &MetadataImage, entries: &[EntryData]) -> Deci
     decision
 }
 
-/// The records that change the quotas of one entity, or what is wrong with the change.
+/// The records that change the quotas of one entity.
 fn changes(quotas: &ClientQuotas, entry: &EntryData) -> Result<Vec<MetadataRecord>, QuotaError> {
     let entity = check_entity(&entry.entity)?;
     let mut keys = BTreeSet::new();
@@ -159,7 +159,7 @@ fn check_value(entity: &QuotaEntity, key: &str, value: f64) -> Result<(), QuotaE
     }
 }
 
-/// The name of an address or host, if that is what an entry is about.
+/// The address or host name of an `ip` entity; `None` for the default and for other entities.
 #[must_use]
 pub fn named_address(entry: &EntryData) -> Option<KafkaString> {
     match check_entity(&entry.entity).ok()?.ip? {

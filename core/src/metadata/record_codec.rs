@@ -1,6 +1,6 @@
 //! The bytes of one metadata record: a frame of three small integers (frame version, type, version), then the message.
 //!
-//! Written are the versions that belong to `metadata.version` 30 to 33; read are all.
+//! Records are written in the versions of `metadata.version` 30 to 33. All versions are read.
 
 use bytes::Bytes;
 use corelane_protocol::wire::{DecodeError, EncodeError, Reader, Writer};
@@ -12,7 +12,7 @@ use crate::base::ProducerId;
 /// The version of the frame; there has never been another.
 const FRAME_VERSION: u32 = 1;
 
-/// Why bytes are no metadata record that this broker understands.
+/// Why a metadata record cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataRecordError {
     #[error("record frame version {0} is not known, only 1 is")]
@@ -30,7 +30,7 @@ pub enum MetadataRecordError {
 /// Reads one record.
 ///
 /// # Errors
-/// What is wrong with it, by name.
+/// The record is malformed, or its type or version is unknown.
 pub fn decode_record(value: Bytes) -> Result<MetadataRecord, MetadataRecordError> {
     let mut reader = Reader::new(value);
     let (id, version) = read_frame(&mut reader)?;
@@ -60,7 +60,7 @@ pub fn encode_record(record: &MetadataRecord) -> Result<Bytes, EncodeError> {
     record.write(match record {
         MetadataRecord::RegisterBroker(_) => 4,
         MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => 2,
-        // The lowest that has what changed, as Kafka's controller writes it.
+        // The lowest version that has the changed field, as Kafka's controller writes it.
         MetadataRecord::BrokerRegistrationChange(change) if change.cordoned_log_dirs.is_some() => 3,
         MetadataRecord::BrokerRegistrationChange(change) if !change.log_dirs.is_empty() => 2,
         MetadataRecord::BrokerRegistrationChange(change) if change.in_controlled_shutdown != 0 => 1,
@@ -68,7 +68,7 @@ pub fn encode_record(record: &MetadataRecord) -> Result<Bytes, EncodeError> {
     })
 }
 
-/// Refuses numbers that mean nothing.
+/// Rejects field values that have no meaning.
 fn check_values(record: &MetadataRecord) -> Result<(), MetadataRecordError> {
     let (name, fault) = match record {
         MetadataRecord::BrokerRegistrationChange(change) => {

@@ -1,6 +1,6 @@
 //! The records of the metadata log, as the schema has them.
 //!
-//! What a record does to an image is said in `apply`, its frame in `record_codec`.
+//! `apply` defines their effect on an image, and `record_codec` their frame.
 
 use bytes::Bytes;
 use corelane_protocol::wire::{EncodeError, Reader};
@@ -58,8 +58,8 @@ metadata_records! {
     Partition(PartitionRecord);
     /// A setting has this value, or with null its default again.
     Config(ConfigRecord);
-    /// A partition changed; null is unchanged, as are the leader −2 and the recovery state −1. A leader raises the leader
-    /// epoch, even if it is the same as before.
+    /// A partition changed. Null fields, the leader −2 and the recovery state −1 mean "unchanged". Any other leader
+    /// bumps the leader epoch, even if it is the same as before.
     PartitionChange(PartitionChangeRecord);
     /// A broker must not lead; the form before 3.3.
     FenceBroker(FenceBrokerRecord);
@@ -74,7 +74,7 @@ metadata_records! {
     /// A broker's state changed. `fenced` is 1 for yes, −1 for no, 0 for unchanged. There is no way back from a
     /// controlled shutdown but another registration.
     BrokerRegistrationChange(BrokerRegistrationChangeRecord);
-    /// Nothing; Kafka's controller shows by it that it is alive.
+    /// No change. Kafka's controller writes it to show that it is alive.
     NoOp(NoOpRecord);
     /// How far a migration from ZooKeeper is; Kafka 4 writes none.
     ZkMigrationState(ZkMigrationStateRecord);
@@ -90,11 +90,11 @@ metadata_records! {
     RemoveUserScramCredential(RemoveUserScramCredentialRecord);
     /// A client, or several, have this quota, or no longer have it.
     ClientQuota(ClientQuotaRecord);
-    /// A controller said who it is. Says nothing that an image needs.
+    /// A controller registered. The image does not use this.
     RegisterController(RegisterControllerRecord);
     /// A controller left for good (Kafka 4.4).
     UnregisterController(UnregisterControllerRecord);
-    /// A delegation token is there, or lives longer.
+    /// A delegation token was created, or its expiry changed.
     DelegationToken(DelegationTokenRecord);
     /// A delegation token is gone.
     RemoveDelegationToken(RemoveDelegationTokenRecord);
@@ -102,7 +102,7 @@ metadata_records! {
     AccessControlEntry(AccessControlEntryRecord);
     /// An access control list entry is gone.
     RemoveAccessControlEntry(RemoveAccessControlEntryRecord);
-    /// Nobody is known any more to have been in sync: of one topic, or of all if the name is empty.
+    /// Clears the eligible leader replicas of one topic, or of all topics if the name is empty.
     ClearElr(ClearElrRecord);
 }
 
@@ -138,10 +138,9 @@ impl MetadataRecord {
     }
 }
 
-/// One life of a broker.
+/// One incarnation of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerId {
-    /// Node id.
     pub id: NodeId,
     /// Epoch of its registration.
     pub broker_epoch: BrokerEpoch,

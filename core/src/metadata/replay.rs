@@ -1,8 +1,8 @@
 //! From the bytes of snapshot and log to an image.
 //!
-//! Each append to the metadata log is one batch, and the next is not written before it is synced. So a crash leaves at
-//! most one broken batch, and it is the last: that one is cut, as in any log. A broken batch with a whole one behind it
-//! is damage to what was promised: that is refused, by file and position, since going on would silently delete topics.
+//! Each append to the metadata log is one batch, and is synced before the next is written. So a crash can tear only the
+//! last batch, which is truncated as in any log. A broken batch before a valid one means that acknowledged data is
+//! damaged. That is an error with file and position, because continuing would silently delete topics.
 
 use bytes::Bytes;
 
@@ -74,18 +74,18 @@ pub enum ReplayFault {
 /// A log and its snapshot, read to the end.
 #[derive(Clone, Debug, Default)]
 pub struct RecoveredMetadata {
-    /// What the log says; its position is the end of the log.
+    /// The image at the end of the log.
     pub image: MetadataImage,
     /// The voters, if they are in the log.
     pub voters: Vec<Voter>,
-    /// Whether the log ends within a transaction, which then never happened and has to be aborted.
+    /// Whether the log ends in an open transaction, which is not applied and must be aborted.
     pub in_transaction: bool,
 }
 
 /// How much of a log file is good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplayedSegment {
-    /// End of the last good batch. Behind it is at most one batch that was not finished: to be cut off.
+    /// End of the last valid batch. At most one torn batch follows, which the caller must truncate.
     pub good_end: FilePosition,
     /// Offset after it.
     pub next_offset: Offset,
@@ -98,26 +98,25 @@ pub struct Replay {
     /// The image with the records of a transaction that is not ended yet.
     transaction: Option<MetadataImage>,
     voters: Vec<Voter>,
-    /// End of what a snapshot told; records of the log before it are not applied again.
+    /// End offset of the snapshot. Log records before it are skipped.
     snapshot_end: Offset,
     /// Where the log goes on; `None` before its first batch.
     next_offset: Option<Offset>,
     last_epoch: LeaderEpoch,
     last_append: Timestamp,
     last_file: String,
-    /// What was touched, while the log of a cluster is followed. Then records that this broker does not act on are kept;
-    /// a single node refuses them.
+    /// Present while a cluster's log is followed. Unknown records are then stored as raw bytes; a single node rejects
+    /// them.
     following: Option<Touched>,
 }
 
 impl Replay {
-    /// Nothing read yet.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Nothing read yet of a cluster's log, which is [`follow`](Self::follow)ed batch by batch.
+    /// A replay of a cluster's log, which is fed batch by batch to [`follow`](Self::follow).
     pub(super) fn following() -> Self {
         Self { following: Some(Touched::default()), ..Self::default() }
     }
@@ -151,7 +150,7 @@ impl Replay {
         &self.voters
     }
 
-    /// Takes out what was touched since the last call.
+    /// Takes the topics and resources that were touched since the last call.
     pub(super) fn take_touched(&mut self) -> Touched {
         self.following.as_mut().map(std::mem::take).unwrap_or_default()
     }
@@ -198,7 +197,7 @@ impl Replay {
         read.last_epoch = epoch;
         read.last_append = appended_at;
         if let Some(touched) = &mut read.following {
-            // It replaces everything: what it lacks is gone.
+            // The snapshot replaces the image, so everything in either may have changed.
             touched.note_all(&self.image);
             touched.note_all(&read.image);
         }
@@ -206,7 +205,7 @@ impl Replay {
         Ok(())
     }
 
-    /// The offset up to which the snapshot tells everything: the log is read from there on.
+    /// End offset of the snapshot. The log is read from there on.
     #[must_use]
     pub fn snapshot_end(&self) -> Offset {
         self.snapshot_end
@@ -361,11 +360,11 @@ impl Replay {
         Ok(())
     }
 
-    /// Whether a whole batch that continues this log stands somewhere behind the start of `broken`.
+    /// Whether a valid batch that continues this log starts somewhere after the first byte of `broken`.
     fn goes_on_behind(&self, broken: &Bytes) -> bool {
         let expected = self.next_offset.unwrap_or(self.snapshot_end);
         (1..broken.len()).any(|start| {
-            // The magic is looked at first, as nearly every place fails there.
+            // Check the magic byte first, because it rules out nearly every position.
             broken.get(start + MAGIC_AT) == Some(&MAGIC_BYTE)
                 && Batch::split_from(&mut broken.slice(start..)).is_ok_and(|batch| {
                     let header = batch.header();

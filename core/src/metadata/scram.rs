@@ -1,4 +1,4 @@
-//! The credentials of users who log in by SCRAM: what the image knows of them, and changes of them (KIP-554).
+//! SCRAM credentials in the image, and requests to change them (KIP-554).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +56,7 @@ pub fn scram_record(name: &str, mechanism: i8, credential: &ScramCredential) -> 
         .into()
 }
 
-/// Sets and deletes credentials. Each user gets one answer; the good changes are made though others are refused.
+/// Sets and deletes credentials. Each user gets one answer, and valid changes apply even if others are rejected.
 #[must_use]
 pub fn alter_scram_credentials(
     image: &MetadataImage,

@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Images rely on this, and the crate is another's.
+        /// Images rely on this behaviour of a third-party crate.
         #[test]
         fn behaves_as_an_ordinary_map_and_leaves_its_clones_alone(
             steps in prop::collection::vec((0u16..600, prop::option::weighted(0.7, 0u8..4)), 0..900),

@@ -1,4 +1,4 @@
-//! Metadata snapshots, as Kafka writes them: a header, what an image says in as few records as possible, a footer.
+//! Metadata snapshots in Kafka's format: a header, the fewest records that rebuild an image, and a footer.
 //!
 //! `bootstrap.checkpoint` and the snapshot that a fresh metadata log begins with have the same form.
 
@@ -18,12 +18,12 @@ use crate::base::{LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Times
 use crate::limits::{METADATA_BATCH_BYTES_MAX, SNAPSHOT_BATCH_RECORDS_MAX};
 use crate::record::Batch;
 
-/// A snapshot of an image, in the batches of which the file consists; its name is that of the image's position.
+/// Encodes an image as the batches of a snapshot file. The file is named after the image's position.
 ///
 /// `voters` are those in the log, none if they are in the configuration.
 ///
 /// # Errors
-/// A text is longer than the format can carry; no image that was decided about has one.
+/// A string is too long for the format. Decisions never produce such an image.
 pub fn encode_snapshot(
     image: &MetadataImage,
     voters: &[Voter],
@@ -33,7 +33,7 @@ pub fn encode_snapshot(
     encode(values, image.position.appended_at, voters, now)
 }
 
-/// The file `bootstrap.checkpoint`: what Kafka 4.3 begins a metadata log with, and insists on at every start.
+/// The file `bootstrap.checkpoint`, with the first records of a metadata log. Kafka 4.3 requires it at every start.
 ///
 /// # Errors
 /// None in practice.
@@ -42,7 +42,7 @@ pub fn bootstrap_checkpoint(formatted: &[MetadataRecord], now: Timestamp) -> Res
     encode(values, Timestamp(0), &[], now).map(|batches| batches.concat().into())
 }
 
-/// The snapshot at offset 0, epoch 0, that tells the voters of a fresh metadata log.
+/// The snapshot at offset 0, epoch 0, that lists the voters of a new metadata log.
 ///
 /// # Errors
 /// A host name is longer than the format can carry.
@@ -50,8 +50,8 @@ pub fn voters_snapshot(voters: &[Voter], now: Timestamp) -> Result<Bytes, Encode
     encode(std::iter::empty(), Timestamp(0), voters, now).map(|batches| batches.concat().into())
 }
 
-/// When the last record was appended that a snapshot contains, as its header says; `beginning` holds at least its first
-/// batch. `None` if that is no snapshot's.
+/// Reads the append time of a snapshot's last record from its header. `beginning` must hold at least the first batch.
+/// Returns `None` if that is not a snapshot header.
 #[must_use]
 pub fn last_contained_timestamp(mut beginning: Bytes) -> Option<Timestamp> {
     let batch = Batch::split_from(&mut beginning).ok().filter(Batch::is_crc_valid)?;
@@ -63,7 +63,7 @@ pub fn last_contained_timestamp(mut beginning: Bytes) -> Option<Timestamp> {
     }
 }
 
-/// The fewest records that make an image out of nothing.
+/// The fewest records that rebuild an image.
 pub fn image_records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
     let features = image.features.iter().map(|(name, level)| MetadataRecord::feature_level(name, *level));
     let brokers = image.brokers.values().map(|broker| MetadataRecord::RegisterBroker((**broker).clone()));
@@ -82,7 +82,7 @@ pub fn image_records(image: &MetadataImage) -> impl Iterator<Item = MetadataReco
     let configs = topic_configs.chain(other_configs).flat_map(|(resource, overrides)| {
         overrides.iter().map(move |(name, value)| MetadataRecord::config(&resource, name, Some(value)))
     });
-    // No broker got the last block that the image knows of.
+    // The image does not know which broker got the last block.
     let (broker_id, broker_epoch, next_producer_id) = (NodeId(-1), BrokerEpoch(-1), image.next_producer_id);
     let producer_ids = (next_producer_id > ProducerId(0))
         .then(|| ProducerIdsRecord { broker_id, broker_epoch, next_producer_id }.into());
@@ -101,7 +101,7 @@ fn encode(
     voters: &[Voter],
     now: Timestamp,
 ) -> Result<Vec<Bytes>, EncodeBatchError> {
-    // All batches of a snapshot stand in epoch 0, whatever the log's is, and count offsets from 0.
+    // All batches of a snapshot have epoch 0, whatever the log's epoch is, and their offsets start at 0.
     let epoch = LeaderEpoch(0);
     let mut next_offset = Offset(0);
     let mut file = Vec::new();

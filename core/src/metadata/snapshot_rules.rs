@@ -1,15 +1,15 @@
-//! When the metadata log gets a new snapshot, and what need not be kept once it has one.
+//! When the metadata log gets a new snapshot, and which snapshots and segments can be deleted.
 //!
-//! As Kafka has it (KIP-630): a snapshot is due after so many bytes of records, or so long after the last one if there
-//! is anything that it does not contain. Older snapshots, and the log below the oldest that is kept, go by size and age;
-//! the newest snapshot and the log behind it always stay, since together they are the cluster.
+//! As in Kafka (KIP-630), a snapshot is due after a number of bytes, or after an interval if there are new records. Old
+//! snapshots, and the log below the oldest remaining one, are deleted by size and age. The newest snapshot and the log
+//! after it always stay, because they hold the cluster's state.
 
 use crate::base::{LeaderEpoch, Offset, Timestamp};
 
-/// What of the broker's configuration decides about snapshots.
+/// The broker's settings for snapshots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotRules {
-    /// Bytes of records behind the newest snapshot from which on another is due
+    /// Bytes of records after the newest snapshot that make another one due
     /// (`metadata.log.max.record.bytes.between.snapshots`).
     pub bytes_between: u64,
     /// Milliseconds after which one is due if there are records that no snapshot contains; `None` is never
@@ -17,14 +17,14 @@ pub struct SnapshotRules {
     pub interval_ms: Option<u64>,
     /// Bytes that log and snapshots together may have; `None` is any (`metadata.max.retention.bytes`).
     pub retention_bytes: Option<u64>,
-    /// Milliseconds after its last record that a snapshot is kept for; `None` is for ever (`metadata.max.retention.ms`).
+    /// Maximum age of a snapshot's last record; `None` is no limit (`metadata.max.retention.ms`).
     pub retention_ms: Option<i64>,
 }
 
-/// What is not in a snapshot yet.
+/// The part of the log that no snapshot covers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SinceSnapshot {
-    /// Bytes of the log behind the newest snapshot.
+    /// Bytes of the log after the newest snapshot.
     pub bytes: u64,
     /// Milliseconds since it was begun, or since this run began.
     pub elapsed_ms: u64,
@@ -33,7 +33,7 @@ pub struct SinceSnapshot {
 /// A snapshot on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SnapshotFile {
-    /// The offset behind the last record that it contains.
+    /// The offset after the last record that it contains.
     pub end_offset: Offset,
     /// Leader epoch of that record.
     pub epoch: LeaderEpoch,
@@ -53,15 +53,14 @@ pub struct SnapshottedSegment {
 }
 
 impl SnapshotRules {
-    /// Whether a snapshot is due.
     #[must_use]
     pub fn is_due(&self, since: SinceSnapshot) -> bool {
         let waited = self.interval_ms.is_some_and(|interval_ms| since.elapsed_ms >= interval_ms);
         since.bytes >= self.bytes_between || (since.bytes > 0 && waited)
     }
 
-    /// Where the log may start: at the end of a snapshot, before which nothing need be kept, neither snapshots nor
-    /// whole segments. `None` if all is to be kept. `snapshots` and `segments` are ascending.
+    /// The new log start, which is the end offset of a snapshot. Older snapshots and segments wholly below it can be
+    /// deleted. Returns `None` if everything stays. `snapshots` and `segments` must be in ascending order.
     #[must_use]
     pub fn log_start(
         &self,

@@ -1,7 +1,7 @@
-//! Delegation tokens: what the image knows of them, and changes of them (KIP-48).
+//! Delegation tokens in the image, and requests to change them (KIP-48).
 //!
-//! A token is its id with a signature by the secret that all nodes of a cluster share. The signature is the password of its
-//! owner, and no record has it.
+//! A token is an id and its HMAC under the secret that all nodes share. The HMAC is the token's password, and is not
+//! stored in any record.
 
 use std::sync::Arc;
 
@@ -15,44 +15,38 @@ use crate::base::{Timestamp, Uuid};
 use crate::limits::METADATA_CHANGE_RECORDS_MAX;
 use crate::security::tokens::TokenRules;
 
-/// What somebody wants to be done with tokens.
+/// A requested change of delegation tokens.
 #[derive(Clone, PartialEq, Eq)]
 pub enum TokenChange {
-    /// A new one.
     Create {
-        /// As whom its bearer acts, with the type, as in `User:alice`.
+        /// The principal that the bearer acts as, with its type, as in `User:alice`.
         owner: KafkaString,
-        /// Who asks for it.
+        /// The principal that sent the request.
         requester: KafkaString,
-        /// Who else may renew it.
+        /// The principals besides the owner that may renew it.
         renewers: Vec<KafkaString>,
-        /// Milliseconds for which it may live at most; without a meaning if it is not positive.
+        /// The maximum lifetime; ignored unless it is positive.
         lifetime_ms: i64,
     },
-    /// It shall live longer.
     Renew {
-        /// Its signature.
         hmac: Bytes,
-        /// Who asks for it.
+        /// The principal that sent the request.
         by: KafkaString,
-        /// Milliseconds from now; without a meaning if it is not positive.
+        /// Milliseconds from now; ignored unless it is positive.
         period_ms: i64,
     },
-    /// It shall end.
     Expire {
-        /// Its signature.
         hmac: Bytes,
-        /// Who asks for it.
+        /// The principal that sent the request.
         by: KafkaString,
         /// Milliseconds from now; at once if that is negative.
         period_ms: i64,
     },
-    /// Those go whose time is over.
+    /// Removes all expired tokens.
     RemoveExpired,
 }
 
 impl MetadataImage {
-    /// The token of that id.
     #[must_use]
     pub fn delegation_token(&self, id: &str) -> Option<&Arc<DelegationTokenRecord>> {
         self.tokens.get(id)
@@ -81,7 +75,8 @@ impl MetadataImage {
     }
 }
 
-/// Decides on a change: the records that make it, and the token as it then is. The last change has no answer of its own.
+/// Returns the records of a change, and the resulting token. `RemoveExpired` has no token and returns
+/// `ErrorCode::NONE`.
 pub fn change_token(
     image: &MetadataImage,
     change: &TokenChange,
@@ -137,7 +132,7 @@ pub fn change_token(
     }
 }
 
-/// Whether somebody owns a token or may renew it.
+/// Whether a principal owns a token or is one of its renewers.
 #[must_use]
 pub fn may_renew(token: &DelegationTokenRecord, who: &str) -> bool {
     *token.owner == *who || token.renewers.iter().any(|renewer| **renewer == *who)

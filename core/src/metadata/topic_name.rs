@@ -1,4 +1,4 @@
-//! What a topic may be called. A name is also a directory's, so nothing else may ever reach the disk.
+//! The rules for topic names. A name becomes a directory name, so an invalid one must never reach the disk.
 
 use crate::limits::TOPIC_NAME_BYTES_MAX;
 
@@ -14,7 +14,7 @@ pub fn is_internal_topic(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }
 
-/// Why a name is no topic's. Its text is Kafka's own, which people look for.
+/// Why a topic name is invalid. The texts are Kafka's, which users search for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicNameError {
     #[error("Topic name is invalid: the empty string is not allowed")]

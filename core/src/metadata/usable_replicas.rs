@@ -1,17 +1,17 @@
-//! Which replicas of a partition can be used, and which one by a consumer.
+//! Offline replicas, and the preferred read replica of a consumer.
 
 use super::image::{MetadataImage, Partition, directory};
 use crate::base::NodeId;
 
 impl MetadataImage {
-    /// The replicas that nobody can use: their broker is gone, or the data directory that they are in.
+    /// The replicas whose broker is fenced or unregistered, or whose data directory is lost.
     #[must_use]
     pub fn offline_replicas(&self, partition: &Partition) -> Vec<NodeId> {
         let is_online = |index: usize, id: NodeId| {
             let Some(broker) = self.broker(id).filter(|broker| !broker.fenced) else { return false };
             match partition.directories.get(index) {
                 Some(&directory::LOST) => false,
-                // Nobody has said yet where it is.
+                // The directory is not assigned yet.
                 None | Some(&directory::MIGRATING | &directory::UNASSIGNED) => true,
                 Some(directory) => broker.log_dirs.is_empty() || broker.log_dirs.contains(directory),
             }
@@ -20,10 +20,11 @@ impl MetadataImage {
         replicas.filter(|(index, id)| !is_online(*index, *id)).map(|(_, id)| id).collect()
     }
 
-    /// The replica in a consumer's rack that it had better read from (KIP-392); `None` if the leader is there too, or nobody is.
+    /// The preferred read replica in a consumer's rack (KIP-392); `None` if the leader is in that rack, or no replica
+    /// is.
     ///
-    /// Only replicas in sync count, and of those only the ones that have the consumer's offset. Each replica applies its own
-    /// retention, so their logs may begin at different offsets.
+    /// Only in-sync replicas that have the consumer's offset qualify. Each replica applies its own retention, so their
+    /// logs may begin at different offsets.
     #[must_use]
     pub fn replica_in_rack(
         &self,

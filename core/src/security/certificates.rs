@@ -1,4 +1,4 @@
-//! What certificates say: whom they name, and who has issued them.
+//! Reads the subject, issuer, alternative names and validity of X.509 certificates.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -29,7 +29,7 @@ mod string_tag {
     pub(super) const BMP: u8 = 0x1e;
 }
 
-/// What a certificate says of names, in DER.
+/// The fields of a certificate that this module uses, in DER.
 struct Names<'a> {
     /// Version 1 has no field for the version, and no extensions.
     is_version_1: bool,
@@ -55,8 +55,8 @@ impl<'a> Names<'a> {
     }
 }
 
-/// The subject of a certificate in the form of RFC 2253, as Java writes it: this is the name of its owner in Kafka. `None` if it
-/// is no certificate.
+/// The subject of a certificate in the form of RFC 2253, as Java writes it. Kafka uses it as the principal's name.
+/// Returns `None` if the certificate is malformed.
 #[must_use]
 pub fn subject_name(certificate: &[u8]) -> Option<String> {
     let mut parts = Vec::new();
@@ -74,10 +74,10 @@ pub fn subject_name(certificate: &[u8]) -> Option<String> {
     Some(parts.join(","))
 }
 
-/// The number of the extension with further names of the owner.
+/// The object identifier of the subjectAltName extension.
 const ALTERNATIVE_NAMES: &[u8] = &[0x55, 0x1d, 0x11];
 
-/// The hosts, addresses and other names that a certificate is also for, as openssl writes them. None if it is no certificate.
+/// The subject alternative names, as openssl writes them. Returns `None` if the certificate is malformed.
 #[must_use]
 pub fn alternative_names(certificate: &[u8]) -> Option<BTreeSet<String>> {
     const HOST: u8 = 0x82;
@@ -107,14 +107,14 @@ pub fn alternative_names(certificate: &[u8]) -> Option<BTreeSet<String>> {
     Some(names)
 }
 
-/// The numbers of the extensions that say what the owner may do with its key.
+/// The object identifiers of the extensions that restrict the use of the key.
 const BASIC_CONSTRAINTS: &[u8] = &[0x55, 0x1d, 0x13];
 const KEY_USAGE: &[u8] = &[0x55, 0x1d, 0x0f];
 
 /// Whether a certificate in a trust store may vouch for others (RFC 5280, 4.2.1.3 and 4.2.1.9).
 ///
-/// It needs `CA:TRUE`, and `keyCertSign` if it has a key usage. A certificate of version 1 cannot say either, and counts if
-/// its subject is its issuer. webpki checks none of this for a root.
+/// It needs `CA:TRUE`, and `keyCertSign` if it has a key usage. A version 1 certificate has neither extension, and
+/// counts if its subject is its issuer. webpki checks none of this for a root.
 #[must_use]
 pub fn is_authority(certificate: &[u8]) -> bool {
     const KEY_CERT_SIGN: u8 = 0x04;
@@ -219,7 +219,7 @@ fn dotted(identifier: &[u8]) -> String {
         number = number << 7 | u64::from(byte & 0x7f);
         if byte & 0x80 == 0 {
             if numbers.is_empty() {
-                // The first two numbers share a place.
+                // The first two numbers are encoded as one.
                 let first = (number / 40).min(2);
                 numbers.push(first);
                 number -= first * 40;
@@ -231,15 +231,14 @@ fn dotted(identifier: &[u8]) -> String {
     numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(".")
 }
 
-/// Puts certificates in the order in which TLS wants them: the owner's own first, then that of its issuer, and so on.
-/// Others are left out.
+/// Orders a chain for TLS: the leaf certificate first, then its issuer, and so on. Other certificates are dropped.
 pub(super) fn order_chain(certificates: Vec<Vec<u8>>) -> Vec<Vec<u8>> {
     let names: Vec<Option<Names<'_>>> = certificates.iter().map(|certificate| Names::read(certificate)).collect();
     let issuer_of = |nth: usize| {
         let issuer = names.get(nth)?.as_ref()?.issuer;
         names.iter().position(|other| other.as_ref().is_some_and(|other| other.subject == issuer))
     };
-    // The owner's has issued none of the others.
+    // The leaf has issued none of the others.
     let is_issuer = |nth: usize| (0..names.len()).any(|other| other != nth && issuer_of(other) == Some(nth));
     let mut next = (0..names.len()).find(|nth| !is_issuer(*nth)).or(Some(0));
     let mut order = Vec::new();

@@ -2,8 +2,8 @@
 //!
 //! `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice="secret";`
 //!
-//! Kafka takes it apart with Java's `StreamTokenizer`. So `#` begins no comment, a quoted text ends at the end of its line,
-//! and a bare text that begins like a number is none. Errors never repeat the text, which has passwords.
+//! Kafka parses it with Java's `StreamTokenizer`. So `#` begins no comment, a quoted string ends at the end of its
+//! line, and a bare word cannot begin like a number. Errors never quote the text, because it contains passwords.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -46,7 +46,7 @@ impl JaasEntry {
     /// Reads the only entry of a text.
     ///
     /// # Errors
-    /// What is wrong with it, without any of its text.
+    /// The syntax is invalid.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
         let mut tokens = Tokens { characters: text.chars().peekable() };
         let module = match tokens.next() {

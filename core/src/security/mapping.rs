@@ -61,7 +61,7 @@ impl MappingRules {
     /// Parses a list of `DEFAULT` and `RULE:pattern/replacement/`, with `L` or `U` behind for the case.
     ///
     /// # Errors
-    /// What is wrong, and how rules look.
+    /// A rule is malformed, or its pattern is unsupported.
     pub fn parse(text: &str) -> Result<Self, MappingRuleError> {
         let (mut rules, mut rest) = (Vec::new(), text.trim());
         while !rest.is_empty() {
@@ -86,7 +86,7 @@ impl MappingRules {
         Ok(if rules.is_empty() { Self::default() } else { Self(rules) })
     }
 
-    /// The name of a client with this subject; `None` if no rule fits, and it must be sent away.
+    /// The principal name for this subject; `None` if no rule matches, and the client must be rejected.
     #[must_use]
     pub fn apply(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
@@ -133,7 +133,7 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// `$1` is a group, as long as the pattern has so many; a backslash takes the meaning from what follows.
+/// `$1` refers to a group, which the pattern must have. A backslash escapes the next character.
 fn parse_replacement(text: &str, groups: usize) -> Result<Vec<Part>, MappingRuleError> {
     let (mut parts, mut plain) = (Vec::new(), String::new());
     let mut chars = text.chars().peekable();
@@ -160,7 +160,7 @@ fn parse_replacement(text: &str, groups: usize) -> Result<Vec<Part>, MappingRule
     Ok(parts)
 }
 
-/// As Java's `replaceAll`: behind a match, an empty one counts too.
+/// Replaces as Java's `replaceAll` does: an empty match directly after another match counts too.
 fn replace_all(pattern: &Regex, subject: &str, replacement: &[Part]) -> String {
     let (mut name, mut copied, mut from) = (String::new(), 0, 0);
     while let Some(captures) = (from <= subject.len()).then(|| pattern.captures_at(subject, from)).flatten() {

@@ -1,4 +1,4 @@
-//! Security: who uses the broker.
+//! Authentication, authorization and key stores.
 
 pub mod certificates;
 pub mod client;

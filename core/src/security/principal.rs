@@ -7,9 +7,9 @@ use bytes::Bytes;
 use crate::protocol::KafkaString;
 use crate::protocol::wire::{EncodeError, Writer};
 
-/// The type of every principal that Kafka's listeners find out.
+/// The type of every principal that Kafka's listeners produce.
 const USER: &str = "User";
-/// Version of the form in which brokers tell controllers of a principal.
+/// Version of the format in which brokers send a principal to controllers.
 const FORM_VERSION: i16 = 0;
 
 /// A user, as access control lists and quotas name it.
@@ -17,7 +17,7 @@ const FORM_VERSION: i16 = 0;
 pub struct Principal {
     /// Its name, without the type.
     pub name: KafkaString,
-    /// It has logged in by a delegation token, and may not make others.
+    /// The user logged in with a delegation token, and may not create other tokens.
     pub is_by_token: bool,
 }
 
@@ -28,13 +28,13 @@ impl Principal {
         Self { name, is_by_token: false }
     }
 
-    /// Everybody who need not log in.
+    /// The principal of unauthenticated clients.
     #[must_use]
     pub const fn anonymous() -> Self {
         Self::user(KafkaString::from_static("ANONYMOUS"))
     }
 
-    /// What a broker writes into an envelope, so that the controllers know for whom it asks.
+    /// Serializes the principal for an Envelope request, so that the controller knows the original client.
     ///
     /// # Errors
     /// The name is too long for a message.

@@ -1,4 +1,4 @@
-//! Delegation tokens as passwords: who has logged in can get one, and give it to a program that logs in by it.
+//! Delegation tokens as passwords. An authenticated user can get one and hand it to a program, which logs in with it.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -49,7 +49,7 @@ impl TokenRules {
         hmac::verify(&self.secret, id.as_bytes(), signature).is_ok()
     }
 
-    /// What a login by SCRAM with a token is checked against: its signature is the password. It takes milliseconds.
+    /// Derives the SCRAM credential of a token, with its HMAC as the password. This takes milliseconds.
     #[must_use]
     pub fn credential(&self, id: &str, hash: Hash, salt: Bytes) -> ScramCredential {
         let (iterations, password) = (*ITERATIONS.start(), BASE64.encode(self.sign(id)));
@@ -61,10 +61,8 @@ impl TokenRules {
 /// A token as a login needs it.
 #[derive(Clone, Debug)]
 pub struct TokenLogin {
-    /// What its bearer must prove to know.
     pub credential: ScramCredential,
-    /// The name of the user as whom it acts.
+    /// The user that the token's bearer acts as.
     pub owner: KafkaString,
-    /// When it ends.
     pub expires_at: Timestamp,
 }

@@ -1,4 +1,4 @@
-//! Words for what a client's session can fail with: the cause, and the remedy.
+//! Error messages for a client's TLS session, with cause and remedy.
 
 use rustls::{AlertDescription, CertificateError, Error};
 
@@ -47,7 +47,7 @@ pub(super) fn explain(host: &str, error: &TlsError, has_certificate: bool) -> St
 
 fn of_certificate(host: &str, why: &CertificateError) -> String {
     match why {
-        // An authority that was made anew has the name of the old one, and another key.
+        // A recreated authority has the old name and a new key.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "its certificate is signed by nobody in the trust store; set ssl.truststore.location to a file with the \
              certificate of its authority"

@@ -1,7 +1,6 @@
 //! TLS for listeners and for clients, without I/O: records in, plain bytes out, and the other way round.
 //!
-//! rustls takes random numbers from the system, and the time for the dates of certificates. That is why this is no part of
-//! `corelane_core`.
+//! rustls reads random numbers and the clock from the system, which is why this crate is not part of `corelane_core`.
 
 mod client;
 mod explain;

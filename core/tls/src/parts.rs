@@ -1,4 +1,4 @@
-//! What both sides of TLS take from the settings: versions, cipher suites, and the own key with its certificate.
+//! The settings that both sides of TLS use: versions, cipher suites, and the local key with its certificate.
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ const PROTOCOLS: &str = "ssl.enabled.protocols";
 /// The parts of a configuration that listeners and clients have in common.
 #[derive(Debug)]
 pub struct Parts {
-    /// The arithmetic, with the cipher suites that are allowed.
+    /// The crypto provider, restricted to the allowed cipher suites.
     pub provider: Arc<CryptoProvider>,
     /// The versions that are allowed.
     pub versions: Vec<&'static SupportedProtocolVersion>,
-    /// The own key with its certificate, if there is one.
+    /// The local key with its certificate, if there is one.
     pub key: Option<CertifiedKey>,
 }
 
@@ -31,7 +31,7 @@ impl Parts {
     /// Reads them, and the key store with `read_file`.
     ///
     /// # Errors
-    /// Which setting or file is wrong, and what to do about it.
+    /// A setting or file is invalid. The error names it and the remedy.
     pub fn read(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Self, ConfigError> {
         let provider = provider(security)?;
         let versions = versions(security)?;
@@ -51,7 +51,7 @@ pub fn key_setting(security: &ListenerSecurity) -> &'static str {
     if security.set(LOCATION).is_some() { LOCATION } else { "ssl.keystore.key" }
 }
 
-/// The arithmetic, with the cipher suites of the listener.
+/// The crypto provider, restricted to the configured cipher suites.
 fn provider(security: &ListenerSecurity) -> Result<CryptoProvider, ConfigError> {
     #[expect(deprecated, reason = "it has no post-quantum key exchange, which Kafka's clients do without")]
     let mut provider = ring::default_provider();
@@ -75,7 +75,7 @@ fn provider(security: &ListenerSecurity) -> Result<CryptoProvider, ConfigError> 
     Ok(provider)
 }
 
-/// The name that IANA gives a suite, and so Kafka's settings.
+/// The IANA name of a suite, which Kafka's settings use.
 fn iana_name(suite: &rustls::CipherSuite) -> String {
     format!("{suite:?}").replace("TLS13_", "TLS_")
 }

@@ -12,7 +12,7 @@ const KEY: &str = "ssl.keystore.key";
 const CHAIN: &str = "ssl.keystore.certificate.chain";
 const TRUSTED: &str = "ssl.truststore.certificates";
 
-/// The own key and its certificates; `None` if no key store is set.
+/// The local key and its certificates; `None` if no key store is set.
 pub(crate) fn key_entry(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Option<KeyEntry>, ConfigError> {
     let inline = match (security.set(KEY), security.set(CHAIN)) {
         (None, None) => None,
@@ -27,10 +27,10 @@ pub(crate) fn key_entry(security: &ListenerSecurity, read_file: ReadFile<'_>) ->
     read_key_store(&store.bytes, store.password, key_password).map(Some).map_err(|why| store.error(security, &why))
 }
 
-/// The certificates of those who may vouch for the other side; `None` if no trust store is set.
+/// The certificates in the trust store; `None` if no trust store is set.
 ///
 /// # Errors
-/// Which setting or file is wrong, and what to do about it.
+/// A setting or file is invalid. The error names it and the remedy.
 pub fn trusted(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Option<Vec<Vec<u8>>>, ConfigError> {
     let inline = security.set(TRUSTED).map(|certificates| (TRUSTED, certificates.to_owned()));
     let Some(store) = Store::find(security, "truststore", inline, read_file)? else { return Ok(None) };
@@ -39,7 +39,7 @@ pub fn trusted(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<O
 
 /// A store as the settings name it.
 struct Store<'a> {
-    /// The setting that has it, and the file if that is one.
+    /// The setting that names or contains the store.
     setting: String,
     file: Option<&'a str>,
     bytes: Vec<u8>,
@@ -47,7 +47,7 @@ struct Store<'a> {
 }
 
 impl<'a> Store<'a> {
-    /// `kind` is the word in the names of its settings. `inline` is PEM from the settings, and where it stands.
+    /// `kind` is `keystore` or `truststore`. `inline` is a setting that contains PEM, as name and text.
     fn find(
         security: &'a ListenerSecurity,
         kind: &str,

@@ -1,7 +1,8 @@
 //! Checks the certificates of servers.
 //!
-//! A certificate counts if an authority in the trust store vouches for it, or if it is itself in the trust store. In the second
-//! case its extensions do not matter: `openssl req -x509` makes such ones with CA:TRUE, and Java's clients take them.
+//! A certificate is accepted if an authority in the trust store has signed it, or if it is itself in the trust store.
+//! In the second case its extensions do not matter: `openssl req -x509` sets CA:TRUE, and Java's clients accept such
+//! certificates.
 
 use corelane_core::security::certificates::{is_authority, validity};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -55,7 +56,7 @@ impl ServerVerifier {
     /// `trusted` has the entries of the trust store, in DER.
     ///
     /// # Errors
-    /// Nobody could be trusted.
+    /// None of the entries can be parsed.
     pub fn new(
         trusted: Vec<Vec<u8>>,
         checks_host: bool,

@@ -1,8 +1,8 @@
-//! Changing settings of topics and brokers: what is asked, what the image says, and the records that follow.
+//! Turns requests to change settings into metadata records.
 //!
-//! Both requests end here: AlterConfigs, which says all that shall be set, and IncrementalAlterConfigs (KIP-339), which
-//! says what changes. Checks come in Kafka's order. Only what is changed is checked: a setting that another broker left
-//! in the directory does not stand in the way of its neighbours.
+//! AlterConfigs replaces all settings of a resource, and IncrementalAlterConfigs (KIP-339) changes some. Checks run in
+//! Kafka's order. Only changed settings are validated individually, so one that another broker stored does not block
+//! the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,18 +19,17 @@ use crate::limits::CONFIG_TEXT_BYTES_MAX;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::telemetry::Subscription;
 
-/// What is to become of one setting.
+/// An operation on one setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ConfigOperation<'a> {
-    /// It gets this value.
     Set(Option<&'a str>),
-    /// It gets its default again.
+    /// Restores the default.
     Delete,
-    /// These elements are added to its list.
+    /// Adds these elements to a list.
     Append(Option<&'a str>),
-    /// These elements are taken from its list.
+    /// Removes these elements from a list.
     Subtract(Option<&'a str>),
-    /// An operation of that number, which is none.
+    /// An unknown operation code.
     Unknown(i8),
 }
 
@@ -52,20 +51,19 @@ impl<'a> ConfigOperation<'a> {
     }
 }
 
-/// What is to become of the settings of one resource.
+/// The operations on the settings of one resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigAlteration<'a> {
-    /// Whose settings.
     pub resource: ConfigResource,
     /// Settings by name.
     pub operations: Vec<(&'a str, ConfigOperation<'a>)>,
-    /// Settings that are not named keep their values; else they get their defaults.
+    /// If true, settings that are not named keep their values. Otherwise they return to their defaults.
     pub incremental: bool,
 }
 
 /// Decides a request to alter settings; one answer for each resource, in the order of the request.
 ///
-/// `broker` has the settings that this broker, the only one, was started with.
+/// `broker` is the static configuration of this node, which is the only broker.
 pub fn alter_configs(
     image: &MetadataImage,
     wanted: &[ConfigAlteration<'_>],
@@ -152,13 +150,13 @@ fn alter(
         };
         checked.map_err(invalid_config)?;
     }
-    // Kafka looks at the settings first: an unknown one is the error, whether the topic exists or not.
+    // Kafka validates the settings first, so an invalid one is the error even if the topic does not exist.
     if resource.kind == ConfigResourceKind::TOPIC && image.topic(&resource.name).is_none() {
         let message = format!("The topic '{}' does not exist.", resource.name);
         return Err(ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
     }
-    // As in Kafka, a setting of a broker is recorded though its value is the old one: that has the broker read a renewed
-    // certificate.
+    // As in Kafka, a broker setting gets a record even if its value is unchanged. That makes the broker reload a
+    // renewed certificate.
     let is_renewed = |value: &Option<String>| resource.kind == ConfigResourceKind::BROKER && value.is_some();
     let changed = changes.into_iter().filter(|(name, value)| is_renewed(value) || present.get(*name) != value.as_ref());
     let record = |(name, value): (&str, Option<String>)| MetadataRecord::config(resource, name, value.as_deref());
@@ -233,7 +231,7 @@ fn new_value(
             _ => format!("Can't {} to key {name} because its type is not LIST.", verb.to_uppercase()),
         })
     })?;
-    // What a list has that nobody has changed: the broker's own, or the default.
+    // Without an override, the list starts from the broker's value or the default.
     let inherited = || list.inherits.iter().find_map(|name| broker.set(name)).or(list.default);
     let own = if kind == ConfigResourceKind::BROKER { broker.value(name) } else { inherited() };
     let mut result: Vec<&str> = list_elements(old.or(own).unwrap_or_default()).collect();
@@ -254,7 +252,7 @@ fn new_value(
 }
 
 fn check(resource: &ConfigResource, name: &str, value: &str, broker: &BrokerConfig) -> Result<(), ApiError> {
-    // Kafka reads no longer text from its metadata log.
+    // Kafka cannot read longer strings from its metadata log.
     if name.len().max(value.len()) > CONFIG_TEXT_BYTES_MAX {
         return Err(invalid_config(format!("a setting is longer than {CONFIG_TEXT_BYTES_MAX} bytes")));
     }
@@ -262,7 +260,7 @@ fn check(resource: &ConfigResource, name: &str, value: &str, broker: &BrokerConf
         ConfigResourceKind::TOPIC => {
             validate_topic_config(name, value).map_err(|error| invalid_config(error.to_string()))
         }
-        // Together, when all of them are known.
+        // `alter` validates these as a whole.
         ConfigResourceKind::CLIENT_METRICS | ConfigResourceKind::GROUP => Ok(()),
         _ => {
             let for_all = resource.name.is_empty();

@@ -29,7 +29,7 @@ fn image() -> MetadataImage {
         MetadataRecord::topic("orders", id),
         MetadataRecord::partition(id, PartitionIndex(0), Partition::default()),
         config("segment.bytes", "2000000"),
-        // As another broker left it: it does not act here.
+        // A setting that another broker stored.
         config("retention.bytes", "5"),
     ];
     applied(&MetadataImage::default(), &records)
@@ -78,7 +78,7 @@ fn an_increment_changes_what_it_names() {
         pairs(&[("flush.messages", "1"), kept, ("segment.bytes", "2000000")])
     );
     assert_eq!(altered(&orders, true, &[("segment.bytes", ConfigOperation::Delete)]), pairs(&[kept]));
-    // Deleting what is not set is no mistake, even of what does not exist.
+    // Deleting a setting that is unset, or even unknown, succeeds.
     assert_eq!(
         altered(&orders, true, &[("no.such", ConfigOperation::Delete)]),
         pairs(&[kept, ("segment.bytes", "2000000")])

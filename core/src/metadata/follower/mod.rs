@@ -1,10 +1,10 @@
 //! The metadata log as a broker of a cluster follows it: an observer of the quorum (KIP-595, KIP-630).
 //!
-//! No I/O. The server sends what [`request`](MetadataFollower::request) returns to the controller that leads, hands the
-//! answer in, and publishes what [`publish`](MetadataFollower::publish) returns.
+//! No I/O. The server sends the result of [`request`](MetadataFollower::request) to the active controller, passes the
+//! response in, and publishes the result of [`publish`](MetadataFollower::publish).
 //!
-//! Records arrive before they are committed. Until the high watermark passes them they only wait here, since another leader
-//! may replace them. A snapshot replaces everything: topics that it lacks are gone.
+//! Records arrive before they are committed. They are not applied until the high watermark passes them, because another
+//! leader may replace them. A snapshot replaces the whole image.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
@@ -36,8 +36,8 @@ use crate::record::{Batch, Batches};
 /// The levels of `metadata.version` with which a broker of a cluster works: from 3.9-IV0 to 4.4-IV2.
 pub const METADATA_VERSIONS: RangeInclusive<i16> = 21..=METADATA_VERSION_LEVEL_MAX;
 
-/// The features that a broker of a cluster registers with. A controller refuses a broker that lacks one which the cluster
-/// has finalized, whether or not the broker would ever need it.
+/// The features that a broker of a cluster registers with. A controller rejects a broker that lacks a finalized
+/// feature, even one that the broker would never use.
 #[must_use]
 pub fn cluster_features() -> Vec<SupportedFeature> {
     let feature = |name: &'static str, min_supported_version, max_supported_version| SupportedFeature {
@@ -51,16 +51,15 @@ pub fn cluster_features() -> Vec<SupportedFeature> {
         feature(TRANSACTION_VERSION, 0, TRANSACTION_VERSION_LEVEL),
         feature(GROUP_VERSION, 0, GROUP_VERSION_LEVEL),
         feature("eligible.leader.replicas.version", 0, 1),
-        // Neither kind of group is served. A default cluster has both finalized, so the claim is needed to join.
+        // Neither kind of group is served. A default cluster has both finalized, so a broker must list them to join.
         feature(SHARE_VERSION, 0, 2),
         feature(STREAMS_VERSION, 0, 1),
     ]
 }
 
-/// Who follows.
+/// The identity that the follower sends to the controllers.
 #[derive(Clone, Debug)]
 pub struct FollowerIdentity {
-    /// Node id.
     pub node: NodeId,
     /// Id of the directory that has the metadata log.
     pub directory_id: Uuid,
@@ -68,43 +67,37 @@ pub struct FollowerIdentity {
     pub cluster_id: KafkaString,
 }
 
-/// What to ask the controller that leads.
+/// The next request for the active controller.
 #[derive(Clone, Debug)]
 pub enum MetadataRequest {
-    /// For more of the log.
     Fetch(FetchRequest),
-    /// For a part of a snapshot.
     FetchSnapshot(FetchSnapshotRequest),
 }
 
-/// How to go on after an answer.
+/// The next step after a response.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Followed {
-    /// Ask again.
+    /// Send the next request.
     Next,
-    /// Ask the leader that is known now, or any controller if none is. The text is for the log, if there is anything to say.
+    /// Connect to the leader that is now known, or else to any controller. The text, if any, is for the log.
     FindLeader(Option<String>),
-    /// Ask any controller, once this broker may follow them.
+    /// The controller denied authorization. Retry with any controller.
     Refused(ErrorCode),
-    /// Nothing can go on before a person has acted.
+    /// An operator must intervene.
     Broken(String),
 }
 
-/// What has become of the log, for the copy that this broker keeps on disk. It need not be synced: what a crash takes is
-/// fetched again.
+/// A change to the broker's copy of the log on disk. It need not be synced: data lost in a crash is fetched again.
 #[derive(Debug)]
 pub enum LogChange {
-    /// It goes on with these batches.
     Append(Vec<Batch>),
-    /// It ends at this offset.
     Truncate(Offset),
-    /// It begins anew behind a snapshot.
+    /// Replaces the log with a snapshot.
     Snapshot {
         /// Where the snapshot ends and the log begins.
         end_offset: Offset,
         /// Epoch of the last record in the snapshot.
         epoch: LeaderEpoch,
-        /// The snapshot.
         bytes: Bytes,
     },
 }
@@ -138,7 +131,7 @@ pub struct MetadataFollower {
     /// Epoch of the quorum, as far as known.
     epoch: LeaderEpoch,
     leader: Option<NodeId>,
-    /// Where controllers listen, as their answers say.
+    /// The controllers' addresses, from their responses.
     endpoints: BTreeMap<NodeId, (KafkaString, u16)>,
     /// Everything below the high watermark.
     replay: Replay,
@@ -148,10 +141,10 @@ pub struct MetadataFollower {
     epochs: LeaderEpochs,
     /// Epoch at the beginning of the log: that of the snapshot which it continues.
     first_epoch: LeaderEpoch,
-    /// The high watermark when the leader first answered: up to there the cluster was told before this broker came.
+    /// The high watermark of the leader's first response. The follower has caught up once it has applied up to it.
     known_at_start: Option<Offset>,
     download: Option<Download>,
-    /// What the copy on disk does not have yet.
+    /// Changes that are not yet written to disk.
     changes: Vec<LogChange>,
     published: Arc<MetadataImage>,
 }
@@ -188,7 +181,7 @@ impl MetadataFollower {
         Ok(position.end_offset)
     }
 
-    /// Goes on with records that this broker has on disk. Which of them are committed, the leader will say.
+    /// Adds records from the broker's disk. They count as uncommitted until the leader reports its high watermark.
     pub fn restore_records(&mut self, records: Bytes) {
         for batch in Batches::new(records).map_while(Result::ok) {
             if batch.header().last_offset() < self.log_end {
@@ -208,25 +201,25 @@ impl MetadataFollower {
         self.log_end
     }
 
-    /// Takes out what the copy on disk does not have yet.
+    /// Takes the changes that are not yet written to disk.
     pub fn take_changes(&mut self) -> Vec<LogChange> {
         std::mem::take(&mut self.changes)
     }
 
-    /// What is committed, and the voters if they are in the log: the contents of a snapshot.
+    /// The contents of a snapshot: the committed image, and the voters if they are in the log.
     #[must_use]
     pub fn committed(&self) -> (Arc<MetadataImage>, Vec<Voter>) {
         (Arc::new(self.replay.image().clone()), self.replay.voters().to_vec())
     }
 
-    /// The controller that leads, if it is known where it listens.
+    /// The active controller, if its address is known.
     #[must_use]
     pub fn leader(&self) -> Option<(NodeId, &KafkaString, u16)> {
         let leader = self.leader?;
         self.endpoints.get(&leader).map(|(host, port)| (leader, host, *port))
     }
 
-    /// Whether everything is applied that the cluster knew when this broker came.
+    /// Whether all records are applied that were committed when the leader first responded.
     #[must_use]
     pub fn is_caught_up(&self) -> bool {
         self.known_at_start.is_some_and(|end| end > Offset(0) && self.applied_end() >= end)
@@ -280,7 +273,7 @@ impl MetadataFollower {
         })
     }
 
-    /// Takes the answer to a Fetch.
+    /// Handles a Fetch response.
     pub fn fetched(&mut self, response: FetchResponse) -> Followed {
         if response.error_code == ErrorCode::INCONSISTENT_CLUSTER_ID {
             return Followed::Broken(format!(
@@ -303,7 +296,7 @@ impl MetadataFollower {
         let is_current = self.update_leader(partition.current_leader.leader_id, partition.current_leader.leader_epoch);
         match partition.error_code {
             ErrorCode::NONE if is_current => self.take_partition(partition),
-            // Another leader, or none yet: the answer has said so.
+            // The response names another leader, or none.
             ErrorCode::NONE
             | ErrorCode::FENCED_LEADER_EPOCH
             | ErrorCode::NOT_LEADER_OR_FOLLOWER
@@ -313,7 +306,7 @@ impl MetadataFollower {
         }
     }
 
-    /// Takes over who leads. False if the answer comes from an older epoch than the known one.
+    /// Records the leader and its epoch. Returns false if the response is from an older epoch.
     fn update_leader(&mut self, leader: NodeId, epoch: LeaderEpoch) -> bool {
         if epoch < self.epoch {
             return epoch == LeaderEpoch::NONE;
@@ -325,7 +318,7 @@ impl MetadataFollower {
         true
     }
 
-    /// Forgets who leads: it does not answer.
+    /// Forgets the leader, because it does not respond.
     pub fn forget_leader(&mut self) {
         self.leader = None;
     }
@@ -351,12 +344,12 @@ impl MetadataFollower {
         }
     }
 
-    /// Adds the batches that continue the log. The rest is asked for again.
+    /// Adds the batches that continue the log. The rest is fetched again.
     fn append(&mut self, records: Bytes) {
         let mut added = Vec::new();
         for batch in Batches::new(records).map_while(Result::ok) {
             let header = batch.header();
-            // A batch of a later epoch than the request's may contradict what the request said (KAFKA-18723).
+            // A batch with a later epoch than the request's may come from a diverged log (KAFKA-18723).
             if header.base_offset() != self.log_end || header.leader_epoch() > self.epoch || !batch.is_crc_valid() {
                 break;
             }
@@ -392,7 +385,7 @@ impl MetadataFollower {
         self.check_version()
     }
 
-    /// Refuses a cluster whose records this version does not understand, by name.
+    /// Rejects a `metadata.version` that this release does not support.
     fn check_version(&self) -> Result<(), FollowError> {
         let level = self.replay.image().feature_level(METADATA_VERSION);
         if level == 0 || METADATA_VERSIONS.contains(&level) {
@@ -401,7 +394,7 @@ impl MetadataFollower {
         Err(FollowError::UnsupportedVersion(level))
     }
 
-    /// Cuts off what the leader does not have.
+    /// Truncates the log where it diverges from the leader's.
     fn truncate(&mut self, leader: EpochEndOffset) -> Followed {
         let own = self.epochs.end_of(leader.epoch, self.log_end);
         let to = own.map_or(self.log_end, |own| own.end_offset).min(leader.end_offset);
@@ -419,7 +412,7 @@ impl MetadataFollower {
         Followed::Next
     }
 
-    /// Takes the answer to a FetchSnapshot. After any error the snapshot is forgotten, and the log is asked for again.
+    /// Handles a FetchSnapshot response. After an error the download is dropped, and the next request is a Fetch.
     pub fn fetched_snapshot(&mut self, response: FetchSnapshotResponse) -> Followed {
         let Some(mut download) = self.download.take() else { return Followed::Next };
         let partition = response.topics.into_iter().next().and_then(|topic| topic.partitions.into_iter().next());
@@ -458,7 +451,7 @@ impl MetadataFollower {
         self.epochs.latest().map_or(self.first_epoch, |last| last.epoch)
     }
 
-    /// The new image and how it differs from the one that was published before; `None` if nothing differs but the position.
+    /// The new image and its delta from the last published one; `None` if only the position has changed.
     pub fn publish(&mut self) -> Option<(Arc<MetadataImage>, MetadataDelta)> {
         let touched = self.replay.take_touched();
         let has_others = touched.has_others();

@@ -1,4 +1,4 @@
-//! A follower against a leader that the tests play.
+//! Tests of a follower against scripted responses of a leader.
 
 use super::*;
 use crate::base::{LeaderEpoch, Offset, Timestamp};
@@ -72,7 +72,7 @@ fn only_committed_records_are_applied() {
     assert_eq!(follower.publish().unwrap().0.topic_count(), 2);
 }
 
-/// Nothing else may have to change before a right is taken away.
+/// A revoked permission must take effect without waiting for another change.
 #[test]
 fn rights_users_and_kept_records_are_published_by_themselves() {
     let mut follower = begun();

@@ -1,4 +1,4 @@
-//! Creating, growing and deleting topics: what is asked, what the image says, and the records that follow.
+//! Turns requests to create, grow and delete topics into metadata records.
 //!
 //! Pure functions. Checks come in Kafka's order, so that a request with several faults gets the same code from us as
 //! from Kafka 4.3; the table of cases in the tests was answered by a real broker first. Authorization comes before,
@@ -17,26 +17,25 @@ use crate::config::InvalidTopicConfig;
 use crate::limits::{CONFIG_TEXT_BYTES_MAX, CREATE_TOPICS_PARTITIONS_MAX, METADATA_CHANGE_RECORDS_MAX};
 use crate::protocol::{ApiError, ErrorCode};
 
-// People look for Kafka's texts in the answers ("already exists"), so refusals here begin with the same words.
+// Clients match Kafka's error texts ("already exists"), so ours begin with the same words.
 const DUPLICATE_NAME: &str = "Duplicate topic name.";
 const UNKNOWN_TOPIC: &str = "This server does not host this topic-partition.";
 
-/// A topic that a client wants.
+/// A topic in a CreateTopics request.
 #[derive(Clone, Debug, Default)]
 pub struct NewTopic<'a> {
-    /// Name.
     pub name: &'a str,
-    /// Number of partitions; −1 for the broker's default or for replicas by hand.
+    /// −1 for the broker's default, or with a manual assignment.
     pub partition_count: i32,
-    /// Number of replicas; −1 for the broker's default or for replicas by hand.
+    /// −1 for the broker's default, or with a manual assignment.
     pub replication_factor: i16,
-    /// Replicas by hand: partition number and node ids, preferred leader first. Empty for a choice of ours.
+    /// A manual assignment: partition index and node ids, preferred leader first. If it is empty, the broker assigns.
     pub assignments: Vec<(i32, Vec<i32>)>,
     /// Settings other than the defaults; a later one of the same name wins.
     pub configs: Vec<(&'a str, Option<&'a str>)>,
 }
 
-/// What the broker's own configuration says about new topics.
+/// The broker's defaults for new topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicDefaults {
     /// `num.partitions`.
@@ -48,20 +47,18 @@ pub struct TopicDefaults {
 /// A topic that will be there once the records are on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Identity.
     pub id: TopicId,
-    /// Number of partitions.
     pub partition_count: i32,
     /// Number of replicas of each.
     pub replication_factor: i16,
 }
 
-/// Records to append, and for each thing asked an answer that holds once they are on disk.
+/// The records to append, and an answer for each requested item. The answers hold once the records are durable.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<A> {
     /// One atomic batch. Empty if nothing changes.
     pub records: Vec<MetadataRecord>,
-    /// Answers in the order of the request; something that was asked for twice is answered once, as Kafka does.
+    /// In the order of the request. A repeated item is answered once, as in Kafka.
     pub answers: Vec<A>,
 }
 
@@ -124,10 +121,10 @@ pub fn create_topics(
     Decision { records, answers }
 }
 
-/// Decides which topics a Metadata request brings into being by naming them.
+/// Decides which topics a Metadata request creates automatically.
 ///
-/// A name that cannot be a topic's is INVALID_TOPIC_EXCEPTION; whatever else stands against it, the topic just stays
-/// unknown, as clients expect from Metadata.
+/// An invalid name gets INVALID_TOPIC_EXCEPTION. After any other error the topic is reported as unknown, as clients
+/// expect from Metadata.
 pub fn auto_create_topics(
     image: &MetadataImage,
     wanted: &[NewTopic<'_>],
@@ -146,14 +143,13 @@ pub fn auto_create_topics(
     decision
 }
 
-/// More partitions that a client wants for a topic.
+/// A topic in a CreatePartitions request.
 #[derive(Clone, Debug, Default)]
 pub struct NewPartitions<'a> {
-    /// Name of the topic.
     pub name: &'a str,
-    /// How many partitions it shall have in all.
+    /// The new total.
     pub partition_count: i32,
-    /// Replicas by hand of each partition that is added; `None` for a choice of ours.
+    /// A manual assignment for each added partition. With `None`, the broker assigns.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
@@ -184,23 +180,21 @@ pub fn create_partitions(
     Decision { records, answers }
 }
 
-/// A topic that a client wants gone: a name, or an id other than zero.
+/// A topic in a DeleteTopics request, given by name or by a non-zero id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicToDelete<'a> {
-    /// Name.
     pub name: Option<&'a str>,
-    /// Identity; zero if the name says which.
+    /// Zero if the topic is given by name.
     pub id: TopicId,
 }
 
-/// What became of one topic to delete.
+/// The result for one topic in a DeleteTopics request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDeletion {
     /// Name, if the client said it or the topic was found.
     pub name: Option<String>,
-    /// Identity; zero if the topic was not found by its name.
+    /// Zero if the topic was given by name and not found.
     pub id: TopicId,
-    /// Whether it goes.
     pub outcome: Result<(), ApiError>,
 }
 
@@ -246,7 +240,7 @@ pub fn delete_topics(image: &MetadataImage, unwanted: &[TopicToDelete<'_>]) -> D
         {
             records.extend(removal_records(image, found));
         }
-        // What was asked twice, in whatever way, is answered once.
+        // A topic that is named twice, by name or by id, is answered once.
         let anonymous = topic.name.is_none() && topic.id == Uuid::ZERO;
         let again = !seen.insert((topic.name, topic.id));
         let found_again = answer.name.is_some() && answer.id != Uuid::ZERO && !found.insert(answer.id);
@@ -264,9 +258,9 @@ pub fn delete_topics(image: &MetadataImage, unwanted: &[TopicToDelete<'_>]) -> D
     Decision { records, answers }
 }
 
-/// The removal of the topic says that of its settings too, and our image takes it so. But a broker of Kafka 4.3 that
-/// reads the removal, and then a new topic of that name, in one go, as at its start, shows the new one with the old
-/// one's settings: so they are taken back one by one before.
+/// Deletes the topic's settings one by one, and then the topic. RemoveTopicRecord alone implies both. But a Kafka 4.3
+/// broker that reads a removal and a new topic of that name together, as at its start, shows the new topic with the old
+/// settings.
 fn removal_records(image: &MetadataImage, topic: &Topic) -> Vec<MetadataRecord> {
     let resource = ConfigResource { kind: ConfigResourceKind::TOPIC, name: topic.name.to_string() };
     let settings = image.topic_config(&topic.name).into_iter().flat_map(|overrides| overrides.keys());
@@ -333,7 +327,7 @@ fn check_configs<'a>(
     for &(name, value) in configs {
         let refuse = |message: String| ApiError::new(ErrorCode::INVALID_CONFIG, message);
         let value = value.ok_or_else(|| refuse(format!("Null value not supported for topic configs: {name}")))?;
-        // Kafka reads no longer text from its metadata log.
+        // Kafka cannot read longer strings from its metadata log.
         if name.len().max(value.len()) > CONFIG_TEXT_BYTES_MAX {
             return Err(refuse(format!("a topic setting is longer than {CONFIG_TEXT_BYTES_MAX} bytes")));
         }

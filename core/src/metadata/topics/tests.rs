@@ -18,7 +18,7 @@ fn image_of_one_broker() -> MetadataImage {
     image
 }
 
-/// Bits that nothing in `image` was made of.
+/// A source of random bits that repeats no id in `image`.
 fn counter(image: &MetadataImage) -> impl FnMut() -> u128 + use<> {
     let mut state = (image.topic_count() as u128) << 64;
     move || {

@@ -25,7 +25,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// What kind of thing an ACL is about.
+    /// The kind of resource that an ACL applies to.
     ResourceType {
         /// In filters: every kind.
         ANY = 1;
@@ -39,7 +39,7 @@ codes! {
         TRANSACTIONAL_ID = 5;
         /// Delegation tokens, by id.
         DELEGATION_TOKEN = 6;
-        /// Users for whom others ask for tokens.
+        /// Users for whom others request tokens.
         USER = 7;
     }
 }
@@ -59,7 +59,7 @@ codes! {
 }
 
 codes! {
-    /// What somebody wants to do.
+    /// An operation that an ACL allows or denies.
     Operation {
         /// In filters: every operation.
         ANY = 1;
@@ -73,9 +73,9 @@ codes! {
         CREATE = 5;
         /// Delete topics, records or groups.
         DELETE = 6;
-        /// Change what is not a setting.
+        /// Change anything other than settings.
         ALTER = 7;
-        /// See that it is there, and what it is.
+        /// See that the resource exists, and its metadata.
         DESCRIBE = 8;
         /// Act as a broker.
         CLUSTER_ACTION = 9;
@@ -99,9 +99,7 @@ codes! {
     Permission {
         /// In filters: either of the two.
         ANY = 1;
-        /// It denies.
         DENY = 2;
-        /// It allows.
         ALLOW = 3;
     }
 }

@@ -1,4 +1,4 @@
-//! Whether somebody may do something, and the rule that says so.
+//! Authorization decisions, each with the rule that led to it.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -12,21 +12,21 @@ use super::store::{Acls, OfPattern};
 use super::{EVERY_USER, WILDCARD};
 use crate::security::Principal;
 
-/// What the settings of a broker say beside the ACLs.
+/// The broker's authorization settings, which apply in addition to the ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclRules {
     /// Principals that may do everything, as `User:admin` (`super.users`).
     pub super_users: BTreeSet<String>,
-    /// Everybody may use what no ACL is about (`allow.everyone.if.no.acl.found`).
+    /// Resources without any ACL are open to everybody (`allow.everyone.if.no.acl.found`).
     pub allows_without_acl: bool,
 }
 
-/// Somebody who asks.
+/// The client of a request to authorize.
 #[derive(Debug)]
 pub struct Client {
     principal: String,
     address: IpAddr,
-    /// The address as ACLs have it. Few name one.
+    /// The address as text. It is formatted lazily, because few ACLs name a host.
     host: OnceCell<String>,
 }
 
@@ -44,7 +44,6 @@ pub enum Rule<'a> {
 }
 
 impl Rule<'_> {
-    /// Whether it allows.
     #[must_use]
     pub fn allows(&self) -> bool {
         match self {
@@ -74,18 +73,18 @@ impl Client {
         Self { principal: principal.to_string(), address, host: OnceCell::new() }
     }
 
-    /// As whom it acts, as ACLs have it.
+    /// The principal in the form that ACLs use.
     #[must_use]
     pub fn principal(&self) -> &str {
         &self.principal
     }
 
-    /// Its address, as ACLs have it.
+    /// The address in the form that ACLs use.
     pub fn host(&self) -> &str {
         self.host.get_or_init(|| host_text(self.address))
     }
 
-    /// The ACLs of a pattern that hold for it.
+    /// The ACLs of a pattern that apply to this client.
     fn acls_in<'a>(&self, of_pattern: &'a OfPattern, has_address_ranges: bool) -> impl Iterator<Item = &'a Acl> {
         let of_all = of_pattern.get(EVERY_USER).into_iter().flatten();
         let own = of_pattern.get(self.principal.as_str()).into_iter().flatten();
@@ -131,8 +130,8 @@ impl AclRules {
         }
     }
 
-    /// Whether there can be a resource of a type with which a client may do something. Idempotent producers need to be
-    /// allowed to write to any topic.
+    /// Whether the client may perform the operation on at least one resource of the type. An idempotent producer needs
+    /// Write on some topic.
     #[must_use]
     pub fn allows_any(&self, acls: &Acls, client: &Client, operation: Operation, resource_type: ResourceType) -> bool {
         // As in Kafka, a topic of that name stands for those without ACLs of their own.

@@ -17,17 +17,14 @@ pub const CLUSTER_NAME: &str = "kafka-cluster";
 pub struct Acl {
     /// Kind of the resources that it is about.
     pub resource_type: ResourceType,
-    /// Their name, or its beginning.
+    /// A resource name, or a prefix of one.
     pub resource_name: KafkaString,
-    /// Which of the two.
     pub pattern_type: PatternType,
-    /// For whom it holds, with the type: `User:alice`.
+    /// The principal with its type, as in `User:alice`.
     pub principal: KafkaString,
-    /// From which address, as text, or from which range of addresses, or `*`.
+    /// An address, a range of addresses, or `*`.
     pub host: KafkaString,
-    /// What one may do, or not.
     pub operation: Operation,
-    /// Which of the two.
     pub permission: Permission,
 }
 
@@ -61,10 +58,10 @@ impl Acl {
         }
     }
 
-    /// Checks an ACL that somebody wants to add. As in Kafka, an operation that makes no sense for the type is fine.
+    /// Checks a new ACL. As in Kafka, an operation that makes no sense for the resource type is accepted.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// INVALID_REQUEST, with the first invalid field.
     pub fn check(&self) -> Result<(), ApiError> {
         let fault = if !(ResourceType::TOPIC..=ResourceType::USER).contains(&self.resource_type) {
             format!("Invalid resourceType {}", self.resource_type)
@@ -90,7 +87,7 @@ impl Acl {
         Err(ApiError::new(ErrorCode::INVALID_REQUEST, fault))
     }
 
-    /// Checks the host of an ACL that somebody wants to add to a cluster that has address ranges.
+    /// Checks the host of a new ACL, in a cluster that supports address ranges.
     ///
     /// # Errors
     /// The host is empty, or a malformed range.
@@ -105,7 +102,7 @@ impl Acl {
         Err(ApiError::new(ErrorCode::INVALID_REQUEST, fault))
     }
 
-    /// Whether it says something about an operation. An Allow also implies that one may look.
+    /// Whether the ACL applies to an operation. An Allow can also imply Describe or DescribeConfigs.
     pub(super) fn covers(&self, operation: Operation) -> bool {
         let implied = self.permission == Permission::ALLOW
             && match operation {
@@ -136,25 +133,22 @@ impl fmt::Display for Acl {
 pub struct AclFilter {
     /// Kind of the resource, or any.
     pub resource_type: ResourceType,
-    /// Its name.
     pub resource_name: Option<KafkaString>,
     /// How names are compared.
     pub pattern_type: PatternType,
-    /// For whom.
     pub principal: Option<KafkaString>,
-    /// From where.
     pub host: Option<KafkaString>,
-    /// What, or any.
+    /// An operation, or any.
     pub operation: Operation,
     /// Allow, deny or any.
     pub permission: Permission,
 }
 
 impl AclFilter {
-    /// Checks the numbers in it.
+    /// Checks the filter's numeric codes.
     ///
     /// # Errors
-    /// One of them means nothing.
+    /// A code is unknown.
     pub fn check(&self) -> Result<(), ApiError> {
         let is_known = (ResourceType::ANY..=ResourceType::USER).contains(&self.resource_type)
             && (PatternType::ANY..=PatternType::PREFIXED).contains(&self.pattern_type);

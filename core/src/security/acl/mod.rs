@@ -1,8 +1,8 @@
-//! Access control lists: who may do what with which topic, group or other resource.
+//! Access control lists, which allow or deny a principal an operation on a resource.
 //!
-//! The rules are those of Kafka's `StandardAuthorizer`. [`Acls`] holds what the metadata log says and finds the ACLs of a
-//! resource; [`AclRules`] decides. A Deny wins over every Allow, however specific that one is. An Allow to read, write,
-//! delete or alter something implies that one may describe it; a Deny implies nothing.
+//! The rules are those of Kafka's `StandardAuthorizer`. [`Acls`] stores the ACLs of the metadata log and finds those of
+//! a resource; [`AclRules`] decides. A Deny wins over every Allow, however specific. An Allow for Read, Write, Delete
+//! or Alter implies Describe; a Deny implies nothing.
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
 
 mod address_range;
@@ -16,7 +16,7 @@ pub use decision::{AclRules, Client, Rule};
 pub use entry::{Acl, AclFilter, CLUSTER_NAME};
 pub use store::Acls;
 
-/// The principal of ACLs that hold for every user, those who have not logged in too.
+/// The principal that matches every user, including anonymous ones.
 const EVERY_USER: &str = "User:*";
 /// The host, or the name of a literal pattern, that stands for all of them.
 const WILDCARD: &str = "*";

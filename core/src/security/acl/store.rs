@@ -1,7 +1,7 @@
-//! All ACLs of a cluster, and the way from a resource to those that concern it.
+//! All ACLs of a cluster, indexed by resource.
 //!
-//! A decision looks at the patterns that fit a name, and there at the ACLs of one user and of everybody. So its cost hardly
-//! depends on how many topics and users have ACLs. A clone shares everything with the original, as images do.
+//! A decision reads only the patterns that match a name, and in each only the ACLs of one user and of `User:*`. So its
+//! cost hardly depends on the number of topics and users. A clone shares all data with the original.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -39,13 +39,11 @@ impl Acls {
         self.by_id.into_iter().map(|(id, acl)| (*id, acl))
     }
 
-    /// Number of ACLs.
     #[must_use]
     pub fn len(&self) -> usize {
         self.by_id.len()
     }
 
-    /// Whether there is none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_id.len() == 0
@@ -65,7 +63,7 @@ impl Acls {
         of_principal.is_some_and(|acls| acls.iter().any(|known| **known == *acl))
     }
 
-    /// Adds an ACL, in place of the one that had its id.
+    /// Adds an ACL, and replaces one with the same id.
     pub fn insert(&mut self, id: Uuid, acl: Acl) {
         self.remove(id);
         let acl = Arc::new(acl);
@@ -103,7 +101,7 @@ impl Acls {
     }
 }
 
-/// Compares what they say, not how they are found.
+/// Compares the ACLs, and ignores the index.
 impl PartialEq for Acls {
     fn eq(&self, other: &Self) -> bool {
         self.by_id == other.by_id
@@ -136,7 +134,7 @@ impl Patterns {
 
     /// The ACLs of every prefix of a name, the longest first.
     pub(super) fn prefixes<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a OfPattern> {
-        // All prefixes that are left are prefixes of this, too.
+        // Every prefix that is still to be found is also a prefix of `rest`.
         let mut rest = Some(name).filter(|_| self.prefixed.len() > 0);
         std::iter::from_fn(move || {
             loop {
@@ -147,14 +145,15 @@ impl Patterns {
                     rest = shorter.and_then(|end| name.get(..end));
                     return Some(acls);
                 }
-                // What sorts between two prefixes of a name has the shorter one in common with it.
+                // The pattern is no prefix of the name. Any earlier pattern that is one is a prefix of their common
+                // part.
                 rest = name.get(..common_bytes(name, pattern));
             }
         })
     }
 }
 
-/// How much two texts have in common at their beginning, in whole characters.
+/// The byte length of the common prefix, in whole characters.
 fn common_bytes(a: &str, b: &str) -> usize {
     let same = a.chars().zip(b.chars()).take_while(|(a, b)| a == b);
     same.map(|(same, _)| same.len_utf8()).sum()

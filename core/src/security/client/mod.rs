@@ -1,6 +1,6 @@
-//! The client's side of a login by SASL: the requests that it sends, and what it makes of their answers.
+//! The client side of a SASL login: it builds the requests and checks the responses.
 //!
-//! Whoever sends them owns the connection: tools and loads, and brokers that connect to other nodes.
+//! The caller owns the connection. It is a tool, a load generator, or a broker that connects to another node.
 
 mod scram;
 
@@ -17,10 +17,10 @@ use crate::protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-/// The version of SaslHandshake after which tokens are in requests.
+/// The SaslHandshake version from which tokens are wrapped in SaslAuthenticate requests.
 pub const HANDSHAKE_VERSION: i16 = 1;
 
-/// Of a session's time, how many percent pass before the client logs in anew, as in Java's clients.
+/// The share of a session's lifetime after which the client re-authenticates, as in the Java client.
 const RENEWAL_PERCENT: u64 = 85;
 
 const PLAIN: &str = "PLAIN";
@@ -63,7 +63,7 @@ pub enum ClientLoginError {
     WrongServerSignature,
 }
 
-/// As whom a client logs in.
+/// A client's name, password and mechanism.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// The hash function of SCRAM; `None` is PLAIN.
@@ -72,7 +72,7 @@ pub struct Credentials {
     password: String,
     /// The name is that of a delegation token.
     is_token: bool,
-    /// The setting that has them, for errors.
+    /// The setting that they came from, for error messages.
     setting: String,
 }
 
@@ -98,7 +98,7 @@ impl Credentials {
     /// Reads `username` and `password` from a login module's options. `text` is the value of `setting`.
     ///
     /// # Errors
-    /// What is wrong with it, without any of its values.
+    /// The mechanism is unsupported, or the JAAS entry is invalid or incomplete.
     pub fn read(mechanism: &str, setting: &str, text: &str) -> Result<Self, CredentialsError> {
         let hash = Hash::ALL.into_iter().find(|hash| hash.mechanism() == mechanism);
         if hash.is_none() && mechanism != PLAIN {
@@ -148,11 +148,11 @@ impl fmt::Debug for Login {
     }
 }
 
-/// What follows an answer.
+/// The next step after a response.
 pub enum LoginStep {
-    /// This request.
+    /// Send this request.
     Next(SaslAuthenticateRequest),
-    /// Everything else: the client has logged in. If the session has an end, it must log in anew after so many milliseconds.
+    /// The login succeeded. If the session expires, the client must re-authenticate after this many milliseconds.
     Done(Option<u64>),
 }
 
@@ -169,10 +169,10 @@ impl Login {
         SaslHandshakeRequest { mechanism: self.credentials.mechanism().into() }
     }
 
-    /// Takes the answer to the first request, and gives the second one.
+    /// Handles the SaslHandshake response, and returns the first SaslAuthenticate request.
     ///
     /// # Errors
-    /// Why the broker refuses, and what to do about it.
+    /// The broker rejected the handshake.
     pub fn begin(&mut self, answer: &SaslHandshakeResponse) -> Result<SaslAuthenticateRequest, ClientLoginError> {
         let Credentials { hash, name, password, is_token, .. } = &*self.credentials;
         match answer.error_code {
@@ -191,10 +191,10 @@ impl Login {
         Ok(SaslAuthenticateRequest { auth_bytes: token })
     }
 
-    /// Takes the answer to any later request. SCRAM hashes the password then, which takes milliseconds.
+    /// Handles a SaslAuthenticate response. SCRAM hashes the password here, which takes milliseconds.
     ///
     /// # Errors
-    /// Why the broker refuses, or cannot be trusted, and what to do about it.
+    /// The broker rejected the login, or cannot be trusted.
     pub fn step(&mut self, answer: SaslAuthenticateResponse) -> Result<LoginStep, ClientLoginError> {
         let Credentials { hash, name, password, setting, .. } = &*self.credentials;
         if !answer.error_code.is_none() {
@@ -214,7 +214,7 @@ impl Login {
     }
 }
 
-/// Draws the nonces of one client from what it was given at its start.
+/// Derives a client's nonces from one random seed.
 #[derive(Clone, Debug)]
 pub struct Nonces {
     seed: u128,
@@ -222,13 +222,12 @@ pub struct Nonces {
 }
 
 impl Nonces {
-    /// `seed` is random, and nobody else's.
+    /// `seed` must be random and secret.
     #[must_use]
     pub fn new(seed: u128) -> Self {
         Self { seed, drawn: 0 }
     }
 
-    /// Another one.
     pub fn draw(&mut self) -> u128 {
         self.drawn += 1;
         let text: Bytes = [&self.seed.to_be_bytes()[..], &self.drawn.to_be_bytes()].concat().into();

@@ -1,4 +1,5 @@
-//! The client's side of SCRAM (RFC 5802): it proves that it knows the password, and checks that the broker knows its hash.
+//! The client side of SCRAM (RFC 5802). It proves that it knows the password, and checks that the broker has the
+//! credential.
 
 use std::num::NonZeroU32;
 
@@ -10,11 +11,11 @@ use super::ClientLoginError;
 use crate::security::sasl::scram::salt_password;
 use crate::security::sasl::{Hash, are_equal};
 
-/// What stands before the signed part of the first message: no channel binding, and no other user to act as.
+/// The GS2 header of the first message: no channel binding, and no authorization id.
 const HEADER: &str = "n,,";
 
-/// Iterations that a broker may ask for. Fewer would make the password easy to guess from the traffic, as Kafka's clients
-/// find too; more would keep the client busy for minutes.
+/// The iteration counts that the client accepts. Fewer would make the password easy to guess from the traffic, and
+/// Kafka's clients reject them too. More would keep the client busy for minutes.
 pub(super) const ITERATIONS: std::ops::RangeInclusive<u32> = 4_096..=1_000_000;
 
 /// The messages so far.
@@ -26,7 +27,7 @@ pub(super) struct Exchange {
 enum State {
     /// The broker has the first message; this is its signed part.
     First(String),
-    /// The broker has the proof, and must sign in this way.
+    /// The proof is sent; this is the expected server signature.
     Final(Bytes),
     Over,
 }
@@ -46,7 +47,7 @@ impl Exchange {
         message.into()
     }
 
-    /// Takes the broker's next message, and gives the client's, unless that was the last one.
+    /// Handles the broker's next message, and returns the reply; `None` after the last message.
     pub(super) fn step(
         &mut self,
         hash: Hash,

@@ -12,7 +12,7 @@ const PASSWORD: &str = "s\u{e9}cret, \"2\"";
 
 struct Known {
     plain: PlainUsers,
-    /// What the broker has is the hash of this.
+    /// The password from which the broker's credential is derived.
     password: &'static str,
 }
 
@@ -39,7 +39,7 @@ fn credentials(mechanism: &str, password: &str) -> Arc<Credentials> {
     Arc::new(Credentials::read(mechanism, "sasl.jaas.config", &text).unwrap())
 }
 
-/// Has both sides talk until one of them has enough. `change` may falsify what the broker says.
+/// Runs a login until it succeeds or fails. `change` may tamper with the broker's messages.
 fn log_in(
     mechanism: Mechanism,
     password: &str,

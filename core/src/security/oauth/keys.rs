@@ -23,7 +23,6 @@ pub enum KeySetError {
     NoSigningKey,
 }
 
-/// One of them.
 #[derive(Clone, PartialEq, Eq)]
 struct Key {
     id: Option<String>,
@@ -49,7 +48,7 @@ enum Algorithm {
 }
 
 impl Algorithm {
-    /// Shared secrets (HS256) are not among them: who knows a public key could sign by it.
+    /// HMAC algorithms such as HS256 are excluded: anybody could use the public key as the shared secret.
     fn parse(name: &str) -> Option<Self> {
         Some(match name {
             "RS256" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
@@ -72,10 +71,10 @@ impl fmt::Debug for KeySet {
 }
 
 impl KeySet {
-    /// Reads a document with keys. Those that tokens cannot be checked by are left out.
+    /// Reads a JSON Web Key Set, and skips keys that cannot verify tokens.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The document is malformed, or has no usable key.
     pub fn parse(document: &[u8]) -> Result<Self, KeySetError> {
         let document: Value = serde_json::from_slice(document)?;
         let keys = document["keys"].as_array().ok_or(KeySetError::MissingKeys)?;
@@ -129,7 +128,7 @@ impl Key {
                     "P-384" => 48,
                     _ => return None,
                 };
-                // What stands before the coordinates says that both of them follow.
+                // The leading 4 marks an uncompressed point.
                 let point = [&[4], &x[..], &y[..]].concat();
                 (x.len() == len && y.len() == len).then_some(Material::Curve(curve, point))?
             }

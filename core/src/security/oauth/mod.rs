@@ -1,4 +1,4 @@
-//! Bearer tokens of OAUTHBEARER: JSON web tokens (RFC 7519) that an identity provider has signed, checked by Kafka's rules.
+//! OAUTHBEARER tokens: JSON Web Tokens (RFC 7519) that an identity provider has signed, validated by Kafka's rules.
 //!
 //! | part of a token | rule |
 //! | --- | --- |
@@ -25,12 +25,12 @@ use crate::protocol::KafkaString;
 /// Seconds since 1970 that still fit as milliseconds.
 const SECONDS_MAX: i64 = i64::MAX / 1_000;
 
-/// What a listener expects of tokens.
+/// The claims that a listener requires of tokens.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TokenRules {
-    /// Who must have issued them; `None` is anybody who has a key.
+    /// The expected issuer; `None` accepts any.
     pub issuer: Option<String>,
-    /// For whom they must be, at least for one of these; `None` is for anybody.
+    /// The token must name at least one of these audiences; `None` accepts any.
     pub audience: Option<Vec<String>>,
     /// Seconds by which clocks may differ.
     pub clock_skew_seconds: i64,
@@ -40,12 +40,11 @@ pub struct TokenRules {
     pub scope_claim: String,
 }
 
-/// What a good token says.
+/// The identity in a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bearer {
     /// The name of the client.
     pub name: KafkaString,
-    /// When the token ends.
     pub expires_at: Timestamp,
 }
 
@@ -54,15 +53,15 @@ pub struct Bearer {
 pub enum TokenError {
     /// No key has the id that it names. There may be a new one.
     UnknownKey,
-    /// For the broker's log. It has no text of the client's.
+    /// The reason, for the broker's log. It contains no text from the client.
     Invalid(&'static str),
 }
 
 impl TokenRules {
-    /// Checks a token that one of `keys` must have signed; without keys, one that nobody has signed.
+    /// Validates a token that one of `keys` must have signed. Without `keys`, the token must be unsigned.
     ///
     /// # Errors
-    /// Why it does not count.
+    /// The token is invalid, or its key is unknown.
     pub fn check(&self, token: &str, keys: Option<&KeySet>, now: Timestamp) -> Result<Bearer, TokenError> {
         use TokenError::Invalid;
         let parts: Vec<&str> = token.split('.').collect();

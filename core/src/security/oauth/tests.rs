@@ -1,4 +1,4 @@
-//! Tokens of a provider that signs with a key on P-256, and what others make of them.
+//! Tests with a provider that signs with a P-256 key, and with forged tokens.
 
 use ring::hmac;
 use ring::rand::SystemRandom;

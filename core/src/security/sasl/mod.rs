@@ -1,4 +1,4 @@
-//! Logins by SASL: what a client proves in which steps. The frames around them are the server's.
+//! The broker side of the SASL mechanisms. The server handles the framing of their messages.
 
 mod new_user;
 mod oauthbearer;
@@ -23,7 +23,7 @@ pub enum Mechanism {
     Plain,
     /// A proof that the client knows the password (RFC 5802).
     Scram(Hash),
-    /// A token that somebody else has signed (RFC 7628).
+    /// A token that an identity provider has signed (RFC 7628).
     OauthBearer,
 }
 
@@ -48,7 +48,7 @@ impl Mechanism {
     }
 }
 
-/// What logins are checked against.
+/// The users and tokens that logins are checked against.
 pub trait Users {
     /// The users of PLAIN on this listener.
     fn plain(&self) -> &PlainUsers;
@@ -56,7 +56,7 @@ pub trait Users {
     /// The credential of a user for SCRAM.
     fn scram(&self, name: &str, hash: Hash) -> Option<ScramCredential>;
 
-    /// A text that only the brokers of this cluster know, and that stays the same. Salts for unknown users are made of it.
+    /// A stable secret that only the brokers of this cluster know. Salts for unknown users are derived from it.
     fn secret(&self) -> &[u8];
 
     /// The delegation token that the client logs in by, if there is one ([`Exchange::token_id`]).
@@ -64,10 +64,10 @@ pub trait Users {
         None
     }
 
-    /// What a bearer token says, if it is good.
+    /// Validates a bearer token.
     ///
     /// # Errors
-    /// Why it does not count, for the broker's log.
+    /// The reason why it is invalid, for the broker's log.
     fn bearer(&self, _token: &str) -> Result<Bearer, &'static str> {
         Err("the listener takes no tokens")
     }
@@ -83,12 +83,12 @@ pub enum Exchange {
     OauthBearer(oauthbearer::Exchange),
 }
 
-/// What follows a client's message.
+/// The result of a client's message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
-    /// The client must go on from this answer.
+    /// Send this challenge, and wait for the client's next message.
     Continue(Bytes),
-    /// The client is this principal, and gets this last answer. What it has shown may count only until some time.
+    /// The login succeeded: the principal, the final message for the client, and when its credential expires.
     Done(Principal, Bytes, Option<Timestamp>),
 }
 
@@ -96,9 +96,9 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{reason}")]
 pub struct LoginError {
-    /// What the client is told. It does not say whether the user exists.
+    /// The message for the client. It does not reveal whether the user exists.
     pub told: String,
-    /// What is wrong, for the broker's log. It has no text of the client's.
+    /// The reason, for the broker's log. It contains no text from the client.
     pub reason: &'static str,
 }
 
@@ -113,8 +113,8 @@ impl Exchange {
         }
     }
 
-    /// The id of the delegation token by which the client logs in, if this message says so. What belongs to it takes time to
-    /// find out, and must be there when the message is taken.
+    /// The id of the delegation token that this message logs in with, if any. Deriving the token's credential is slow,
+    /// so the caller does it before [`step`](Self::step).
     #[must_use]
     pub fn token_id(&self, message: &[u8]) -> Option<(String, Hash)> {
         match self {
@@ -136,7 +136,7 @@ impl Exchange {
     }
 }
 
-/// Compares in a time that does not tell how much of the two is equal.
+/// Compares in constant time.
 pub(in crate::security) fn are_equal(a: &[u8], b: &[u8]) -> bool {
     a.len() == b.len() && a.iter().zip(b).fold(0, |differences, (a, b)| differences | (a ^ b)) == 0
 }

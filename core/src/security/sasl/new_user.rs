@@ -10,14 +10,12 @@ use bytes::Bytes;
 use super::scram::{ITERATIONS, salt_password, salt_text};
 use super::{Hash, ScramCredential};
 
-/// A user who is known from the first start on.
+/// A SCRAM user that is created at format time.
 #[derive(Clone, PartialEq, Eq)]
 pub struct NewUser {
-    /// The user's name.
     pub name: String,
     /// The mechanism that the credential is for.
     pub hash: Hash,
-    /// The credential.
     pub credential: ScramCredential,
 }
 
@@ -56,7 +54,7 @@ impl NewUser {
     /// Reads the argument. `random` is for a salt, if it names none. It takes milliseconds.
     ///
     /// # Errors
-    /// What is wrong with it, without the password.
+    /// The argument is malformed, or a field is missing or invalid.
     pub fn parse(text: &str, random: u128) -> Result<Self, NewUserError> {
         let (mechanism, fields) = text.trim().split_once('=').ok_or(NewUserError::Malformed)?;
         let hash = Hash::ALL.into_iter().find(|hash| hash.mechanism() == mechanism.trim());

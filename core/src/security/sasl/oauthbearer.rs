@@ -1,7 +1,7 @@
 //! OAUTHBEARER: the client sends a token that says who it is (RFC 7628).
 //!
-//! A refusal takes two rounds. The broker answers with a JSON text as if the login went on, the client sends a single byte 1, and
-//! only then the login has failed.
+//! A failure takes two round trips. The broker sends a JSON error as a challenge, the client replies with the single
+//! byte 1, and only then the login fails.
 
 use bytes::Bytes;
 
@@ -9,9 +9,9 @@ use super::scram::unescape;
 use super::{LoginError, Step, Users};
 use crate::security::Principal;
 
-/// What the client is told of a token that does not count.
+/// The challenge that reports an invalid token.
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
-/// Stands between the parts of a message, and is all that a client says to a refusal.
+/// Separates the fields of a message. By itself, it is the client's reply to an error.
 const SEPARATOR: char = '\x01';
 
 /// A login by OAUTHBEARER.
@@ -27,14 +27,14 @@ impl Exchange {
             return Err(refused);
         }
         let (authorization_id, token) = parse(message).ok_or_else(|| {
-            let client_message = "Authentication failed during authentication due to invalid credentials with SASL mechanism \
-                        OAUTHBEARER";
+            let client_message = "Authentication failed during authentication due to invalid credentials with SASL \
+                                  mechanism OAUTHBEARER";
             LoginError { told: client_message.to_owned(), reason: "the message is malformed" }
         })?;
         match users.bearer(token) {
             Ok(bearer) if authorization_id.as_ref().is_some_and(|id| **id != *bearer.name) => {
-                let client_message = "Authentication failed: Client requested an authorization id that is different from the \
-                            token's principal name";
+                let client_message = "Authentication failed: Client requested an authorization id that is different \
+                                      from the token's principal name";
                 Err(LoginError { told: client_message.to_owned(), reason: "the client asks to act as another user" })
             }
             Ok(bearer) => Ok(Step::Done(Principal::user(bearer.name), Bytes::new(), Some(bearer.expires_at))),
@@ -46,7 +46,7 @@ impl Exchange {
     }
 }
 
-/// As whom the client wants to act, if it says so, and its token.
+/// Returns the authorization id, if there is one, and the token.
 fn parse(message: &[u8]) -> Option<(Option<String>, &str)> {
     let text = std::str::from_utf8(message).ok()?.strip_prefix("n,")?;
     let (authorization_id, fields) = text.split_once(',')?;
@@ -144,7 +144,7 @@ mod tests {
         let mut exchange = Exchange::default();
         let first = step(&mut exchange, "n,,\x01auth=Bearer x\x01\x01");
         assert_eq!(first, Ok(Step::Continue(Bytes::from_static(INVALID_TOKEN.as_bytes()))));
-        // Whatever the client says now.
+        // The login fails even if the client now sends a valid token.
         let error = step(&mut exchange, "n,,\x01auth=Bearer a.b-c_1.\x01\x01").unwrap_err();
         assert_eq!((error.told.as_str(), error.reason), (INVALID_TOKEN, "another token"));
     }

@@ -9,7 +9,7 @@ use super::{LoginError, are_equal};
 use crate::protocol::KafkaString;
 use crate::security::Principal;
 
-/// What names of options begin with that give a user's password, as in `user_alice="secret"`.
+/// The prefix of options that hold a user's password, as in `user_alice="secret"`.
 const USER_PREFIX: &str = "user_";
 
 /// Passwords by user.
@@ -52,7 +52,7 @@ impl PlainUsers {
             return malformed("password not specified");
         }
         let known = self.0.get(name);
-        // Hashes are compared, so that the time tells neither the length of the password nor whether there is such a user.
+        // Compare hashes, so that the timing reveals neither the password's length nor whether the user exists.
         let hash = |password: &str| digest(&SHA256, password.as_bytes());
         let fits = are_equal(hash(known.map_or("", String::as_str)).as_ref(), hash(password).as_ref());
         if known.is_none() || !fits {

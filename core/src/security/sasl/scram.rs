@@ -7,9 +7,9 @@
 //! | client final | `c=HEADER,r=BOTH NONCES{,x=…},p=PROOF` |
 //! | server final | `v=SIGNATURE` |
 //!
-//! Both sides sign the text of the first three as it was sent. A login by an unknown user goes the same way and fails at the
-//! proof, so the error does not tell which users there are. The first answer can: an unknown user gets a salt of 24 characters
-//! and the least number of iterations, while Java's tools nearly always draw 25 or 26 characters.
+//! Both sides sign the first three messages as they were sent. A login by an unknown user proceeds normally and fails
+//! at the proof, so the error does not reveal which users exist. The server's first message can: an unknown user gets a
+//! salt of 24 characters and the minimum of iterations, while Java's tools nearly always draw 25 or 26 characters.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -23,7 +23,7 @@ use super::{LoginError, Mechanism, Step, Users, are_equal};
 use crate::base::Timestamp;
 use crate::security::Principal;
 
-/// Iterations that a credential may have, as in Kafka. The first is what clients of an unknown user are told.
+/// The iteration counts that a credential may have, as in Kafka. An unknown user gets the minimum.
 pub const ITERATIONS: std::ops::RangeInclusive<i32> = 4_096..=16_384;
 
 /// The hash function of a mechanism. Each user can have a credential for each.
@@ -80,7 +80,7 @@ impl Hash {
     }
 }
 
-/// What the broker stores of a password. It does not give the password away, nor can one log in by it.
+/// The stored form of a password. It does not reveal the password, and is not enough to log in.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     /// Any bytes, drawn for this credential.
@@ -133,8 +133,8 @@ pub fn salt_text(mut random: u128) -> Bytes {
     (0..24).map(|_| digit()).collect()
 }
 
-/// A salt that follows from the name: for a user that there is not, whose salt must stay the same as that of others, and for
-/// tokens, which have none.
+/// A salt derived from the name. An unknown user needs one that is as stable as a real user's, and tokens have no
+/// stored salt.
 #[must_use]
 pub fn hidden_salt(hash: Hash, name: &str, secret: &[u8]) -> Bytes {
     let bits = hash.sign(secret, name.as_bytes());
@@ -149,13 +149,13 @@ pub struct Exchange {
     begun: Option<Box<Begun>>,
 }
 
-/// What the first messages said.
+/// The state after the first two messages.
 struct Begun {
     principal: Principal,
-    /// When what the client logs in by ends.
+    /// When the delegation token expires, if the client uses one.
     ends_at: Option<Timestamp>,
     credential: Option<ScramCredential>,
-    /// What the client must repeat in its final message.
+    /// The GS2 header, which the client must repeat in its final message.
     header: String,
     client_nonce: String,
     /// The first two messages, as they are signed.
@@ -250,7 +250,7 @@ impl Exchange {
 
 /// The client's first message.
 struct ClientFirst<'a> {
-    /// What stands before the part that is signed.
+    /// The GS2 header, which precedes the signed part.
     header: &'a str,
     /// The part that is signed.
     bare: &'a str,
@@ -334,7 +334,7 @@ mod tests {
         OneUser(name, credential, PlainUsers::default())
     }
 
-    /// What a client does, by the words of the RFC.
+    /// A client that follows the RFC literally.
     struct Client<'a> {
         hash: Hash,
         first: &'a str,

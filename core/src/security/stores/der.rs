@@ -11,16 +11,15 @@ pub(crate) mod tag {
     pub(crate) const SET: u8 = 0x31;
     /// `[0]` around another element.
     pub(crate) const EXPLICIT_0: u8 = 0xa0;
-    /// `[0]` in the place of the tag of an octet string.
+    /// `[0]` that replaces the tag of an octet string.
     pub(crate) const IMPLICIT_0: u8 = 0x80;
-    /// `[1]` and `[2]` in the places of the tags of bit strings.
+    /// `[1]` and `[2]` that replace the tags of bit strings.
     pub(crate) const IMPLICIT_1: u8 = 0x81;
     pub(crate) const IMPLICIT_2: u8 = 0x82;
     /// `[3]` around another element.
     pub(crate) const EXPLICIT_3: u8 = 0xa3;
 }
 
-/// One element.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Element<'a> {
     pub(crate) tag: u8,
@@ -76,7 +75,7 @@ impl<'a> Reader<'a> {
         if self.0.first() == Some(&tag) { self.take(tag) } else { None }
     }
 
-    /// A number that fits.
+    /// Reads a non-negative integer that fits into 32 bits.
     pub(crate) fn number(&mut self) -> Option<u32> {
         let bytes = self.take(tag::INTEGER)?;
         let is_negative = bytes.first().is_none_or(|first| *first >= 0x80);
@@ -98,7 +97,7 @@ mod tests {
         let long = [&[0x04, 0x82, 0x01, 0x00][..], &[7; 256]].concat();
         assert_eq!(Reader::new(&long).take(tag::OCTET_STRING), Some(&[7; 256][..]));
         assert_eq!(Reader::new(&long[..259]).next(), None);
-        // Without a length, which DER does not have, or with one that no memory holds.
+        // An indefinite length, which DER forbids, and a length that is too large.
         assert_eq!(Reader::new(&[0x30, 0x80, 0x00, 0x00]).next(), None);
         assert_eq!(Reader::new(&[0x30, 0x85, 1, 0, 0, 0, 0]).next(), None);
     }

@@ -19,7 +19,7 @@ use crate::limits::KEY_STORE_ITERATIONS_MAX;
 pub(super) enum DecryptError {
     /// The password is wrong, or the bytes are damaged.
     WrongPassword,
-    /// It is encrypted in a way that is not known here, or not in the form that it says.
+    /// The algorithm is unknown, or its parameters are malformed.
     UnknownForm,
 }
 
@@ -27,13 +27,13 @@ pub(super) const PBES2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x05
 pub(super) const PBKDF2: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x05, 0x0c];
 /// `pkcs-12PbeIds`; the next byte says which one.
 const PKCS12_PBE: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x0c, 0x01];
-/// Of digests in HMACs; the next byte says which one.
+/// The OID prefix of HMAC algorithms; the next byte selects the digest.
 pub(super) const HMAC_DIGEST: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x02];
 const DES_EDE3_CBC: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x03, 0x07];
-/// Of AES; the next byte says which key length and mode.
+/// The OID prefix of AES; the next byte selects key length and mode.
 pub(super) const AES: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 0x03, 0x04, 0x01];
 
-/// What a key of PKCS#12 is derived for.
+/// The purpose of a PKCS#12 key derivation.
 #[derive(Clone, Copy)]
 pub(super) enum Purpose {
     Key = 1,
@@ -41,7 +41,7 @@ pub(super) enum Purpose {
     Mac = 3,
 }
 
-/// Decrypts what `algorithm`, the contents of an AlgorithmIdentifier, describes.
+/// Decrypts with `algorithm`, the contents of an AlgorithmIdentifier.
 pub(super) fn decrypt(algorithm: &[u8], encrypted: &[u8], password: &str) -> Result<Vec<u8>, DecryptError> {
     let mut algorithm = Reader::new(algorithm);
     let name = algorithm.take(tag::OBJECT_IDENTIFIER).ok_or(DecryptError::UnknownForm)?;
@@ -55,7 +55,7 @@ pub(super) fn decrypt(algorithm: &[u8], encrypted: &[u8], password: &str) -> Res
     decrypt_pkcs12(*kind, parameters, encrypted, password)
 }
 
-/// What PBES2 is told: how the key is made of the password, and what it is for.
+/// The parameters of PBES2: the key derivation and the cipher.
 struct Pbes2<'a> {
     salt: &'a [u8],
     iterations: NonZeroU32,
@@ -109,7 +109,7 @@ fn decrypt_pbes2(parameters: Reader<'_>, encrypted: &[u8], password: &str) -> Re
     }
 }
 
-/// The ways of PKCS#12 from before PBES2, which `keytool` used until Java 11.
+/// The PKCS#12 schemes that predate PBES2. `keytool` used them until Java 11.
 fn decrypt_pkcs12(
     kind: u8,
     mut parameters: Reader<'_>,
@@ -139,7 +139,7 @@ fn decrypt_cbc<D: KeyIvInit + BlockModeDecrypt>(
     cipher.decrypt_padded_vec::<Pkcs7>(encrypted).map_err(|_| DecryptError::WrongPassword)
 }
 
-/// A number of iterations that a file names: one with too many would keep the start waiting for hours.
+/// Limits the iteration count from a file, because a huge one would delay the start for hours.
 pub(super) fn iterations(number: u32) -> Option<NonZeroU32> {
     NonZeroU32::new(number).filter(|number| number.get() <= KEY_STORE_ITERATIONS_MAX)
 }
@@ -169,7 +169,7 @@ pub(super) fn derive_pkcs12(
             hash = digest::digest(algorithm, hash.as_ref());
         }
         derived.extend_from_slice(hash.as_ref());
-        // Each block of the input is raised by the hash and by one, as a big number.
+        // Add the hash plus one to each block of the input, as big integers.
         let addend: Vec<u8> = hash.as_ref().iter().copied().cycle().take(block_bytes).collect();
         for block in input.chunks_mut(block_bytes) {
             let mut carry = 1;

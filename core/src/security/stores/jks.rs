@@ -1,6 +1,6 @@
 //! JKS, the form of Java's own stores until Java 9.
 //!
-//! The file ends with a SHA-1 over the password and everything before it. Keys are hidden behind a stream of SHA-1 values.
+//! The file ends with a SHA-1 of the password and all preceding bytes. Keys are XORed with a stream of SHA-1 digests.
 
 use ring::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY};
 
@@ -8,9 +8,9 @@ use super::der::{Reader, tag};
 use super::{Contents, KeyEntry, Kind, PrivateKey, StoreError};
 
 const HASH_BYTES: usize = 20;
-/// What Java puts between the password and the bytes that it hashes.
+/// The constant that Java hashes between the password and the contents.
 const SEASONING: &[u8] = b"Mighty Aphrodite";
-/// Name of the way in which keys are hidden.
+/// The OID of Java's key protection algorithm.
 const KEY_PROTECTOR: &[u8] = &[0x2b, 0x06, 0x01, 0x04, 0x01, 0x2a, 0x02, 0x11, 0x01, 0x01];
 
 const KEY_ENTRY: u32 = 1;
@@ -69,7 +69,7 @@ fn read_entries(bytes: &[u8]) -> Option<Hidden> {
             KEY_ENTRY => {
                 let key = bytes.block()?.to_vec();
                 let certificates = bytes.number()?;
-                // The count is not believed: each certificate must be there.
+                // The count is untrusted, so nothing is allocated by it.
                 let mut chain = Vec::new();
                 for _ in 0..certificates {
                     chain.push(bytes.certificate(version)?);
@@ -136,7 +136,7 @@ impl<'a> Bytes<'a> {
     }
 
     fn certificate(&mut self, version: u32) -> Option<Vec<u8>> {
-        // Version 1 does not say that it is one of X.509.
+        // Version 1 has no field for the certificate type.
         if version > 1 {
             self.text()?;
         }

@@ -1,7 +1,7 @@
 //! Key stores and trust stores, in each form that Kafka's users have: PEM, PKCS#12 and Java's JKS.
 //!
-//! The first bytes say which form a store has, and not `ssl.keystore.type` or the name of the file: `keytool` writes
-//! PKCS#12 into `x.jks`, and Java opens either form under either type.
+//! The format is detected from the first bytes, not from `ssl.keystore.type` or the file name: `keytool` writes PKCS#12
+//! into `x.jks`, and Java opens either format under either type.
 
 pub(crate) mod der;
 mod encryption;
@@ -45,7 +45,7 @@ pub struct KeyEntry {
     pub chain: Vec<Vec<u8>>,
 }
 
-/// What a store in any form has.
+/// The entries of a store in any format.
 #[derive(Default)]
 struct Contents {
     keys: Vec<KeyEntry>,
@@ -72,7 +72,7 @@ impl fmt::Display for Kind {
 /// Reads the key and the certificates of a broker. If there are several keys, the first one counts, as in Kafka.
 ///
 /// # Errors
-/// What is wrong with the store or its passwords, and what to do about it.
+/// The store is unreadable, a password is wrong, or the key or its certificate is missing.
 pub fn read_key_store(
     bytes: &[u8],
     password: Option<&str>,
@@ -91,7 +91,7 @@ pub fn read_key_store(
 /// others.
 ///
 /// # Errors
-/// What is wrong with the store or its password, and what to do about it.
+/// The store is unreadable or has no certificate, or its password is wrong.
 pub fn read_trust_store(bytes: &[u8], password: Option<&str>) -> Result<Vec<Vec<u8>>, StoreError> {
     let contents = read(bytes, Kind::Trust, password, None)?;
     // As in Java, the owner of a key in a trust store is trusted too.

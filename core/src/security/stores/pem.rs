@@ -62,7 +62,7 @@ fn read_key(block: &Block<'_>, key_password: Option<&str>) -> Result<PrivateKey,
     }
 }
 
-/// The blocks of a text. What stands around them is for people.
+/// Finds the PEM blocks of a text, and ignores everything around them.
 fn blocks(text: &str) -> Result<Vec<Block<'_>>, StoreError> {
     let (mut blocks, mut rest) = (Vec::new(), text);
     while let Some((_, begun)) = rest.split_once(BEGIN) {

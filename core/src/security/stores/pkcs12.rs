@@ -9,14 +9,14 @@ use super::{Contents, KeyEntry, Kind, PrivateKey};
 
 pub(super) const DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x01];
 const ENCRYPTED_DATA: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x06];
-/// Of the bags; the next byte says which kind.
+/// The OID prefix of bag types; the next byte selects the type.
 pub(super) const BAG: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x0c, 0x0a, 0x01];
 /// Ties a key to its certificate.
 pub(super) const LOCAL_KEY_ID: &[u8] = &[0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x09, 0x15];
-/// With which Java marks the certificates that it trusts.
+/// The attribute with which Java marks trusted certificates.
 pub(super) const TRUSTED_KEY_USAGE: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x86, 0xf9, 0x66, 0xad, 0xca, 0x7b, 0x01, 0x01];
 
-/// What a store has, before certificates are told apart.
+/// The bags of a store, before certificates are matched to keys.
 #[derive(Default)]
 struct Bags {
     /// Each with its local key id.
@@ -65,7 +65,7 @@ pub(super) fn read(
     Ok(bags.into_contents())
 }
 
-/// What a ContentInfo has, if it is of this type.
+/// The content of a ContentInfo, if it has the wanted type.
 fn contents_of<'a>(mut info: Reader<'a>, wanted: &[u8]) -> Option<&'a [u8]> {
     if info.take(tag::OBJECT_IDENTIFIER)? != wanted {
         return None;
@@ -104,7 +104,7 @@ pub(super) fn decrypt_key(bytes: &[u8], password: &str) -> Result<Vec<u8>, Decry
     };
     let (algorithm, encrypted) = parts(bytes).ok_or(DecryptError::UnknownForm)?;
     let key = decrypt(algorithm, encrypted, password)?;
-    // One wrong password of 256 leaves something that ends as it should.
+    // About one wrong password in 256 yields valid padding, so check the structure too.
     let is_key = Reader::new(&key).enter(tag::SEQUENCE).is_some_and(|mut key| key.number().is_some());
     if is_key { Ok(key) } else { Err(DecryptError::WrongPassword) }
 }

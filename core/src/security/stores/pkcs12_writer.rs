@@ -1,5 +1,5 @@
-//! Writes PKCS#12 as today's Java and OpenSSL do: the key by PBES2 with AES-256, certificates as they are, and an HMAC by
-//! SHA-256 over all of it.
+//! Writes PKCS#12 as current Java and OpenSSL do: the key is encrypted by PBES2 with AES-256, certificates are
+//! unencrypted, and an HMAC-SHA256 covers everything.
 
 use std::num::NonZeroU32;
 
@@ -13,7 +13,7 @@ use super::der::tag;
 use super::encryption::{AES, HMAC_DIGEST, PBES2, PBKDF2, Purpose, derive_pkcs12};
 use super::pkcs12::{BAG, DATA, LOCAL_KEY_ID, TRUSTED_KEY_USAGE};
 
-/// As many as `keytool` takes.
+/// The count that `keytool` uses.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(10_000).expect("is not 0");
 const AES_256_CBC: u8 = 42;
 const HMAC_SHA256: u8 = 9;

@@ -1,12 +1,12 @@
-//! Which certificate may take the place of another while a broker runs.
+//! The rules for replacing a certificate while a broker runs.
 //!
-//! As in Kafka, clients must find the same broker behind it: the subject stays, and no host name goes.
+//! As in Kafka, clients must still recognise the broker: the subject stays the same, and no host name is dropped.
 
 use std::collections::BTreeSet;
 
 use crate::security::certificates::{alternative_names, subject_name};
 
-/// What may be different in the next certificate of a listener.
+/// The changes that a listener's next certificate may have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AllowedChanges {
     /// The subject (`ssl.allow.dn.changes`).
@@ -33,7 +33,7 @@ pub enum RenewalError {
 /// Checks that `new` may follow `old`, both in DER.
 ///
 /// # Errors
-/// What is different that must not be, and what to do about it.
+/// The subject differs or a host name is missing, and `allowed` forbids that.
 pub fn check_renewal(old: &[u8], new: &[u8], allowed: AllowedChanges) -> Result<(), RenewalError> {
     let subject = |certificate| subject_name(certificate).unwrap_or_default();
     let (before, after) = (subject(old), subject(new));

@@ -7,7 +7,7 @@ use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use super::encryption::{Purpose, derive_pkcs12};
 use super::*;
 
-/// Something that reads like a certificate as far as its names.
+/// A minimal certificate that ends after the subject.
 fn certificate(issuer: u8, subject: u8) -> Vec<u8> {
     let names = [&[0x02, 1, 1, 0x30, 0][..], &[0x30, 1, issuer], &[0x30, 0], &[0x30, 1, subject]].concat();
     let names = [&[0x30, names.len() as u8][..], &names].concat();
@@ -87,7 +87,7 @@ fn a_trust_store_of_java_is_read_and_checked() {
     );
     assert!(read_key_store(&store, None, None).unwrap_err().to_string().contains("set ssl.keystore.password"));
     assert!(read_key_store(&store, Some("secret"), None).unwrap_err().to_string().contains("no private key"));
-    // Whatever is cut off or changed, nothing panics.
+    // No truncation or corruption causes a panic.
     for at in 0..store.len() {
         let _ = read_trust_store(&store[..at], None);
         let mut changed = store.clone();

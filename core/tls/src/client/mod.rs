@@ -1,4 +1,4 @@
-//! The client's side: whom it trusts, and what it shows if it is asked for a certificate.
+//! The client side of TLS: the certificates that it trusts, and the one that it presents.
 
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub struct TlsConnector {
     config: Arc<ClientConfig>,
     /// Whether a server must be the host that was connected to.
     checks_host: bool,
-    /// Whether there is a certificate for servers that ask for one.
+    /// Whether the client has a certificate for servers that request one.
     has_certificate: bool,
 }
 
@@ -39,7 +39,7 @@ impl TlsConnector {
     /// Reads the stores with `read_file`.
     ///
     /// # Errors
-    /// Which setting or file is wrong, and what to do about it.
+    /// A setting or file is invalid. The error names it and the remedy.
     pub fn open(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Self, ConfigError> {
         let Parts { provider, versions, key } = Parts::read(security, read_file)?;
         let checks_host = checks_host(security)?;
@@ -92,7 +92,7 @@ impl TlsConnector {
         }
     }
 
-    /// What went wrong with a session, and what to do about it.
+    /// Describes a session's failure and its remedy.
     #[must_use]
     pub fn explain(&self, host: &str, error: &TlsError) -> String {
         explain(host, error, self.has_certificate)

@@ -47,7 +47,7 @@ impl Signed {
         Self { authority, server: Arc::new(builder.with_single_cert(vec![certificate.der().clone()], key).unwrap()) }
     }
 
-    /// What a client is told that trusts the authority and connects to `host`; nothing if all is well.
+    /// Connects to `host` with a client that trusts the authority. The error is the client's explanation.
     fn connect(&self, host: &str, settings: &[(&str, &str)]) -> Result<(), String> {
         let pem = pem("CERTIFICATE", self.authority.der());
         let trust = [("ssl.truststore.type", "PEM"), ("ssl.truststore.certificates", pem.as_str())];

@@ -1,7 +1,7 @@
 //! The TLS engine of one connection: records in, plain bytes out, and the other way round.
 //!
-//! Records have numbers, so each is made once, and all leave in the order in which they were made: they gather in
-//! `outgoing`, whoever made them. The caller keeps what the socket has not taken yet.
+//! Records have sequence numbers, so each is encrypted once and all are sent in order. Handshake records, alerts and
+//! data therefore collect in one buffer, `outgoing`. The caller keeps the bytes that the socket has not taken yet.
 
 use std::collections::VecDeque;
 use std::io;
@@ -21,10 +21,10 @@ use rustls::{ClientConfig, ServerConfig};
 const RECORD_BYTES: usize = 16 * 1024;
 const _: () = assert!(TLS_SEND_BYTES.is_multiple_of(RECORD_BYTES));
 
-/// Room for what a record has besides its plain bytes, and for an update of the keys in front of it.
+/// Space for a record's overhead, and for a key update before it.
 const RECORD_EXTRA_BYTES: usize = 64;
 
-/// Bytes of the longest record with an alert, which TLS 1.2 makes. All others are longer, but for the one below.
+/// Size of the longest alert record, which TLS 1.2 produces. Every other record but ChangeCipherSpec is longer.
 const ALERT_RECORD_BYTES_MAX: usize = 31;
 
 /// First byte of a record that says that the next ones are encrypted.
@@ -60,10 +60,10 @@ impl From<TlsError> for io::Error {
 
 /// One side of a session, as rustls has it.
 pub trait Engine {
-    /// What the side keeps.
+    /// The connection data of rustls for this side.
     type Data;
 
-    /// Looks at what has come.
+    /// Processes the received records.
     fn process<'a>(&'a mut self, incoming: &'a mut [u8]) -> UnbufferedStatus<'a, 'a, Self::Data>;
 
     /// Whether the handshake has not ended.
@@ -111,7 +111,7 @@ pub struct Session<E = ServerSide> {
     /// Records to send.
     outgoing: BytesMut,
     has_peer_closed: bool,
-    /// It has failed, or the client was told the end. The engine must not be asked any more.
+    /// The session has failed or has sent close_notify. The engine must not be called again.
     is_over: bool,
 }
 
@@ -166,7 +166,8 @@ impl<E: Engine> Session<E> {
         !self.received.is_empty()
     }
 
-    /// A buffer to receive into, with room for `spare_bytes`. It begins with the bytes that the engine still needs.
+    /// A buffer to receive into, with `spare_bytes` of free capacity. It begins with the bytes that the engine still
+    /// needs.
     pub fn receive_buffer(&self, spare_bytes: usize) -> BytesMut {
         if self.incoming.is_empty() && spare_bytes == 0 {
             return BytesMut::new();
@@ -176,7 +177,7 @@ impl<E: Engine> Session<E> {
         buffer
     }
 
-    /// Takes the buffer back with what has come. Records that were sent meanwhile have changed nothing at its beginning.
+    /// Takes the buffer back after a receive. Sending records in between does not change the bytes at its beginning.
     pub fn has_received(&mut self, buffer: BytesMut) {
         if !self.is_over {
             debug_assert!(buffer.starts_with(&self.incoming));
@@ -198,7 +199,7 @@ impl<E: Engine> Session<E> {
             received.extend_from_slice(rest);
             capacity -= taken.len();
         });
-        // A connection on which nothing happens keeps no memory.
+        // An idle connection keeps no buffers.
         for emptied in [&mut self.incoming, &mut self.received] {
             if emptied.is_empty() {
                 *emptied = BytesMut::new();
@@ -207,7 +208,8 @@ impl<E: Engine> Session<E> {
         decrypted
     }
 
-    /// Has the engine look at all that has come. `take` gets the plain bytes of each record, and where to keep them.
+    /// Processes all received records. `take` gets the plaintext of each, and the buffer for bytes that it does not
+    /// use.
     fn process(&mut self, mut take: impl FnMut(&[u8], &mut BytesMut)) -> Result<(), TlsError> {
         if self.is_over {
             return Ok(());
@@ -256,8 +258,8 @@ impl<E: Engine> Session<E> {
         }
     }
 
-    /// Puts what the engine has for the client after an error among the records to send: the last one is the alert. It
-    /// must not be asked further, because it would look at the record again that it could not read.
+    /// Moves the engine's pending records to `outgoing` after an error, up to the alert. One more call after the alert
+    /// would make the engine process the bad record again.
     fn collect_alert(&mut self) {
         let mut is_alert = false;
         while !is_alert {
@@ -307,7 +309,7 @@ impl<E: Engine> Session<E> {
         self.write(capacity, |writer, out| writer.encrypt(plain, out))
     }
 
-    /// Adds the notice that nothing more will come, and gives all records that are to be sent.
+    /// Queues close_notify, and returns all records to send.
     pub fn close(&mut self) -> Bytes {
         // A session that failed, or has not begun, has none.
         let _ = self.write(RECORD_EXTRA_BYTES, |writer, out| writer.queue_close_notify(out));
@@ -315,7 +317,7 @@ impl<E: Engine> Session<E> {
         self.take_outgoing()
     }
 
-    /// The records that are to be sent, which the caller must send before it asks for others.
+    /// Takes the records to send. The caller must send them before any later ones.
     pub fn take_outgoing(&mut self) -> Bytes {
         std::mem::take(&mut self.outgoing).freeze()
     }
@@ -325,7 +327,7 @@ impl<E: Engine> Session<E> {
         capacity: usize,
         mut write: impl FnMut(&mut WriteTraffic<'_, E::Data>, &mut [u8]) -> Result<usize, EncryptError>,
     ) -> Result<(), TlsError> {
-        // Nothing complete is left in `incoming`, but the engine wants to see what it has noted of it.
+        // `incoming` has no complete record, but the engine must see the partial data that it has already noted.
         self.process(|plain, received| received.extend_from_slice(plain))?;
         if self.is_over {
             return Err(TlsError::new("the session has ended"));
@@ -339,7 +341,7 @@ impl<E: Engine> Session<E> {
     }
 }
 
-/// Has `write` append to `buffer`, with more room if it asks for that: the error is the size that it needs.
+/// Lets `write` append to `buffer`. If `capacity` is too small, `write` returns the size that it needs, and is retried.
 fn append(
     buffer: &mut BytesMut,
     capacity: usize,

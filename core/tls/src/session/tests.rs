@@ -1,4 +1,4 @@
-//! A session against rustls's own client, with the bytes between them cut anywhere.
+//! Tests of a session against rustls's own client, with the byte stream split at random positions.
 
 use std::io::{Read, Write};
 
@@ -13,9 +13,9 @@ use super::*;
 struct Pair {
     server: Session,
     client: ClientConnection,
-    /// What the server has decrypted.
+    /// The plaintext that the server has decrypted.
     received: BytesMut,
-    /// Decides where the next bytes are cut.
+    /// The state of the random generator that picks the splits.
     state: u64,
 }
 
@@ -50,7 +50,7 @@ impl Pair {
         1 + (self.state >> 33) as usize % max
     }
 
-    /// Takes what the client has to send to the server, in pieces. The server may send between two of them.
+    /// Delivers the client's output to the server in pieces. The server may send between two of them.
     fn deliver(&mut self, mut between: impl FnMut(&mut Session) -> Bytes) {
         let mut sent = Vec::new();
         while self.client.wants_write() {
