@@ -1,5 +1,5 @@
-//! How listeners of others are reached: by the tools, whose settings are those of Kafka's clients, and by a broker, which
-//! connects to the controllers and to other brokers with the settings that it has for their listeners.
+//! Settings for outgoing connections. The tools use the settings of Kafka's clients. A broker connects to controllers
+//! and other brokers with the settings that it has for their listeners.
 
 use std::sync::Arc;
 
@@ -13,15 +13,15 @@ use crate::security::client::Credentials;
 const PROTOCOL: &str = "security.protocol";
 const MECHANISM: &str = "sasl.mechanism";
 const JAAS: &str = "sasl.jaas.config";
-/// What Kafka takes where nobody names a mechanism.
+/// Kafka's default mechanism.
 const KERBEROS: &str = "GSSAPI";
 
-/// How a listener is reached.
+/// The settings needed to connect to a listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Access {
-    /// Its protocol, and whom to trust and what to show where it has TLS.
+    /// The protocol, and with TLS the trust store and the key store.
     pub security: ListenerSecurity,
-    /// As whom to log in, where it has SASL.
+    /// The login, if the listener has SASL.
     pub credentials: Option<Arc<Credentials>>,
 }
 
@@ -29,13 +29,14 @@ impl Access {
     /// Reads the settings of a client: `security.protocol`, `sasl.*` and `ssl.*`.
     ///
     /// # Errors
-    /// Which of them is wrong, and what to do about it.
+    /// A setting is invalid. The error names it and the remedy.
     pub fn of_client(settings: &[Setting]) -> Result<Self, ConfigError> {
         let find = |name: &str| settings.iter().rfind(|setting| setting.name == name);
         let value = |name: &str| find(name).map(|setting| setting.value.trim());
         let wrong = |name: &str, message: String| {
-            let place = find(name).or(find(PROTOCOL)).map_or(SettingSource::BuiltIn, |setting| setting.place.clone());
-            ConfigError::new(place, format!("{name}: {message}"))
+            let location =
+                find(name).or(find(PROTOCOL)).map_or(SettingSource::BuiltIn, |setting| setting.location.clone());
+            ConfigError::new(location, format!("{name}: {message}"))
         };
         let protocol = SecurityProtocol::parse(value(PROTOCOL).unwrap_or("PLAINTEXT"))
             .ok_or_else(|| wrong(PROTOCOL, "it is PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL".to_owned()))?;
@@ -53,17 +54,17 @@ impl Access {
         let text = value(JAAS).ok_or_else(|| {
             wrong(JAAS, format!("it is not set, and says as whom to log in: {}", Credentials::example(mechanism)))
         })?;
-        let credentials = Credentials::read(mechanism, JAAS, text).map_err(|why| wrong(JAAS, why))?;
+        let credentials = Credentials::read(mechanism, JAAS, text).map_err(|why| wrong(JAAS, why.to_string()))?;
         Ok(Self { security, credentials: Some(Arc::new(credentials)) })
     }
 }
 
 impl Reader {
-    /// The listener of the controllers, which a broker of a cluster connects to and does not open, and its protocol.
+    /// The controller listener and its protocol. A broker of a cluster connects to it and does not open it.
     pub(super) fn controllers(&self) -> Option<(Listener, Option<SecurityProtocol>)> {
         let name = elements(self.text("controller.listener.names")).next().filter(|_| self.in_cluster)?;
         let name = name.to_ascii_uppercase();
-        // Where nobody maps names to protocols, Kafka takes the controllers' listener for a plain one.
+        // Without a protocol map, Kafka assumes that the controller listener is PLAINTEXT.
         let is_mapped = self.set.contains_key("listener.security.protocol.map");
         let protocol = match self.security_protocols().get(&name) {
             Some(protocol) => SecurityProtocol::parse(protocol),
@@ -79,7 +80,7 @@ impl Reader {
         self.access(&listener, protocol, "sasl.mechanism.controller.protocol")
     }
 
-    /// How a broker connects to the others, which have the same listener.
+    /// How a broker connects to other brokers. They use the same listener settings as it does.
     pub(super) fn access_to_brokers(&mut self, listener: Option<&Listener>) -> Access {
         const SETTING: &str = "sasl.mechanism.inter.broker.protocol";
         let Some(listener) = listener else { return self.access_to_controllers() };
@@ -133,7 +134,7 @@ impl Reader {
         match Credentials::read(&mechanism, &key, text) {
             Ok(credentials) => Some(credentials),
             Err(why) => {
-                self.errors.push(security.error(&name, &why));
+                self.errors.push(security.error(&name, &why.to_string()));
                 None
             }
         }
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_told_as_those_of_kafka() {
+    fn clients_are_configured_like_those_of_kafka() {
         assert_eq!(client("").unwrap().security.protocol, SecurityProtocol::Plaintext);
         let text = format!(
             "security.protocol=SASL_SSL\nsasl.mechanism=SCRAM-SHA-512\nssl.truststore.location=ca.pem\n\
@@ -202,9 +203,9 @@ mod tests {
         let (config, notices) = broker(&text).unwrap();
         assert_eq!(notices, [""; 0]);
         let cluster = config.cluster.unwrap();
-        let told = |access: &Access| format!("{:?}", access.credentials.as_ref().unwrap());
+        let login = |access: &Access| format!("{:?}", access.credentials.as_ref().unwrap());
         assert_eq!(
-            (told(&cluster.brokers), told(&cluster.controllers)),
+            (login(&cluster.brokers), login(&cluster.controllers)),
             ("b by SCRAM-SHA-512".to_owned(), "c by SCRAM-SHA-256".to_owned())
         );
         assert_eq!(cluster.brokers.security.value("ssl.truststore.location"), Some("own"));

@@ -1,4 +1,4 @@
-//! Kafka's broker configurations, and what each of them does here. Those that begin with `corelane.` are our own.
+//! Kafka's broker settings, and the effect of each in this broker. Those that begin with `corelane.` are our own.
 
 use super::definition::{Definition, boolean, class, double, int, list, long, password, short, string};
 
@@ -18,8 +18,7 @@ const HANDOVER: &str = "a broker always hands its partitions over before it stop
 const PURGATORY: &str = "there is no purgatory for waiting requests";
 const NO_RETRY: &str = "a partition waits at the transaction coordinator and does not retry";
 const METRICS: &str = "there are no JMX metrics";
-/// Replicas stay in the data directory that they were made in.
-const IN_PLACE: &str = "replicas do not move between data directories yet";
+const NO_DIRECTORY_MOVES: &str = "replicas do not move between data directories yet";
 const QUOTA_CALLBACK: &str = "Kafka's own rules decide whose quota holds";
 const CLEANER_PIECES: &str = "logs are compacted in pieces of a fixed size";
 const CHECKPOINTS: &str = "checkpoints are written every 60 s, and an idle metadata log gets no records";
@@ -35,6 +34,7 @@ const METADATA_DIRECTORY: &str = "the metadata log is always in the data directo
 const ONE_SEARCH: &str = "the number of partitions in one response is fixed";
 const EARLY_LISTENERS: &str = "all listeners accept connections together, after recovery";
 const UNSTABLE: &str = "there are no unstable versions to enable";
+const FETCH_PATH: &str = "the broker always chooses between sendfile and copying by itself";
 
 /// Every broker configuration, sorted by name.
 pub static BROKER: &[Definition] = &[
@@ -46,12 +46,12 @@ pub static BROKER: &[Definition] = &[
         .default("11")
         .at_least(1)
         .idle(SINGLE_NODE)
-        .idle_in_cluster(IN_PLACE),
+        .idle_in_cluster(NO_DIRECTORY_MOVES),
     int("alter.log.dirs.replication.quota.window.size.seconds")
         .default("1")
         .at_least(1)
         .idle(SINGLE_NODE)
-        .idle_in_cluster(IN_PLACE),
+        .idle_in_cluster(NO_DIRECTORY_MOVES),
     string("authorizer.class.name").default("").acts(),
     boolean("auto.create.topics.enable").default("true").acts(),
     boolean("auto.leader.rebalance.enable").default("true").idle(SINGLE_NODE).idle_in_cluster(CONTROLLERS),
@@ -111,7 +111,7 @@ pub static BROKER: &[Definition] = &[
     password("corelane.console.password").acts(),
     long("corelane.console.search.bytes.per.second").default("67108864").at_least(1_048_576).acts(),
     list("corelane.core.direct.listeners").default("").acts(),
-    string("corelane.fetch.path").default("auto").one_of(&["auto", "copy", "sendfile"]).acts(),
+    string("corelane.fetch.path").default("auto").one_of(&["auto", "copy", "sendfile"]).idle(FETCH_PATH),
     string("corelane.io.engine").default("auto").one_of(&["auto", "io_uring", "epoll"]).acts(),
     list("corelane.oauthbearer.allowed.urls").default("").acts(),
     boolean("corelane.oauthbearer.unsigned.tokens").default("false").acts(),
@@ -525,7 +525,7 @@ pub static BROKER: &[Definition] = &[
     boolean("unstable.feature.versions.enable").default("false").internal().idle(UNSTABLE),
 ];
 
-/// Broker settings that exist at run time only, sorted by name: kafka-reassign-partitions sets them while it moves replicas.
+/// Dynamic-only broker settings, sorted by name. kafka-reassign-partitions sets them while it moves replicas.
 pub(super) static THROTTLES: &[Definition] = &[
     long("follower.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
     long("leader.replication.throttled.rate").at_least(0).cluster_wide().idle(SINGLE_NODE).acts_in_cluster(),
@@ -533,5 +533,5 @@ pub(super) static THROTTLES: &[Definition] = &[
         .at_least(0)
         .cluster_wide()
         .idle(SINGLE_NODE)
-        .idle_in_cluster(IN_PLACE),
+        .idle_in_cluster(NO_DIRECTORY_MOVES),
 ];

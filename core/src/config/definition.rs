@@ -1,14 +1,13 @@
-//! What is known of one setting, and the check of a value against it.
+//! The definition of a setting, and the validation of its values.
 
 /// Type of a setting's value; the numbers are those that DescribeConfigs carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigType {
-    /// That of a name which is not in the tables.
+    /// The type of a name that is in no table.
     Unknown = 0,
     /// `true` or `false`, in any case.
     Boolean = 1,
-    /// Text.
     String = 2,
     /// 32-bit integer.
     Int = 3,
@@ -26,10 +25,10 @@ pub enum ConfigType {
     Password = 9,
 }
 
-/// Values that a setting takes beyond those that its type allows.
+/// Restrictions on a setting's value beyond its type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Allowed {
-    /// Whatever the type allows.
+    /// Any value of the type.
     Any,
     /// Integers from the bound up.
     AtLeast(i64),
@@ -62,30 +61,28 @@ pub enum Dynamic {
     ClusterWide,
 }
 
-/// What a setting does in this broker.
+/// The effect of a setting in this broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
     /// It acts as in Kafka.
     Acts,
-    /// It tunes or limits something that is not here, for the reason given; any value is accepted, with a notice.
+    /// It tunes or limits something that does not exist here, for the reason given. Any valid value is accepted, with a
+    /// notice.
     Idle(&'static str),
-    /// What it promises does not exist yet, and to ignore it would change who may do what, or what becomes of data; only
-    /// the default is accepted.
+    /// The feature is not implemented, and ignoring the setting would affect access control or data. Only the default
+    /// is accepted.
     DefaultOnly,
 }
 
 /// One setting of Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Definition {
-    /// Its name.
     pub name: &'static str,
-    /// Type of its value.
     pub kind: ConfigType,
     /// Default in Kafka's text form; none is Kafka's `null`.
     pub default: Option<&'static str>,
-    /// Values beyond what the type says.
     pub allowed: Allowed,
-    /// Broker settings that supply a topic's default, the strongest first.
+    /// Broker settings that supply a topic's default, highest precedence first.
     pub inherits: &'static [&'static str],
     /// Whether it may change at run time.
     pub dynamic: Dynamic,
@@ -93,20 +90,29 @@ pub struct Definition {
     pub internal: bool,
     /// It appeared in Kafka 4.4, after the release that this broker presents itself as.
     pub since_4_4: bool,
-    /// What it does here.
     pub effect: Effect,
-    /// What it does on a broker of a cluster, if that is something else.
+    /// The effect on a broker of a cluster, if it differs from `effect`.
     pub effect_in_cluster: Option<Effect>,
 }
 
-/// A value that a setting does not take.
-struct Misfit {
-    /// The part of it that is wrong.
+/// A value of the wrong type or out of range. It displays as a clause that follows "must be".
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{expected}")]
+pub struct InvalidValue {
+    /// The invalid part of the value.
     value: String,
-    /// What is wrong, beginning with Kafka's words.
+    /// The explanation for clients. It begins with Kafka's wording.
     reason: String,
-    /// What is expected instead, as a clause that follows "must be".
     expected: String,
+}
+
+/// A value that a client may not set at run time. The text begins with Kafka's wording, which programs match.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidUpdate {
+    #[error("Configuration '{name}' values must not be empty. Take the extra comma out.")]
+    EmptyElement { name: &'static str },
+    #[error("Invalid value {value} for configuration {name}: {reason}")]
+    Value { name: &'static str, value: String, reason: String },
 }
 
 macro_rules! constructors {
@@ -117,7 +123,7 @@ macro_rules! constructors {
     };
 }
 
-// The words that the tables are written in.
+// The constructors that the tables use.
 constructors!(
     boolean Boolean, string String, int Int, short Short, long Long, double Double, list List, class Class,
     password Password
@@ -230,47 +236,42 @@ impl Definition {
         self
     }
 
-    /// What it does on a broker of a cluster, or on a single node.
+    /// The effect on a broker of a cluster, or on a single node.
     #[must_use]
     pub fn effect_on(&self, in_cluster: bool) -> Effect {
         self.effect_in_cluster.filter(|_| in_cluster).unwrap_or(self.effect)
     }
 
-    /// Checks `text` and returns it as Kafka would show it.
+    /// Checks a value that a client sets at run time. In addition to [`check`](Self::check), it rejects an empty
+    /// element in a list of words, as Kafka does. Older versions of this broker stored such values.
     ///
     /// # Errors
-    /// What is expected instead, as a clause that follows "must be".
-    pub fn check(&self, text: &str) -> Result<String, String> {
-        self.fit(text).map_err(|misfit| misfit.expected)
-    }
-
-    /// Checks `text`, which a client sets at run time, as [`check`](Self::check) does. It refuses as well what Kafka
-    /// refuses at run time and what older versions of this broker stored: an empty element in a list of words.
-    ///
-    /// # Errors
-    /// The message for the client. It begins with Kafka's words, which programs look for.
-    pub(super) fn check_new(&self, text: &str) -> Result<String, String> {
+    /// The value has the wrong type, is out of range, or has an empty element.
+    pub(super) fn check_new(&self, text: &str) -> Result<String, InvalidUpdate> {
         let name = self.name;
         let is_gap = |element: &str| element.trim().is_empty();
         let is_list_of_words = self.kind == ConfigType::List && matches!(self.allowed, Allowed::OneOf(_));
         if is_list_of_words && !text.trim().is_empty() && text.split(',').any(is_gap) {
-            return Err(format!("Configuration '{name}' values must not be empty. Take the extra comma out."));
+            return Err(InvalidUpdate::EmptyElement { name });
         }
-        self.fit(text)
-            .map_err(|Misfit { value, reason, .. }| format!("Invalid value {value} for configuration {name}: {reason}"))
+        self.check(text).map_err(|InvalidValue { value, reason, .. }| InvalidUpdate::Value { name, value, reason })
     }
 
-    fn fit(&self, text: &str) -> Result<String, Misfit> {
+    /// Checks `text` and returns it as Kafka would show it.
+    ///
+    /// # Errors
+    /// The value has the wrong type or is out of range.
+    pub fn check(&self, text: &str) -> Result<String, InvalidValue> {
         let text = if self.kind == ConfigType::Password { text } else { text.trim() };
         let value = self.fit_type(text)?;
         self.fit_range(&value)?;
         Ok(value)
     }
 
-    fn fit_type(&self, text: &str) -> Result<String, Misfit> {
+    fn fit_type(&self, text: &str) -> Result<String, InvalidValue> {
         let no_number = |kind: &str, expected: String| {
             let reason = format!("Not a number of type {kind}; it must be {expected}");
-            Misfit { value: text.to_owned(), reason, expected }
+            InvalidValue { value: text.to_owned(), reason, expected }
         };
         let integer = |kind: &str, min: i64, max: i64| match text.parse::<i64>() {
             Ok(n) if (min..=max).contains(&n) => Ok(n.to_string()),
@@ -280,7 +281,7 @@ impl Definition {
             ConfigType::Boolean => match text.to_ascii_lowercase().as_str() {
                 "true" => Ok("true".to_owned()),
                 "false" => Ok("false".to_owned()),
-                _ => Err(Misfit {
+                _ => Err(InvalidValue {
                     value: text.to_owned(),
                     reason: "Expected value to be either true or false".to_owned(),
                     expected: "true or false".to_owned(),
@@ -289,7 +290,7 @@ impl Definition {
             ConfigType::Short => integer("SHORT", i64::from(i16::MIN), i64::from(i16::MAX)),
             ConfigType::Int => integer("INT", i64::from(i32::MIN), i64::from(i32::MAX)),
             ConfigType::Long => integer("LONG", i64::MIN, i64::MAX),
-            // Java allows a letter for the type behind the number.
+            // Java allows a type suffix after the number.
             ConfigType::Double => match text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text).parse::<f64>() {
                 Ok(n) if n.is_finite() => Ok(java_double(n)),
                 _ => Err(no_number("DOUBLE", "a number".to_owned())),
@@ -299,7 +300,7 @@ impl Definition {
         }
     }
 
-    fn fit_range(&self, value: &str) -> Result<(), Misfit> {
+    fn fit_range(&self, value: &str) -> Result<(), InvalidValue> {
         let number = || value.parse::<i64>().unwrap_or_default();
         let holds = match self.allowed {
             Allowed::Any => true,
@@ -322,20 +323,26 @@ impl Definition {
     }
 
     /// `note` follows "one of" in Kafka's words.
-    fn fit_words(&self, value: &str, words: &[&str], note: &str, same: fn(&str, &str) -> bool) -> Result<(), Misfit> {
+    fn fit_words(
+        &self,
+        value: &str,
+        words: &[&str],
+        note: &str,
+        same: fn(&str, &str) -> bool,
+    ) -> Result<(), InvalidValue> {
         let is_unknown = |element: &&str| !words.iter().any(|word| same(word, element));
         let is_list = self.kind == ConfigType::List;
         let unknown = if is_list { elements(value).find(is_unknown) } else { Some(value).filter(is_unknown) };
         let Some(unknown) = unknown else { return Ok(()) };
         let words = words.join(", ");
-        Err(Misfit {
+        Err(InvalidValue {
             value: unknown.to_owned(),
             reason: format!("String must be one of{note}: {words}"),
             expected: format!("{} {words}", if is_list { "a list of" } else { "one of" }),
         })
     }
 
-    fn out_of_range(&self, value: &str) -> Misfit {
+    fn out_of_range(&self, value: &str) -> InvalidValue {
         let expected = match self.allowed {
             Allowed::Ratio(min, max) => format!("a number from {min} to {max}"),
             Allowed::NonEmpty => "given, not empty".to_owned(),
@@ -371,7 +378,7 @@ impl Definition {
             ConfigType::List => format!("[{}]", elements(value).collect::<Vec<_>>().join(", ")),
             _ => value.to_owned(),
         };
-        Misfit { value, reason, expected }
+        InvalidValue { value, reason, expected }
     }
 
     fn range_text(&self, type_min: i64, type_max: i64) -> String {
@@ -385,7 +392,7 @@ impl Definition {
     }
 }
 
-/// A number as Java writes it, which is how Kafka's answers have it.
+/// Formats a number as Java does, to match Kafka's responses.
 fn java_double(number: f64) -> String {
     if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
         return format!("{number:?}");
@@ -414,13 +421,13 @@ pub fn find(table: &'static [Definition], name: &str) -> Option<&'static Definit
     table.binary_search_by(|definition| definition.name.cmp(name)).ok().and_then(|i| table.get(i))
 }
 
-/// Value `text` of `name` as the definition would show it, or unchanged if it does not fit.
+/// Returns `text` as Kafka would show it, or unchanged if it is invalid.
 #[must_use]
 pub fn normalize(definition: &Definition, text: &str) -> String {
     definition.check(text).unwrap_or_else(|_| text.to_owned())
 }
 
-/// The name in `table` nearest to `name`, if one is near enough to be a slip of the finger.
+/// The one of `names` nearest to `name`, if it is near enough to suggest a typo.
 pub(super) fn nearest<'a>(names: impl Iterator<Item = &'a str>, name: &str) -> Option<&'a str> {
     let bound = (name.len() / 4).clamp(1, 4);
     names

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// An endpoint that the broker opens or that it tells clients to use.
+/// An endpoint that the broker opens or advertises.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     /// Its name, in upper case.
@@ -14,22 +14,30 @@ pub struct Listener {
     pub port: u16,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidListener {
+    #[error("`{text}` is not of the form NAME://host:port")]
+    Malformed { text: String },
+    #[error("`{text}`: `{port}` is not a port")]
+    Port { text: String, port: String },
+}
+
 impl Listener {
     /// Parses one element of `listeners` or `advertised.listeners`. An IPv6 address may stand without brackets, as in
     /// Kafka: the last colon is before the port.
     ///
     /// # Errors
-    /// What is wrong with it.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("`{text}` is not of the form NAME://host:port");
+    /// The text is malformed, or the port is invalid.
+    pub fn parse(text: &str) -> Result<Self, InvalidListener> {
+        let wrong = || InvalidListener::Malformed { text: text.to_owned() };
         let (name, address) = text.split_once("://").ok_or_else(wrong)?;
         let (host, port) = address.rsplit_once(':').ok_or_else(wrong)?;
-        let port = port.parse().map_err(|_| format!("`{text}`: `{port}` is not a port"))?;
+        let port = port.parse().map_err(|_| InvalidListener::Port { text: text.to_owned(), port: port.to_owned() })?;
         let host = parse_host(host).filter(|_| !name.is_empty()).ok_or_else(wrong)?;
         Ok(Self { name: name.to_ascii_uppercase(), host, port })
     }
 
-    /// Whether the host stands for every address of the machine. That can be listened on, and not be connected to.
+    /// Whether the host is the wildcard address, which a broker can bind but a client cannot connect to.
     #[must_use]
     pub fn is_everywhere(&self) -> bool {
         self.host.is_empty() || self.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified())

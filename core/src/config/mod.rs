@@ -1,9 +1,8 @@
-//! Configuration: every name that Kafka knows with its type, default and range; what of it acts here; the values that
-//! result from topic overrides, the broker's file and the defaults; and the rows that DescribeConfigs answers.
+//! Configuration: every setting that Kafka knows, with its type, default, range and effect in this broker. The module
+//! resolves values from topic overrides, the broker's file and the defaults, and builds the rows of DescribeConfigs.
 //!
-//! A setting never fails to act in silence. One that acts is applied. One that can have no effect here is accepted with a
-//! notice: it tunes machinery of Kafka's own, or Kafka does not know it either. One is refused only if ignoring it would
-//! change who may do what, or what becomes of data.
+//! No setting is ignored silently. One that can have no effect is accepted with a notice: it tunes Kafka's internals,
+//! or Kafka does not know it either. A setting is rejected only if ignoring it would affect access control or data.
 
 mod access;
 mod authorizer;
@@ -31,10 +30,14 @@ mod topic_table;
 mod web;
 
 pub use access::Access;
-pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigError, FetchPath, IoEngine, Notice};
+pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigError, IoEngine, Notice};
 pub use broker_table::BROKER;
 pub use cluster::{ClusterConfig, ReplicaFetchConfig};
-pub use definition::{Allowed, ConfigType, Definition, Dynamic, Effect, elements as list_elements, find, normalize};
+pub use connections::InvalidHostLimit;
+pub use definition::{
+    Allowed, ConfigType, Definition, Dynamic, Effect, InvalidUpdate, InvalidValue, elements as list_elements, find,
+    normalize,
+};
 pub use describe::{
     ConfigRow, ConfigSource, ConfigSynonym, describe_all_brokers, describe_broker, describe_client_metrics,
     describe_group, describe_topic,
@@ -42,7 +45,7 @@ pub use describe::{
 pub use dynamic::{InvalidBrokerConfig, validate_broker_config, why_idle};
 pub use environment::{Environment, MOUNTED_CONFIG};
 pub use group_table::{CLIENT_METRICS, GROUP, GroupOverrides, InvalidGroupConfig, validate_group_configs};
-pub use listener::Listener;
+pub use listener::{InvalidListener, Listener};
 pub use log_cleanup::LogCleanupConfig;
 pub use log_levels::{LogLevel, LogLevelChange, LogLevels, ROOT_LOGGER};
 pub use oauth::{KeyLocation, KeySource, OauthConfig, TrustStore};

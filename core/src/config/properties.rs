@@ -1,4 +1,4 @@
-//! Java's properties format, in which `server.properties` is written, with the place of every setting kept for errors.
+//! A parser for Java's properties format, as in `server.properties`. Each setting keeps its line number for errors.
 
 use super::broker::ConfigError;
 use std::fmt;
@@ -20,7 +20,7 @@ pub enum SettingSource {
     Argument(&'static str),
     /// An environment variable, by its name.
     Environment(Arc<str>),
-    /// The program itself, where the user said nothing.
+    /// A value that the program supplies when the user gave none.
     BuiltIn,
 }
 
@@ -43,34 +43,35 @@ pub struct Setting {
     pub name: String,
     /// Value, not yet checked.
     pub value: String,
-    /// Where it was given.
-    pub place: SettingSource,
+    pub location: SettingSource,
 }
 
 /// The value may be a password.
 impl fmt::Debug for Setting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}", self.name, self.place)
+        write!(f, "{} at {}", self.name, self.location)
     }
 }
 
 impl Setting {
-    /// A setting that the program makes where the user said nothing.
+    /// A setting that the program supplies when the user gave none.
     #[must_use]
     pub fn built_in(name: &str, value: &str) -> Self {
-        Self { name: name.to_owned(), value: value.to_owned(), place: SettingSource::BuiltIn }
+        Self { name: name.to_owned(), value: value.to_owned(), location: SettingSource::BuiltIn }
     }
 }
 
-/// Takes `key=value` of an `--override` apart.
+/// Parses the `key=value` of an `--override`.
 ///
 /// # Errors
 /// The text has no `=` or no name.
 pub fn parse_override(text: &str) -> Result<Setting, ConfigError> {
     match text.split_once('=') {
-        Some((name, value)) if !name.trim().is_empty() => {
-            Ok(Setting { name: name.trim().to_owned(), value: value.trim().to_owned(), place: SettingSource::Override })
-        }
+        Some((name, value)) if !name.trim().is_empty() => Ok(Setting {
+            name: name.trim().to_owned(),
+            value: value.trim().to_owned(),
+            location: SettingSource::Override,
+        }),
         _ => Err(ConfigError::new(SettingSource::Override, format!("`{text}` is not of the form name=value"))),
     }
 }
@@ -85,7 +86,7 @@ pub fn decode_properties(bytes: &[u8]) -> String {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let units = bytes.chunks(2).map(|pair| match *pair {
             [first, second] => unit([first, second]),
-            // Half a character: the file was cut, or something else was appended to it.
+            // Half a code unit: the file was truncated, or text in another encoding was appended.
             _ => 0xfffd,
         });
         char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
@@ -104,9 +105,9 @@ pub fn decode_properties(bytes: &[u8]) -> String {
 
 /// Parses the text of a properties file; `path` is only for errors.
 ///
-/// The rules are Java's: a line ends with `\n`, `\r\n` or `\r`, comments begin with `#` or `!`, a backslash at the end of
-/// a line continues it, name and value are parted by `=`, `:` or blanks, and `\t`, `\n`, `\r`, `\f`, `\uXXXX` and `\`
-/// before any other character are escapes.
+/// The rules are Java's. A line ends with `\n`, `\r\n` or `\r`, and a trailing backslash continues it. Comments begin
+/// with `#` or `!`. Name and value are separated by `=`, `:` or blanks. The escapes are `\t`, `\n`, `\r`, `\f`,
+/// `\uXXXX`, and `\` before any other character.
 ///
 /// # Errors
 /// Every line that is malformed.
@@ -115,10 +116,10 @@ pub fn parse_properties(path: &str, text: &str) -> Result<Vec<Setting>, Vec<Conf
     let mut settings = Vec::new();
     let mut errors = Vec::new();
     for (line, logical) in logical_lines(text) {
-        let place = SettingSource::File { path: path.clone(), line };
+        let location = SettingSource::File { path: path.clone(), line };
         match split_setting(&logical) {
-            Ok((name, value)) => settings.push(Setting { name, value: value.trim_end().to_owned(), place }),
-            Err(message) => errors.push(ConfigError::new(place, message)),
+            Ok((name, value)) => settings.push(Setting { name, value: value.trim_end().to_owned(), location }),
+            Err(error) => errors.push(ConfigError::new(location, error.to_string())),
         }
     }
     if errors.is_empty() { Ok(settings) } else { Err(errors) }
@@ -126,7 +127,7 @@ pub fn parse_properties(path: &str, text: &str) -> Result<Vec<Setting>, Vec<Conf
 
 /// Blanks that may stand before a name and around its `=`.
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
-/// The mark that some editors put before the first character of a file. Files that were joined have it in the middle.
+/// Some editors put this at the start of a file. Concatenated files have it in the middle.
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// Lines with continuations joined, comments and blank lines left out, each with the number of its first line.
@@ -158,7 +159,17 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     text.split('\n').flat_map(|line| line.strip_suffix('\r').unwrap_or(line).split('\r'))
 }
 
-fn split_setting(line: &str) -> Result<(String, String), String> {
+#[derive(Debug, thiserror::Error)]
+enum SyntaxError {
+    #[error("`{line}` has no name before the `=`")]
+    MissingName { line: String },
+    #[error("`\\u{digits}` is not `\\u` and four hexadecimal digits")]
+    UnicodeEscape { digits: String },
+    #[error("`{text}` has half of a surrogate pair")]
+    LoneSurrogate { text: String },
+}
+
+fn split_setting(line: &str) -> Result<(String, String), SyntaxError> {
     let mut escaped = false;
     let mut end = line.len();
     for (i, c) in line.char_indices() {
@@ -173,12 +184,12 @@ fn split_setting(line: &str) -> Result<(String, String), String> {
     let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(BLANKS);
     let name = unescape(name)?;
     if name.is_empty() {
-        return Err(format!("`{line}` has no name before the `=`"));
+        return Err(SyntaxError::MissingName { line: line.to_owned() });
     }
     Ok((name, unescape(value)?))
 }
 
-fn unescape(text: &str) -> Result<String, String> {
+fn unescape(text: &str) -> Result<String, SyntaxError> {
     let mut units: Vec<u16> = Vec::with_capacity(text.len());
     let mut characters = text.chars();
     let mut buffer = [0u16; 2];
@@ -196,13 +207,13 @@ fn unescape(text: &str) -> Result<String, String> {
                 let digits: String = characters.by_ref().take(4).collect();
                 let is_number = digits.len() == 4 && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
                 let unit = is_number.then(|| u16::from_str_radix(&digits, 16).ok()).flatten();
-                units.push(unit.ok_or_else(|| format!("`\\u{digits}` is not `\\u` and four hexadecimal digits"))?);
+                units.push(unit.ok_or(SyntaxError::UnicodeEscape { digits })?);
             }
             Some(other) => units.extend_from_slice(other.encode_utf16(&mut buffer)),
             None => {}
         }
     }
-    String::from_utf16(&units).map_err(|_| format!("`{text}` has half of a surrogate pair"))
+    String::from_utf16(&units).map_err(|_| SyntaxError::LoneSurrogate { text: text.to_owned() })
 }
 
 #[cfg(test)]
@@ -265,14 +276,14 @@ mod tests {
         ] {
             assert_eq!(pairs(&decode_properties(&bytes)), expected, "{bytes:?}");
         }
-        // GBK, and a UTF-16 file that was cut in the middle of a character.
+        // GBK, and a UTF-16 file that was truncated in the middle of a character.
         assert_eq!(pairs(&decode_properties(b"# \xb1\xa3\xc1\xf4\na=1"))[0], expected[1]);
         assert_eq!(decode_properties(b"\xff\xfea\0=\0\n"), "a=\u{fffd}");
         assert_eq!(decode_properties(b""), "");
     }
 
     #[test]
-    fn every_malformed_line_is_reported_with_its_place() {
+    fn every_malformed_line_is_reported_with_its_location() {
         let errors = parse_properties("dir/server.properties", "a=1\n=2\nb=\\\n\\u12g4\n").unwrap_err();
         let texts: Vec<String> = errors.iter().map(ToString::to_string).collect();
         assert_eq!(texts.len(), 2);

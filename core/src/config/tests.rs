@@ -1,4 +1,4 @@
-//! Every row of the tables, the stock file, and what refuses to start.
+//! Tests of the tables, of Kafka's stock file, and of settings that prevent a start.
 
 use super::definition::find;
 use super::*;
@@ -15,7 +15,7 @@ fn broker(text: &str) -> (BrokerConfig, Vec<String>) {
     (config, notices.iter().map(ToString::to_string).collect())
 }
 
-fn refusals(text: &str) -> Vec<String> {
+fn errors_of(text: &str) -> Vec<String> {
     match BrokerConfig::from_settings(&settings(text)) {
         Ok(_) => Vec::new(),
         Err(errors) => errors.iter().map(ToString::to_string).collect(),
@@ -224,9 +224,9 @@ fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
             "server.properties:2: group.consumer.heartbeat.interval.ms: must be less than group.consumer.session.timeout.ms, which is 45000",
         ),
     ] {
-        assert_eq!(refusals(text), [expected], "{text}");
+        assert_eq!(errors_of(text), [expected], "{text}");
     }
-    assert_eq!(refusals("node.id=x\nnum.partitions=x\nlisteners=x").len(), 3, "all errors come at once");
+    assert_eq!(errors_of("node.id=x\nnum.partitions=x\nlisteners=x").len(), 3, "all errors come at once");
 }
 
 #[test]
@@ -258,6 +258,32 @@ fn a_name_that_can_do_nothing_here_is_accepted_and_named_with_the_reason() {
 }
 
 #[test]
+fn the_ring_engine_acts_as_inline_with_a_notice() {
+    let (config, notices) = broker("corelane.append.engine=ring");
+    assert_eq!(config.append_engine, AppendEngine::Inline);
+    let expected = "corelane.append.engine=ring acts as inline: the ring engine was removed; set it to inline";
+    assert_eq!(notices, [format!("server.properties:1: {expected}")]);
+
+    for (value, engine) in
+        [("auto", AppendEngine::Auto), ("inline", AppendEngine::Inline), ("direct", AppendEngine::Direct)]
+    {
+        let (config, notices) = broker(&format!("corelane.append.engine={value}"));
+        assert_eq!((config.append_engine, notices.len()), (engine, 0), "{value}");
+    }
+}
+
+#[test]
+fn the_fetch_path_is_accepted_with_a_notice() {
+    let expected =
+        "corelane.fetch.path has no effect: the broker always chooses between sendfile and copying by itself";
+    for value in ["auto", "copy", "sendfile"] {
+        let (_, notices) = broker(&format!("corelane.fetch.path={value}"));
+        assert_eq!(notices, [format!("server.properties:1: {expected}")], "{value}");
+    }
+    assert_eq!(errors_of("corelane.fetch.path=splice").len(), 1);
+}
+
+#[test]
 fn a_listener_without_a_host_is_advertised_under_the_machines_name() {
     for (text, expected) in [
         ("", "PLAINTEXT://db:9092"),
@@ -275,7 +301,7 @@ fn a_listener_without_a_host_is_advertised_under_the_machines_name() {
         assert_eq!(config.advertised[0].to_string(), expected, "{text}");
     }
     for everywhere in ["0.0.0.0", "[::]", "::"] {
-        assert_eq!(refusals(&format!("advertised.listeners=PLAINTEXT://{everywhere}:9092")).len(), 1, "{everywhere}");
+        assert_eq!(errors_of(&format!("advertised.listeners=PLAINTEXT://{everywhere}:9092")).len(), 1, "{everywhere}");
     }
 }
 
@@ -416,7 +442,7 @@ fn topic_configurations_that_contradict_each_other_are_refused() {
     assert_eq!(check(&[("min.compaction.lag.ms", "11")]), Err(expected.to_owned()));
 }
 
-/// What the rows say of where values come from is what Apache Kafka 4.3.1 answers with the same settings.
+/// The expected sources are those that Apache Kafka 4.3.1 reports with the same settings.
 #[test]
 fn rows_say_where_a_value_comes_from() {
     let (config, _) = broker("log.roll.ms=5000000\nlog.roll.jitter.hours=1\nlog.segment.bytes=3000000");

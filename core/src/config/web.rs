@@ -36,7 +36,7 @@ pub struct WebConfig {
 /// How the console and the registry reach the broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WebAccess {
-    /// Through a listener, which is named by its place in `listeners`.
+    /// Through a listener, given as an index into `listeners`.
     Listener(usize),
     /// As this file of client settings says.
     ClientConfig(String),
@@ -118,9 +118,9 @@ impl Reader {
     }
 
     fn https(&self) -> Option<ListenerSecurity> {
-        let setting = |(name, (value, place)): (&String, &(String, SettingSource))| {
+        let setting = |(name, (value, location)): (&String, &(String, SettingSource))| {
             let name = name.strip_prefix("corelane.web.").filter(|name| name.starts_with("ssl.key"))?;
-            Some(Setting { name: name.to_owned(), value: value.clone(), place: place.clone() })
+            Some(Setting { name: name.to_owned(), value: value.clone(), location: location.clone() })
         };
         let settings: Vec<Setting> = self.set.iter().filter_map(setting).collect();
         let mut security = ListenerSecurity::of_client(SecurityProtocol::Ssl, &settings);

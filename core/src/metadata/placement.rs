@@ -1,10 +1,9 @@
-//! Which brokers hold a new partition, and who leads it first.
+//! Assigns the replicas and the first leader of a new partition.
 
 use super::image::{BrokerRegistration, MetadataImage, Partition, PartitionEpoch, directory};
 use crate::base::{LeaderEpoch, NodeId, Uuid};
 use crate::protocol::{ApiError, ErrorCode};
 
-/// The brokers of an image as places for replicas.
 pub(super) struct Placement<'a> {
     image: &'a MetadataImage,
 }
@@ -14,8 +13,8 @@ impl<'a> Placement<'a> {
         Self { image }
     }
 
-    /// `partitions` new partitions with `replicas` each, striped over the brokers from a random one on; brokers that
-    /// may lead come before those that may not.
+    /// Creates `partitions` partitions with `replicas` replicas each, striped over the brokers from a random start.
+    /// Brokers that can lead come first.
     pub(super) fn choose(&self, partitions: usize, replicas: usize, random: u128) -> Result<Vec<Partition>, ApiError> {
         let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message);
         let (able, unable): (Vec<_>, Vec<_>) = self.image.brokers.values().partition(|broker| can_lead(broker));
@@ -39,8 +38,8 @@ impl<'a> Placement<'a> {
         (0..partitions).map(|partition| self.new_partition(stripe(partition))).collect()
     }
 
-    /// One new partition on the brokers that somebody named; `replicas` is how many its siblings have.
-    pub(super) fn by_hand(&self, nodes: &[i32], replicas: Option<usize>) -> Result<Partition, ApiError> {
+    /// Creates a partition with a manual assignment. `replicas` is the replica count of the topic's other partitions.
+    pub(super) fn manual(&self, nodes: &[i32], replicas: Option<usize>) -> Result<Partition, ApiError> {
         let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
         if nodes.is_empty() {
             return Err(refuse("The manual partition assignment includes an empty replica list.".to_owned()));
@@ -59,7 +58,7 @@ impl<'a> Placement<'a> {
         if replicas.is_some_and(|replicas| replicas != nodes.len()) {
             return Err(refuse("all partitions of a topic need the same number of replicas".to_owned()));
         }
-        self.new_partition(nodes).map_err(|refusal| refuse(refusal.message))
+        self.new_partition(nodes).map_err(|error| refuse(error.message))
     }
 
     fn new_partition(&self, replicas: Vec<NodeId>) -> Result<Partition, ApiError> {
@@ -88,7 +87,7 @@ fn can_lead(broker: &BrokerRegistration) -> bool {
     !broker.fenced && !broker.in_controlled_shutdown
 }
 
-/// The directory that the broker will use, when there is nothing to choose.
+/// The broker's directory if it has exactly one, else `UNASSIGNED`.
 fn only_directory(broker: &BrokerRegistration) -> Uuid {
     match broker.log_dirs.as_slice() {
         [only] => *only,
@@ -148,18 +147,18 @@ mod tests {
         }
         assert_eq!(placement.choose(1, 5, 0).unwrap_err().code, ErrorCode::INVALID_REPLICATION_FACTOR);
 
-        let by_hand = placement.by_hand(&[4, 2], Some(2)).unwrap();
-        assert_eq!((by_hand.leader, by_hand.isr), (Some(NodeId(2)), vec![NodeId(2)]));
+        let manual = placement.manual(&[4, 2], Some(2)).unwrap();
+        assert_eq!((manual.leader, manual.isr), (Some(NodeId(2)), vec![NodeId(2)]));
         for (nodes, siblings) in [(&[4][..], 1), (&[1, 2], 3), (&[1, 1], 2), (&[5], 1), (&[], 0)] {
-            let refusal = placement.by_hand(nodes, Some(siblings)).unwrap_err();
-            assert_eq!(refusal.code, ErrorCode::INVALID_REPLICA_ASSIGNMENT, "{nodes:?}");
+            let error = placement.manual(nodes, Some(siblings)).unwrap_err();
+            assert_eq!(error.code, ErrorCode::INVALID_REPLICA_ASSIGNMENT, "{nodes:?}");
         }
     }
 
     #[test]
-    fn without_a_broker_there_is_no_place() {
+    fn placement_fails_without_a_broker() {
         let nobody = MetadataImage::default();
-        let refusal = Placement::new(&nobody).choose(1, 1, 0).unwrap_err();
-        assert_eq!(refusal.code, ErrorCode::INVALID_REPLICATION_FACTOR);
+        let error = Placement::new(&nobody).choose(1, 1, 0).unwrap_err();
+        assert_eq!(error.code, ErrorCode::INVALID_REPLICATION_FACTOR);
     }
 }

@@ -1,10 +1,10 @@
-//! The file `quorum-state` beside the metadata log: who leads it in which epoch, as far as this node knows.
+//! The file `quorum-state` beside the metadata log: the latest epoch, leader and vote that this node knows.
 //!
-//! JSON, as Kafka writes and reads it. It must be on disk before the first batch of a new epoch, so that an epoch is
-//! never used twice whatever is lost. Version 1 goes with voters that are in the log itself; version 0, with voters from
-//! the configuration, is only read.
+//! The format is Kafka's JSON. The file must be durable before the first batch of a new epoch, so that no crash lets an
+//! epoch be used twice. Version 1 is for voters that are in the log. Version 0, for voters from the configuration, is
+//! only read.
 
-use std::fmt;
+use serde_json::{Map, Value};
 
 use crate::base::{LeaderEpoch, NodeId, Uuid};
 
@@ -15,21 +15,23 @@ pub struct QuorumState {
     pub epoch: LeaderEpoch,
     /// Its leader, if known.
     pub leader: Option<NodeId>,
-    /// Whom this node voted for in that epoch, if anybody.
+    /// The candidate that this node voted for in that epoch, if any.
     pub voted: Option<(NodeId, Uuid)>,
 }
 
-/// Why a file is no quorum state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QuorumStateError(String);
-
-impl fmt::Display for QuorumStateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "quorum-state: {}", self.0)
-    }
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum QuorumStateError {
+    #[error("quorum-state: not one JSON object")]
+    NotAnObject,
+    #[error("quorum-state: {0} is missing")]
+    Missing(&'static str),
+    #[error("quorum-state: {name} {value} is not a number")]
+    NotANumber { name: &'static str, value: String },
+    #[error("quorum-state: data_version {0} is not known, only 0 and 1 are")]
+    UnknownVersion(i32),
+    #[error("quorum-state: leaderEpoch {0} is negative")]
+    NegativeEpoch(i32),
 }
-
-impl std::error::Error for QuorumStateError {}
 
 impl QuorumState {
     /// The contents for a node that leads alone.
@@ -49,81 +51,29 @@ impl QuorumState {
         )
     }
 
-    /// Reads either version. Fields that say nothing about epoch and vote are passed over.
+    /// Reads either version, and ignores other fields.
     ///
     /// # Errors
-    /// What is missing or not JSON.
+    /// The text is not a JSON object, or a field is missing or invalid.
     pub fn parse(text: &str) -> Result<Self, QuorumStateError> {
-        let fields = Json { rest: text }.object().ok_or_else(|| QuorumStateError("not one JSON object".to_owned()))?;
-        let find = |name: &str| fields.iter().rev().find(|(key, _)| *key == name).map(|(_, value)| *value);
-        let number = |name: &str| {
-            let value = find(name).ok_or_else(|| QuorumStateError(format!("{name} is missing")))?;
-            value.parse::<i32>().map_err(|_| QuorumStateError(format!("{name} {value} is not a number")))
+        let fields: Map<String, Value> = serde_json::from_str(text).map_err(|_| QuorumStateError::NotAnObject)?;
+        let number = |name: &'static str| {
+            let value = fields.get(name).ok_or(QuorumStateError::Missing(name))?;
+            let number = value.as_i64().and_then(|number| i32::try_from(number).ok());
+            number.ok_or_else(|| QuorumStateError::NotANumber { name, value: value.to_string() })
         };
         let version = number("data_version")?;
         if !(0..=1).contains(&version) {
-            return Err(QuorumStateError(format!("data_version {version} is not known, only 0 and 1 are")));
+            return Err(QuorumStateError::UnknownVersion(version));
         }
         let epoch = number("leaderEpoch")?;
         if epoch < 0 {
-            return Err(QuorumStateError(format!("leaderEpoch {epoch} is negative")));
+            return Err(QuorumStateError::NegativeEpoch(epoch));
         }
         let node = |id: i32| (id >= 0).then_some(NodeId(id));
-        let directory = find("votedDirectoryId").and_then(|quoted| Uuid::parse(quoted.trim_matches('"')));
+        let directory = fields.get("votedDirectoryId").and_then(Value::as_str).and_then(Uuid::parse);
         let voted = node(number("votedId")?).map(|id| (id, directory.unwrap_or(Uuid::ZERO)));
         Ok(Self { epoch: LeaderEpoch(epoch), leader: node(number("leaderId")?), voted })
-    }
-}
-
-/// Just enough of JSON to find the fields of one object; nested values are kept as text.
-struct Json<'a> {
-    rest: &'a str,
-}
-
-impl<'a> Json<'a> {
-    fn object(mut self) -> Option<Vec<(&'a str, &'a str)>> {
-        let mut fields = Vec::new();
-        self.symbol('{')?;
-        if self.symbol('}').is_none() {
-            loop {
-                let key = self.value()?.strip_prefix('"')?.strip_suffix('"')?;
-                self.symbol(':')?;
-                fields.push((key, self.value()?));
-                if self.symbol(',').is_none() {
-                    self.symbol('}')?;
-                    break;
-                }
-            }
-        }
-        self.rest.trim().is_empty().then_some(fields)
-    }
-
-    fn symbol(&mut self, symbol: char) -> Option<()> {
-        self.rest = self.rest.trim_start().strip_prefix(symbol)?;
-        Some(())
-    }
-
-    /// The text of the next value, up to the comma, colon or bracket after it.
-    fn value(&mut self) -> Option<&'a str> {
-        self.rest = self.rest.trim_start();
-        let (mut depth, mut quoted, mut escaped) = (0usize, false, false);
-        let end = self.rest.char_indices().find(|&(_, c)| {
-            match (quoted, c) {
-                (true, _) if escaped => escaped = false,
-                (true, '\\') => escaped = true,
-                (_, '"') => quoted = !quoted,
-                (true, _) => {}
-                (false, '{' | '[') => depth += 1,
-                (false, '}' | ']') if depth > 0 => depth -= 1,
-                (false, '}' | ']' | ',' | ':') if depth == 0 => return true,
-                _ => {}
-            }
-            false
-        });
-        let (value, rest) = self.rest.split_at_checked(end?.0)?;
-        self.rest = rest;
-        let value = value.trim_end();
-        (!value.is_empty()).then_some(value)
     }
 }
 
@@ -155,8 +105,8 @@ mod tests {
     #[test]
     fn what_is_no_state_is_refused() {
         let whole = QuorumState::leading(NodeId(1), LeaderEpoch(2)).to_text();
-        for cut in 0..whole.len() {
-            assert!(QuorumState::parse(&whole[..cut]).is_err(), "{}", &whole[..cut]);
+        for len in 0..whole.len() {
+            assert!(QuorumState::parse(&whole[..len]).is_err(), "{}", &whole[..len]);
         }
         for bad in [
             "[]",

@@ -1,8 +1,6 @@
 //! The bytes of one metadata record: a frame of three small integers (frame version, type, version), then the message.
 //!
-//! Written are the versions that belong to `metadata.version` 30 to 33; read are all.
-
-use std::fmt;
+//! Records are written in the versions of `metadata.version` 30 to 33. All versions are read.
 
 use bytes::Bytes;
 use corelane_protocol::wire::{DecodeError, EncodeError, Reader, Writer};
@@ -14,36 +12,25 @@ use crate::base::ProducerId;
 /// The version of the frame; there has never been another.
 const FRAME_VERSION: u32 = 1;
 
-/// Why bytes are no metadata record that this broker understands.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Why a metadata record cannot be decoded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MetadataRecordError {
-    /// A frame of another version.
+    #[error("record frame version {0} is not known, only 1 is")]
     FrameVersion(u32),
-    /// A type that Kafka has no record for.
+    #[error("record type {0} is not known")]
     UnknownType(u32),
     /// The frame or the record is malformed, or has a version that this broker does not know.
-    Malformed(&'static str, DecodeError),
-    /// A field has a value that it cannot have.
+    #[error("malformed {0}: {1}")]
+    Malformed(&'static str, #[source] DecodeError),
+    /// A field has an impossible value.
+    #[error("{0}: {1}")]
     Value(&'static str, &'static str),
 }
-
-impl fmt::Display for MetadataRecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::FrameVersion(version) => write!(f, "record frame version {version} is not known, only 1 is"),
-            Self::UnknownType(id) => write!(f, "record type {id} is not known"),
-            Self::Malformed(name, error) => write!(f, "malformed {name}: {error}"),
-            Self::Value(name, what) => write!(f, "{name}: {what}"),
-        }
-    }
-}
-
-impl std::error::Error for MetadataRecordError {}
 
 /// Reads one record.
 ///
 /// # Errors
-/// What is wrong with it, by name.
+/// The record is malformed, or its type or version is unknown.
 pub fn decode_record(value: Bytes) -> Result<MetadataRecord, MetadataRecordError> {
     let mut reader = Reader::new(value);
     let (id, version) = read_frame(&mut reader)?;
@@ -73,7 +60,7 @@ pub fn encode_record(record: &MetadataRecord) -> Result<Bytes, EncodeError> {
     record.write(match record {
         MetadataRecord::RegisterBroker(_) => 4,
         MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => 2,
-        // The lowest that has what changed, as Kafka's controller writes it.
+        // The lowest version that has the changed field, as Kafka's controller writes it.
         MetadataRecord::BrokerRegistrationChange(change) if change.cordoned_log_dirs.is_some() => 3,
         MetadataRecord::BrokerRegistrationChange(change) if !change.log_dirs.is_empty() => 2,
         MetadataRecord::BrokerRegistrationChange(change) if change.in_controlled_shutdown != 0 => 1,
@@ -81,7 +68,7 @@ pub fn encode_record(record: &MetadataRecord) -> Result<Bytes, EncodeError> {
     })
 }
 
-/// Refuses numbers that mean nothing.
+/// Rejects field values that have no meaning.
 fn check_values(record: &MetadataRecord) -> Result<(), MetadataRecordError> {
     let (name, fault) = match record {
         MetadataRecord::BrokerRegistrationChange(change) => {
@@ -243,8 +230,8 @@ mod tests {
         for record in one_of_each_record() {
             let bytes = encode_record(&record).unwrap();
             assert_eq!(decode_record(bytes.clone()).as_ref(), Ok(&record));
-            for cut in 0..bytes.len() {
-                assert!(decode_record(bytes.slice(..cut)).is_err(), "{record:?} cut to {cut}");
+            for len in 0..bytes.len() {
+                assert!(decode_record(bytes.slice(..len)).is_err(), "{record:?} cut to {len}");
             }
         }
     }

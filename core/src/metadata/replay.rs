@@ -1,10 +1,8 @@
 //! From the bytes of snapshot and log to an image.
 //!
-//! Each append to the metadata log is one batch, and the next is not written before it is synced. So a crash leaves at
-//! most one broken batch, and it is the last: that one is cut, as in any log. A broken batch with a whole one behind it
-//! is damage to what was promised: that is refused, by file and position, since going on would silently delete topics.
-
-use std::fmt;
+//! Each append to the metadata log is one batch, and is synced before the next is written. So a crash can tear only the
+//! last batch, which is truncated as in any log. A broken batch before a valid one means that acknowledged data is
+//! damaged. That is an error with file and position, because continuing would silently delete topics.
 
 use bytes::Bytes;
 
@@ -21,109 +19,73 @@ use crate::limits::METADATA_BATCH_BYTES_MAX;
 use crate::log::names::parse_metadata_snapshot_name;
 use crate::record::{Batch, BatchError, CodecError, RecordError};
 
-/// What is wrong in which file at which byte.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A fault, with the file and the position where it was found.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{file} at byte {position}: {fault}")]
 pub struct ReplayError {
-    /// Name of the file.
     pub file: String,
-    /// Start of the batch at fault.
+    /// Start of the faulty batch.
     pub position: FilePosition,
-    /// Its fault.
+    #[source]
     pub fault: ReplayFault,
 }
 
 /// A fault in a metadata log or snapshot.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayFault {
-    /// The bytes are no batch, although the log goes on behind them.
-    Batch(BatchError),
-    /// The checksum does not match, although the log goes on behind it.
+    #[error("damaged batch ({0}), and the log goes on behind it")]
+    Batch(#[source] BatchError),
+    #[error("damaged batch (wrong checksum), and the log goes on behind it")]
     Checksum,
-    /// The batch stands at another offset than the one before it ends at.
-    Offset {
-        /// Offset that would continue the log.
-        expected: Offset,
-        /// Offset that is there.
-        found: Offset,
-    },
+    #[error("the batch has offset {found} instead of {expected}")]
+    Offset { expected: Offset, found: Offset },
     /// The batch has an older leader epoch than the one before it.
-    Epoch {
-        /// Epoch of the batch before.
-        before: LeaderEpoch,
-        /// Epoch that is there.
-        found: LeaderEpoch,
-    },
+    #[error("the batch has leader epoch {found}, after {before}")]
+    Epoch { before: LeaderEpoch, found: LeaderEpoch },
     /// The payload cannot be decompressed.
+    #[error(transparent)]
     Codec(CodecError),
-    /// The payload is not the records that the batch promises.
+    /// The payload does not hold the records that the header announces.
+    #[error(transparent)]
     Records(RecordError),
-    /// The batch does not span as many offsets as it has records.
+    #[error("the batch does not span as many offsets as it has records")]
     Count,
-    /// A record has no value.
+    #[error("the record at offset {0} has no value")]
     NoValue(Offset),
-    /// A record cannot be understood.
-    Record(Offset, MetadataRecordError),
-    /// A control record cannot be understood.
-    Control(Offset, ControlRecordError),
+    #[error("record at offset {0}: {1}")]
+    Record(Offset, #[source] MetadataRecordError),
+    #[error("record at offset {0}: {1}")]
+    Control(Offset, #[source] ControlRecordError),
     /// A record contradicts those before it.
-    Contradiction(Offset, ApplyError),
-    /// The name of a snapshot does not say how far it goes.
+    #[error("record at offset {0}: {1}")]
+    Contradiction(Offset, #[source] ApplyError),
+    #[error("this is no name of a metadata snapshot")]
     SnapshotName,
-    /// A snapshot does not begin with its header or does not end with its footer.
+    #[error("the snapshot is not whole: its header or footer is missing")]
     SnapshotFrame,
-    /// The log is of a `metadata.version` that a single node does not work with.
+    #[error(
+        "the cluster's metadata.version is {0}; a single node of this version of Corelane works with \
+         {METADATA_VERSION_LEVEL} (4.3-IV0) to {METADATA_VERSION_LEVEL_MAX} (4.4-IV2). Raise a lower level with \
+         Kafka's kafka-features; a higher one needs a newer Corelane"
+    )]
     MetadataVersion(i16),
 }
-
-impl fmt::Display for ReplayError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at byte {}: {}", self.file, self.position, self.fault)
-    }
-}
-
-impl fmt::Display for ReplayFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Batch(error) => write!(f, "damaged batch ({error}), and the log goes on behind it"),
-            Self::Checksum => f.write_str("damaged batch (wrong checksum), and the log goes on behind it"),
-            Self::Offset { expected, found } => write!(f, "the batch has offset {found} instead of {expected}"),
-            Self::Epoch { before, found } => write!(f, "the batch has leader epoch {found}, after {before}"),
-            Self::Codec(error) => error.fmt(f),
-            Self::Records(error) => error.fmt(f),
-            Self::Count => f.write_str("the batch does not span as many offsets as it has records"),
-            Self::NoValue(offset) => write!(f, "the record at offset {offset} has no value"),
-            Self::Record(offset, error) => write!(f, "record at offset {offset}: {error}"),
-            Self::Control(offset, error) => write!(f, "record at offset {offset}: {error}"),
-            Self::Contradiction(offset, error) => write!(f, "record at offset {offset}: {error}"),
-            Self::SnapshotName => f.write_str("this is no name of a metadata snapshot"),
-            Self::SnapshotFrame => f.write_str("the snapshot is not whole: its header or footer is missing"),
-            Self::MetadataVersion(level) => write!(
-                f,
-                "the cluster's metadata.version is {level}; a single node of this version of Corelane works with \
-                 {METADATA_VERSION_LEVEL} (4.3-IV0) to {METADATA_VERSION_LEVEL_MAX} (4.4-IV2). Raise a lower level with \
-                 Kafka's kafka-features; a higher one needs a newer Corelane"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for ReplayError {}
 
 /// A log and its snapshot, read to the end.
 #[derive(Clone, Debug, Default)]
 pub struct RecoveredMetadata {
-    /// What the log says; its position is the end of the log.
+    /// The image at the end of the log.
     pub image: MetadataImage,
     /// The voters, if they are in the log.
     pub voters: Vec<Voter>,
-    /// Whether the log ends within a transaction, which then never happened and has to be aborted.
+    /// Whether the log ends in an open transaction, which is not applied and must be aborted.
     pub in_transaction: bool,
 }
 
 /// How much of a log file is good.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplayedSegment {
-    /// End of the last good batch. Behind it is at most one batch that was not finished: to be cut off.
+    /// End of the last valid batch. At most one torn batch follows, which the caller must truncate.
     pub good_end: FilePosition,
     /// Offset after it.
     pub next_offset: Offset,
@@ -136,26 +98,25 @@ pub struct Replay {
     /// The image with the records of a transaction that is not ended yet.
     transaction: Option<MetadataImage>,
     voters: Vec<Voter>,
-    /// End of what a snapshot told; records of the log before it are not applied again.
+    /// End offset of the snapshot. Log records before it are skipped.
     snapshot_end: Offset,
     /// Where the log goes on; `None` before its first batch.
     next_offset: Option<Offset>,
     last_epoch: LeaderEpoch,
     last_append: Timestamp,
     last_file: String,
-    /// What was touched, while the log of a cluster is followed. Then records that this broker does not act on are kept;
-    /// a single node refuses them.
+    /// Present while a cluster's log is followed. Unknown records are then stored as raw bytes; a single node rejects
+    /// them.
     following: Option<Touched>,
 }
 
 impl Replay {
-    /// Nothing read yet.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Nothing read yet of a cluster's log, which is [`follow`](Self::follow)ed batch by batch.
+    /// A replay of a cluster's log, which is fed batch by batch to [`follow`](Self::follow).
     pub(super) fn following() -> Self {
         Self { following: Some(Touched::default()), ..Self::default() }
     }
@@ -189,7 +150,7 @@ impl Replay {
         &self.voters
     }
 
-    /// Takes out what was touched since the last call.
+    /// Takes the topics and resources that were touched since the last call.
     pub(super) fn take_touched(&mut self) -> Touched {
         self.following.as_mut().map(std::mem::take).unwrap_or_default()
     }
@@ -236,7 +197,7 @@ impl Replay {
         read.last_epoch = epoch;
         read.last_append = appended_at;
         if let Some(touched) = &mut read.following {
-            // It replaces everything: what it lacks is gone.
+            // The snapshot replaces the image, so everything in either may have changed.
             touched.note_all(&self.image);
             touched.note_all(&read.image);
         }
@@ -244,7 +205,7 @@ impl Replay {
         Ok(())
     }
 
-    /// The offset up to which the snapshot tells everything: the log is read from there on.
+    /// End offset of the snapshot. The log is read from there on.
     #[must_use]
     pub fn snapshot_end(&self) -> Offset {
         self.snapshot_end
@@ -399,11 +360,11 @@ impl Replay {
         Ok(())
     }
 
-    /// Whether a whole batch that continues this log stands somewhere behind the start of `broken`.
+    /// Whether a valid batch that continues this log starts somewhere after the first byte of `broken`.
     fn goes_on_behind(&self, broken: &Bytes) -> bool {
         let expected = self.next_offset.unwrap_or(self.snapshot_end);
         (1..broken.len()).any(|start| {
-            // The magic is looked at first, as nearly every place fails there.
+            // Check the magic byte first, because it rules out nearly every position.
             broken.get(start + MAGIC_AT) == Some(&MAGIC_BYTE)
                 && Batch::split_from(&mut broken.slice(start..)).is_ok_and(|batch| {
                     let header = batch.header();

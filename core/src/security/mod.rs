@@ -1,4 +1,4 @@
-//! Security: who uses the broker.
+//! Authentication, authorization and key stores.
 
 pub mod certificates;
 pub mod client;
@@ -10,6 +10,6 @@ pub mod sasl;
 pub mod stores;
 pub mod tokens;
 
-pub use jaas::JaasEntry;
+pub use jaas::{JaasEntry, JaasError};
 pub use principal::Principal;
 pub mod acl;

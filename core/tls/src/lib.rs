@@ -1,7 +1,6 @@
 //! TLS for listeners and for clients, without I/O: records in, plain bytes out, and the other way round.
 //!
-//! rustls takes random numbers from the system, and the time for the dates of certificates. That is why this is no part of
-//! `corelane_core`.
+//! rustls reads random numbers and the clock from the system, which is why this crate is not part of `corelane_core`.
 
 mod client;
 mod explain;
@@ -14,4 +13,4 @@ pub use client::{PUBLIC_AUTHORITIES, TlsConnector};
 pub use parts::{Parts, key_setting};
 pub use session::{ClientSide, Engine, ServerSide, Session, TlsError};
 pub use stores::{ReadFile, trusted};
-pub use verifier::{ServerVerifier, authorities, check_dates};
+pub use verifier::{NoUsableCertificate, ServerVerifier, authorities, check_dates};

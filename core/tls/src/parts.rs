@@ -1,4 +1,4 @@
-//! What both sides of TLS take from the settings: versions, cipher suites, and the own key with its certificate.
+//! The settings that both sides of TLS use: versions, cipher suites, and the local key with its certificate.
 
 use std::sync::Arc;
 
@@ -19,11 +19,11 @@ const PROTOCOLS: &str = "ssl.enabled.protocols";
 /// The parts of a configuration that listeners and clients have in common.
 #[derive(Debug)]
 pub struct Parts {
-    /// The arithmetic, with the cipher suites that are allowed.
+    /// The crypto provider, restricted to the allowed cipher suites.
     pub provider: Arc<CryptoProvider>,
     /// The versions that are allowed.
     pub versions: Vec<&'static SupportedProtocolVersion>,
-    /// The own key with its certificate, if there is one.
+    /// The local key with its certificate, if there is one.
     pub key: Option<CertifiedKey>,
 }
 
@@ -31,7 +31,7 @@ impl Parts {
     /// Reads them, and the key store with `read_file`.
     ///
     /// # Errors
-    /// Which setting or file is wrong, and what to do about it.
+    /// A setting or file is invalid. The error names it and the remedy.
     pub fn read(security: &ListenerSecurity, read_file: ReadFile<'_>) -> Result<Self, ConfigError> {
         let provider = provider(security)?;
         let versions = versions(security)?;
@@ -40,7 +40,7 @@ impl Parts {
             return Err(security.error(CIPHER_SUITES, message));
         }
         let key = stores::key_entry(security, read_file)?.map(|entry| certified_key(entry, &provider)).transpose();
-        let key = key.map_err(|why| security.error(key_setting(security), &why))?;
+        let key = key.map_err(|why| security.error(key_setting(security), &why.to_string()))?;
         Ok(Self { provider: Arc::new(provider), versions, key })
     }
 }
@@ -51,7 +51,7 @@ pub fn key_setting(security: &ListenerSecurity) -> &'static str {
     if security.set(LOCATION).is_some() { LOCATION } else { "ssl.keystore.key" }
 }
 
-/// The arithmetic, with the cipher suites of the listener.
+/// The crypto provider, restricted to the configured cipher suites.
 fn provider(security: &ListenerSecurity) -> Result<CryptoProvider, ConfigError> {
     #[expect(deprecated, reason = "it has no post-quantum key exchange, which Kafka's clients do without")]
     let mut provider = ring::default_provider();
@@ -75,7 +75,7 @@ fn provider(security: &ListenerSecurity) -> Result<CryptoProvider, ConfigError> 
     Ok(provider)
 }
 
-/// The name that IANA gives a suite, and so Kafka's settings.
+/// The IANA name of a suite, which Kafka's settings use.
 fn iana_name(suite: &rustls::CipherSuite) -> String {
     format!("{suite:?}").replace("TLS13_", "TLS_")
 }
@@ -95,24 +95,31 @@ fn versions(security: &ListenerSecurity) -> Result<Vec<&'static SupportedProtoco
     if versions.is_empty() { Err(security.error(PROTOCOLS, "name TLSv1.2, TLSv1.3 or both")) } else { Ok(versions) }
 }
 
-/// A key that TLS can use, and that belongs to its certificate.
-fn certified_key(entry: KeyEntry, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
+#[derive(Debug, thiserror::Error)]
+enum KeyError {
+    #[error(
+        "its private key cannot be used; it must be an RSA key of 2048 to 8192 bits, or one for P-256, P-384 or Ed25519"
+    )]
+    UnsupportedKey(#[source] Error),
+    #[error("its private key does not belong to its certificate; put together those that were made for each other")]
+    Mismatch,
+    #[error("its certificate cannot be used: {0}")]
+    Certificate(#[source] Error),
+}
+
+/// Loads the key, and checks that it belongs to its certificate.
+fn certified_key(entry: KeyEntry, provider: &CryptoProvider) -> Result<CertifiedKey, KeyError> {
     let key = match entry.key {
         PrivateKey::Pkcs8(der) => PrivateKeyDer::Pkcs8(der.into()),
         PrivateKey::Pkcs1(der) => PrivateKeyDer::Pkcs1(der.into()),
         PrivateKey::Sec1(der) => PrivateKeyDer::Sec1(der.into()),
     };
-    let key = provider.key_provider.load_private_key(key).map_err(|_| {
-        "its private key cannot be used; it must be an RSA key of 2048 to 8192 bits, or one for P-256, P-384 or Ed25519"
-    })?;
+    let key = provider.key_provider.load_private_key(key).map_err(KeyError::UnsupportedKey)?;
     let certified = CertifiedKey::new(entry.chain.into_iter().map(CertificateDer::from).collect(), key);
     match certified.keys_match() {
         // Kafka starts, and each handshake fails.
-        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
-            Err("its private key does not belong to its certificate; put together those that were made for each other"
-                .to_owned())
-        }
+        Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(KeyError::Mismatch),
         Err(Error::InconsistentKeys(_)) | Ok(()) => Ok(certified),
-        Err(error) => Err(format!("its certificate cannot be used: {error}")),
+        Err(error) => Err(KeyError::Certificate(error)),
     }
 }

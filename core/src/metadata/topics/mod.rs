@@ -1,4 +1,4 @@
-//! Creating, growing and deleting topics: what is asked, what the image says, and the records that follow.
+//! Turns requests to create, grow and delete topics into metadata records.
 //!
 //! Pure functions. Checks come in Kafka's order, so that a request with several faults gets the same code from us as
 //! from Kafka 4.3; the table of cases in the tests was answered by a real broker first. Authorization comes before,
@@ -13,29 +13,29 @@ use super::placement::Placement;
 use super::records::MetadataRecord;
 use super::topic_name::{METADATA_TOPIC_NAME, check_topic_name};
 use crate::base::{PartitionIndex, TopicId, Uuid};
+use crate::config::InvalidTopicConfig;
 use crate::limits::{CONFIG_TEXT_BYTES_MAX, CREATE_TOPICS_PARTITIONS_MAX, METADATA_CHANGE_RECORDS_MAX};
 use crate::protocol::{ApiError, ErrorCode};
 
-// People look for Kafka's texts in the answers ("already exists"), so refusals here begin with the same words.
+// Clients match Kafka's error texts ("already exists"), so ours begin with the same words.
 const DUPLICATE_NAME: &str = "Duplicate topic name.";
 const UNKNOWN_TOPIC: &str = "This server does not host this topic-partition.";
 
-/// A topic that a client wants.
+/// A topic in a CreateTopics request.
 #[derive(Clone, Debug, Default)]
 pub struct NewTopic<'a> {
-    /// Name.
     pub name: &'a str,
-    /// Number of partitions; −1 for the broker's default or for replicas by hand.
+    /// −1 for the broker's default, or with a manual assignment.
     pub partition_count: i32,
-    /// Number of replicas; −1 for the broker's default or for replicas by hand.
+    /// −1 for the broker's default, or with a manual assignment.
     pub replication_factor: i16,
-    /// Replicas by hand: partition number and node ids, preferred leader first. Empty for a choice of ours.
+    /// A manual assignment: partition index and node ids, preferred leader first. If it is empty, the broker assigns.
     pub assignments: Vec<(i32, Vec<i32>)>,
     /// Settings other than the defaults; a later one of the same name wins.
     pub configs: Vec<(&'a str, Option<&'a str>)>,
 }
 
-/// What the broker's own configuration says about new topics.
+/// The broker's defaults for new topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicDefaults {
     /// `num.partitions`.
@@ -47,28 +47,26 @@ pub struct TopicDefaults {
 /// A topic that will be there once the records are on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Identity.
     pub id: TopicId,
-    /// Number of partitions.
     pub partition_count: i32,
     /// Number of replicas of each.
     pub replication_factor: i16,
 }
 
-/// Records to append, and for each thing asked an answer that holds once they are on disk.
+/// The records to append, and an answer for each requested item. The answers hold once the records are durable.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<A> {
     /// One atomic batch. Empty if nothing changes.
     pub records: Vec<MetadataRecord>,
-    /// Answers in the order of the request; something that was asked for twice is answered once, as Kafka does.
+    /// In the order of the request. A repeated item is answered once, as in Kafka.
     pub answers: Vec<A>,
 }
 
 /// The outcome for one topic that was named.
 pub type TopicAnswer<T> = (String, Result<T, ApiError>);
 
-/// Checks the settings of a topic, by name; an error says what is wrong.
-pub type ValidateConfigs<'a> = &'a dyn Fn(&BTreeMap<&str, &str>) -> Result<(), String>;
+/// Checks the settings of a new topic.
+pub type ValidateConfigs<'a> = &'a dyn Fn(&BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig>;
 
 /// Decides a CreateTopics request.
 ///
@@ -81,13 +79,13 @@ pub fn create_topics(
     validate_configs: ValidateConfigs<'_>,
     random: &mut dyn FnMut() -> u128,
 ) -> Decision<TopicAnswer<CreatedTopic>> {
-    let refuse_all = |refusal: &ApiError| Decision {
+    let refuse_all = |error: &ApiError| Decision {
         records: Vec::new(),
-        answers: wanted.iter().map(|topic| (topic.name.to_owned(), Err(refusal.clone()))).collect(),
+        answers: wanted.iter().map(|topic| (topic.name.to_owned(), Err(error.clone()))).collect(),
     };
     let repeated = repeated(wanted.iter().map(|topic| topic.name));
     let eligible = |topic: &&NewTopic<'_>| !repeated.contains(topic.name) && topic.name != METADATA_TOPIC_NAME;
-    let partitions: i64 = wanted.iter().filter(eligible).map(|topic| partitions_asked(topic, defaults)).sum();
+    let partitions: i64 = wanted.iter().filter(eligible).map(|topic| requested_partitions(topic, defaults)).sum();
     if partitions > CREATE_TOPICS_PARTITIONS_MAX as i64 {
         let message = format!(
             "Excessively large number of partitions per request. It asks for {partitions}; at most \
@@ -114,8 +112,8 @@ pub fn create_topics(
         };
         answers.push((topic.name.to_owned(), outcome));
     }
-    if let Some(refusal) = too_many_records(&records) {
-        return refuse_all(&refusal);
+    if let Some(error) = too_many_records(&records) {
+        return refuse_all(&error);
     }
     if validate_only {
         records.clear();
@@ -123,10 +121,10 @@ pub fn create_topics(
     Decision { records, answers }
 }
 
-/// Decides which topics a Metadata request brings into being by naming them.
+/// Decides which topics a Metadata request creates automatically.
 ///
-/// A name that cannot be a topic's is INVALID_TOPIC_EXCEPTION; whatever else stands against it, the topic just stays
-/// unknown, as clients expect from Metadata.
+/// An invalid name gets INVALID_TOPIC_EXCEPTION. After any other error the topic is reported as unknown, as clients
+/// expect from Metadata.
 pub fn auto_create_topics(
     image: &MetadataImage,
     wanted: &[NewTopic<'_>],
@@ -136,23 +134,22 @@ pub fn auto_create_topics(
 ) -> Decision<TopicAnswer<CreatedTopic>> {
     let mut decision = create_topics(image, wanted, false, defaults, validate_configs, random);
     for (name, outcome) in &mut decision.answers {
-        if let Err(refusal) = outcome
+        if let Err(error) = outcome
             && check_topic_name(name).is_ok()
         {
-            refusal.code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+            error.code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
         }
     }
     decision
 }
 
-/// More partitions that a client wants for a topic.
+/// A topic in a CreatePartitions request.
 #[derive(Clone, Debug, Default)]
 pub struct NewPartitions<'a> {
-    /// Name of the topic.
     pub name: &'a str,
-    /// How many partitions it shall have in all.
+    /// The new total.
     pub partition_count: i32,
-    /// Replicas by hand of each partition that is added; `None` for a choice of ours.
+    /// A manual assignment for each added partition. With `None`, the broker assigns.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
@@ -172,8 +169,8 @@ pub fn create_partitions(
         let outcome = if repeated.contains(topic.name) {
             Err(ApiError::new(ErrorCode::INVALID_REQUEST, DUPLICATE_NAME))
         } else {
-            let room = METADATA_CHANGE_RECORDS_MAX - records.len();
-            grow_topic(image, topic, room, random).map(|mut more| records.append(&mut more))
+            let records_left = METADATA_CHANGE_RECORDS_MAX - records.len();
+            grow_topic(image, topic, records_left, random).map(|mut more| records.append(&mut more))
         };
         answers.push((topic.name.to_owned(), outcome));
     }
@@ -183,23 +180,21 @@ pub fn create_partitions(
     Decision { records, answers }
 }
 
-/// A topic that a client wants gone: a name, or an id other than zero.
+/// A topic in a DeleteTopics request, given by name or by a non-zero id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TopicToDelete<'a> {
-    /// Name.
     pub name: Option<&'a str>,
-    /// Identity; zero if the name says which.
+    /// Zero if the topic is given by name.
     pub id: TopicId,
 }
 
-/// What became of one topic to delete.
+/// The result for one topic in a DeleteTopics request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicDeletion {
     /// Name, if the client said it or the topic was found.
     pub name: Option<String>,
-    /// Identity; zero if the topic was not found by its name.
+    /// Zero if the topic was given by name and not found.
     pub id: TopicId,
-    /// Whether it goes.
     pub outcome: Result<(), ApiError>,
 }
 
@@ -216,7 +211,7 @@ pub fn delete_topics(image: &MetadataImage, unwanted: &[TopicToDelete<'_>]) -> D
         .collect();
 
     let (mut records, mut answers) = (Vec::new(), Vec::new());
-    let (mut asked, mut found) = (BTreeSet::new(), BTreeSet::new());
+    let (mut seen, mut found) = (BTreeSet::new(), BTreeSet::new());
     for topic in unwanted {
         let answer = match (topic.name, topic.id) {
             (None, Uuid::ZERO) => {
@@ -245,27 +240,27 @@ pub fn delete_topics(image: &MetadataImage, unwanted: &[TopicToDelete<'_>]) -> D
         {
             records.extend(removal_records(image, found));
         }
-        // What was asked twice, in whatever way, is answered once.
+        // A topic that is named twice, by name or by id, is answered once.
         let anonymous = topic.name.is_none() && topic.id == Uuid::ZERO;
-        let again = !asked.insert((topic.name, topic.id));
+        let again = !seen.insert((topic.name, topic.id));
         let found_again = answer.name.is_some() && answer.id != Uuid::ZERO && !found.insert(answer.id);
         if anonymous || !(again || found_again) {
             answers.push(answer);
         }
     }
-    if let Some(refusal) = too_many_records(&records) {
+    if let Some(error) = too_many_records(&records) {
         records.clear();
         answers
             .iter_mut()
             .filter(|answer| answer.outcome.is_ok())
-            .for_each(|answer| answer.outcome = Err(refusal.clone()));
+            .for_each(|answer| answer.outcome = Err(error.clone()));
     }
     Decision { records, answers }
 }
 
-/// The removal of the topic says that of its settings too, and our image takes it so. But a broker of Kafka 4.3 that
-/// reads the removal, and then a new topic of that name, in one go, as at its start, shows the new one with the old
-/// one's settings: so they are taken back one by one before.
+/// Deletes the topic's settings one by one, and then the topic. RemoveTopicRecord alone implies both. But a Kafka 4.3
+/// broker that reads a removal and a new topic of that name together, as at its start, shows the new topic with the old
+/// settings.
 fn removal_records(image: &MetadataImage, topic: &Topic) -> Vec<MetadataRecord> {
     let resource = ConfigResource { kind: ConfigResourceKind::TOPIC, name: topic.name.to_string() };
     let settings = image.topic_config(&topic.name).into_iter().flat_map(|overrides| overrides.keys());
@@ -307,7 +302,7 @@ fn create_topic(
         return Err(ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, message));
     }
     let configs = check_configs(&topic.configs, validate_configs)?;
-    let partitions = place_partitions(image, topic, defaults, random)?;
+    let partitions = assign_replicas(image, topic, defaults, random)?;
 
     let id = Uuid::from_random(random());
     let resource = ConfigResource { kind: ConfigResourceKind::TOPIC, name: topic.name.to_owned() };
@@ -332,17 +327,17 @@ fn check_configs<'a>(
     for &(name, value) in configs {
         let refuse = |message: String| ApiError::new(ErrorCode::INVALID_CONFIG, message);
         let value = value.ok_or_else(|| refuse(format!("Null value not supported for topic configs: {name}")))?;
-        // Kafka reads no longer text from its metadata log.
+        // Kafka cannot read longer strings from its metadata log.
         if name.len().max(value.len()) > CONFIG_TEXT_BYTES_MAX {
             return Err(refuse(format!("a topic setting is longer than {CONFIG_TEXT_BYTES_MAX} bytes")));
         }
         checked.insert(name, value);
     }
-    validate_configs(&checked).map_err(|message| ApiError::new(ErrorCode::INVALID_CONFIG, message))?;
+    validate_configs(&checked).map_err(|error| ApiError::new(ErrorCode::INVALID_CONFIG, error.to_string()))?;
     Ok(checked)
 }
 
-fn place_partitions(
+fn assign_replicas(
     image: &MetadataImage,
     topic: &NewTopic<'_>,
     defaults: TopicDefaults,
@@ -350,7 +345,7 @@ fn place_partitions(
 ) -> Result<Vec<Partition>, ApiError> {
     if !topic.assignments.is_empty() {
         let counted = match (topic.replication_factor, topic.partition_count) {
-            (-1, -1) => return place_by_hand(image, &topic.assignments),
+            (-1, -1) => return assign_manually(image, &topic.assignments),
             (-1, _) => "numPartitions",
             _ => "replication factor",
         };
@@ -376,13 +371,13 @@ fn place_partitions(
     Placement::new(image).choose(partitions, replicas, random())
 }
 
-fn place_by_hand(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Result<Vec<Partition>, ApiError> {
+fn assign_manually(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Result<Vec<Partition>, ApiError> {
     let refuse = |message: String| ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message);
     let placement = Placement::new(image);
     let mut by_index = BTreeMap::new();
     let replicas = assignments.first().map(|(_, replicas)| replicas.len());
     for (index, nodes) in assignments {
-        let partition = placement.by_hand(nodes, replicas)?;
+        let partition = placement.manual(nodes, replicas)?;
         if by_index.insert(*index, partition).is_some() {
             return Err(refuse(format!("Found multiple manual partition assignments for partition {index}")));
         }
@@ -398,7 +393,7 @@ fn place_by_hand(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Resu
 fn grow_topic(
     image: &MetadataImage,
     wanted: &NewPartitions<'_>,
-    room: usize,
+    records_left: usize,
     random: &mut dyn FnMut() -> u128,
 ) -> Result<Vec<MetadataRecord>, ApiError> {
     let Some(topic) = image.topic(wanted.name) else {
@@ -419,7 +414,7 @@ fn grow_topic(
             return Err(ApiError::new(ErrorCode::INVALID_PARTITIONS, message));
         }
     };
-    if added > room {
+    if added > records_left {
         let message = format!(
             "{added} more partitions are too many for one request; at most {METADATA_CHANGE_RECORDS_MAX} are possible"
         );
@@ -437,7 +432,7 @@ fn grow_topic(
             return Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         }
         Some(assignments) => {
-            assignments.iter().map(|nodes| placement.by_hand(nodes, Some(replicas))).collect::<Result<_, _>>()?
+            assignments.iter().map(|nodes| placement.manual(nodes, Some(replicas))).collect::<Result<_, _>>()?
         }
     };
     let partitions = (present..).zip(partitions);
@@ -449,7 +444,7 @@ pub(super) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSe
     items.filter(|item| !seen.insert(*item)).collect()
 }
 
-fn partitions_asked(topic: &NewTopic<'_>, defaults: TopicDefaults) -> i64 {
+fn requested_partitions(topic: &NewTopic<'_>, defaults: TopicDefaults) -> i64 {
     match (topic.assignments.len(), topic.partition_count) {
         (0, -1) => i64::from(defaults.partition_count),
         (0, count) => i64::from(count.max(0)),

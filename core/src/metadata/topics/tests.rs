@@ -1,5 +1,6 @@
 use super::*;
 use crate::base::NodeId;
+use crate::config::validate_topic_config;
 use crate::metadata::{BrokerEpoch, BrokerRegistration, apply};
 
 const DEFAULTS: TopicDefaults = TopicDefaults { partition_count: 1, replication_factor: 1 };
@@ -17,7 +18,7 @@ fn image_of_one_broker() -> MetadataImage {
     image
 }
 
-/// Bits that nothing in `image` was made of.
+/// A source of random bits that repeats no id in `image`.
 fn counter(image: &MetadataImage) -> impl FnMut() -> u128 + use<> {
     let mut state = (image.topic_count() as u128) << 64;
     move || {
@@ -26,15 +27,8 @@ fn counter(image: &MetadataImage) -> impl FnMut() -> u128 + use<> {
     }
 }
 
-fn validate_one(name: &str, value: &str) -> Result<(), String> {
-    match name {
-        "retention.ms" => value.trim().parse::<i64>().map(drop).map_err(|error| error.to_string()),
-        _ => Err(format!("unknown topic setting {name}")),
-    }
-}
-
-fn validate_configs(configs: &BTreeMap<&str, &str>) -> Result<(), String> {
-    configs.iter().try_for_each(|(name, value)| validate_one(name, value))
+fn validate_configs(configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
+    configs.iter().try_for_each(|(name, value)| validate_topic_config(name, value))
 }
 
 fn create(image: &MetadataImage, wanted: &[NewTopic<'_>]) -> Decision<TopicAnswer<CreatedTopic>> {
@@ -63,7 +57,7 @@ fn with<'a>(topic: NewTopic<'a>, configs: &[(&'a str, Option<&'a str>)]) -> NewT
 }
 
 fn codes<T>(answers: &[TopicAnswer<T>]) -> Vec<(&str, i16)> {
-    let code = |outcome: &Result<T, ApiError>| outcome.as_ref().err().map_or(0, |refusal| refusal.code.0);
+    let code = |outcome: &Result<T, ApiError>| outcome.as_ref().err().map_or(0, |error| error.code.0);
     answers.iter().map(|(name, outcome)| (name.as_str(), code(outcome))).collect()
 }
 
@@ -127,8 +121,8 @@ fn create_topics_refuses_what_kafka_refuses() {
         let decision = create(&image, std::slice::from_ref(&wanted));
         assert_eq!(codes(&decision.answers), [(wanted.name, code)], "{label}");
         assert_eq!(decision.records.is_empty(), code != 0, "{label}");
-        if let Err(refusal) = &decision.answers[0].1 {
-            assert!(refusal.message.len() > 10, "{label}: {}", refusal.message);
+        if let Err(error) = &decision.answers[0].1 {
+            assert!(error.message.len() > 10, "{label}: {}", error.message);
         }
         let checked = create_topics(&image, &[wanted], true, DEFAULTS, &validate_configs, &mut counter(&image));
         assert!(checked.records.is_empty());
@@ -232,7 +226,7 @@ fn delete_topics_refuses_what_kafka_refuses() {
         let decision = delete_topics(&image, &unwanted);
         let next = applied(&image, &decision.records);
         let left: Vec<String> = next.topics().map(|topic| topic.name.to_string()).collect();
-        let code = |outcome: Result<(), ApiError>| outcome.err().map_or(0, |refusal| refusal.code.0);
+        let code = |outcome: Result<(), ApiError>| outcome.err().map_or(0, |error| error.code.0);
         let answers: Vec<_> = decision.answers.into_iter().map(|one| (one.name, one.id, code(one.outcome))).collect();
         (answers, left.concat())
     };

@@ -1,6 +1,6 @@
-//! The client's side of a login by SASL: the requests that it sends, and what it makes of their answers.
+//! The client side of a SASL login: it builds the requests and checks the responses.
 //!
-//! Whoever sends them owns the connection: tools and loads, and brokers that connect to other nodes.
+//! The caller owns the connection. It is a tool, a load generator, or a broker that connects to another node.
 
 mod scram;
 
@@ -9,25 +9,61 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use self::scram::Exchange;
-use super::JaasEntry;
+use self::scram::{Exchange, ITERATIONS};
 use super::sasl::Hash;
+use super::{JaasEntry, JaasError};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::{
     SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse,
 };
 
-/// The version of SaslHandshake after which tokens are in requests.
+/// The SaslHandshake version from which tokens are wrapped in SaslAuthenticate requests.
 pub const HANDSHAKE_VERSION: i16 = 1;
 
-/// Of a session's time, how many percent pass before the client logs in anew, as in Java's clients.
+/// The share of a session's lifetime after which the client re-authenticates, as in the Java client.
 const RENEWAL_PERCENT: u64 = 85;
 
 const PLAIN: &str = "PLAIN";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
-/// As whom a client logs in.
+/// Why a client's login settings cannot be used. The text never contains the value of an option.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CredentialsError {
+    #[error("this version cannot log in by {0}, only by {known}", known = Credentials::MECHANISMS.join(", "))]
+    UnsupportedMechanism(String),
+    #[error(transparent)]
+    Jaas(#[from] JaasError),
+    #[error("{named} cannot run here; the login module of {mechanism} is {expected}")]
+    WrongModule { named: String, mechanism: String, expected: &'static str },
+    #[error("it does not say as whom to log in; add {0}=\"…\" to it")]
+    MissingOption(&'static str),
+}
+
+/// Why a client's login failed. In the texts, "it" is the broker.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ClientLoginError {
+    #[error("it has no logins by {mechanism}, only by {}; choose one of these", .enabled.join(", "))]
+    MechanismNotEnabled { mechanism: &'static str, enabled: Vec<String> },
+    #[error("it has no logins; choose a protocol without SASL, or another listener")]
+    NoSasl,
+    #[error("it refuses to begin a login: {0}")]
+    Handshake(ErrorCode),
+    #[error("it refuses the login of {name}: {message}; correct the name or the password in {setting}")]
+    Rejected { name: String, message: String, setting: String },
+    #[error("it answers the login in another way than by SCRAM")]
+    MalformedScram,
+    #[error(
+        "it wants the password hashed {0} times, and from {min} to {max} are safe; set the password anew there",
+        min = ITERATIONS.start(),
+        max = ITERATIONS.end()
+    )]
+    UnsafeIterations(u32),
+    #[error("it does not know this user's password, and is perhaps not the broker that it claims to be")]
+    WrongServerSignature,
+}
+
+/// A client's name, password and mechanism.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// The hash function of SCRAM; `None` is PLAIN.
@@ -36,7 +72,7 @@ pub struct Credentials {
     password: String,
     /// The name is that of a delegation token.
     is_token: bool,
-    /// The setting that has them, for errors.
+    /// The setting that they came from, for error messages.
     setting: String,
 }
 
@@ -62,21 +98,20 @@ impl Credentials {
     /// Reads `username` and `password` from a login module's options. `text` is the value of `setting`.
     ///
     /// # Errors
-    /// What is wrong with it, without any of its values.
-    pub fn read(mechanism: &str, setting: &str, text: &str) -> Result<Self, String> {
+    /// The mechanism is unsupported, or the JAAS entry is invalid or incomplete.
+    pub fn read(mechanism: &str, setting: &str, text: &str) -> Result<Self, CredentialsError> {
         let hash = Hash::ALL.into_iter().find(|hash| hash.mechanism() == mechanism);
         if hash.is_none() && mechanism != PLAIN {
-            let known = Self::MECHANISMS.join(", ");
-            return Err(format!("this version cannot log in by {mechanism}, only by {known}"));
+            return Err(CredentialsError::UnsupportedMechanism(mechanism.to_owned()));
         }
         let module = if hash.is_some() { SCRAM_MODULE } else { PLAIN_MODULE };
         let JaasEntry { module: named, mut options } = JaasEntry::parse(text)?;
         if named != module {
-            return Err(format!("{named} cannot run here; the login module of {mechanism} is {module}"));
+            return Err(CredentialsError::WrongModule { named, mechanism: mechanism.to_owned(), expected: module });
         }
-        let mut option = |name: &str| {
+        let mut option = |name: &'static str| {
             let value = options.remove(name).filter(|value| !value.is_empty());
-            value.ok_or_else(|| format!("it does not say as whom to log in; add {name}=\"…\" to it"))
+            value.ok_or(CredentialsError::MissingOption(name))
         };
         let (name, password) = (option("username")?, option("password")?);
         let is_token =
@@ -113,11 +148,11 @@ impl fmt::Debug for Login {
     }
 }
 
-/// What follows an answer.
+/// The next step after a response.
 pub enum LoginStep {
-    /// This request.
+    /// Send this request.
     Next(SaslAuthenticateRequest),
-    /// Everything else: the client has logged in. If the session has an end, it must log in anew after so many milliseconds.
+    /// The login succeeded. If the session expires, the client must re-authenticate after this many milliseconds.
     Done(Option<u64>),
 }
 
@@ -134,23 +169,20 @@ impl Login {
         SaslHandshakeRequest { mechanism: self.credentials.mechanism().into() }
     }
 
-    /// Takes the answer to the first request, and gives the second one.
+    /// Handles the SaslHandshake response, and returns the first SaslAuthenticate request.
     ///
     /// # Errors
-    /// Why the broker refuses, and what to do about it.
-    pub fn begin(&mut self, answer: &SaslHandshakeResponse) -> Result<SaslAuthenticateRequest, String> {
+    /// The broker rejected the handshake.
+    pub fn begin(&mut self, answer: &SaslHandshakeResponse) -> Result<SaslAuthenticateRequest, ClientLoginError> {
         let Credentials { hash, name, password, is_token, .. } = &*self.credentials;
         match answer.error_code {
             ErrorCode::NONE => {}
             ErrorCode::UNSUPPORTED_SASL_MECHANISM => {
-                let enabled: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
-                let (ours, enabled) = (self.credentials.mechanism(), enabled.join(", "));
-                return Err(format!("it has no logins by {ours}, only by {enabled}; choose one of these"));
+                let enabled = answer.mechanisms.iter().map(ToString::to_string).collect();
+                return Err(ClientLoginError::MechanismNotEnabled { mechanism: self.credentials.mechanism(), enabled });
             }
-            ErrorCode::ILLEGAL_SASL_STATE => {
-                return Err("it has no logins; choose a protocol without SASL, or another listener".to_owned());
-            }
-            error => return Err(format!("it refuses to begin a login: {error}")),
+            ErrorCode::ILLEGAL_SASL_STATE => return Err(ClientLoginError::NoSasl),
+            error => return Err(ClientLoginError::Handshake(error)),
         }
         let token = match hash {
             Some(_) => self.exchange.first(name, *is_token),
@@ -159,18 +191,16 @@ impl Login {
         Ok(SaslAuthenticateRequest { auth_bytes: token })
     }
 
-    /// Takes the answer to any later request. SCRAM hashes the password then, which takes milliseconds.
+    /// Handles a SaslAuthenticate response. SCRAM hashes the password here, which takes milliseconds.
     ///
     /// # Errors
-    /// Why the broker refuses, or cannot be trusted, and what to do about it.
-    pub fn step(&mut self, answer: SaslAuthenticateResponse) -> Result<LoginStep, String> {
+    /// The broker rejected the login, or cannot be trusted.
+    pub fn step(&mut self, answer: SaslAuthenticateResponse) -> Result<LoginStep, ClientLoginError> {
         let Credentials { hash, name, password, setting, .. } = &*self.credentials;
         if !answer.error_code.is_none() {
-            let told = answer.error_message.unwrap_or_default();
-            let told = if told.is_empty() { answer.error_code.to_string() } else { told.to_string() };
-            return Err(format!(
-                "it refuses the login of {name}: {told}; correct the name or the password in {setting}"
-            ));
+            let message = answer.error_message.unwrap_or_default();
+            let message = if message.is_empty() { answer.error_code.to_string() } else { message.to_string() };
+            return Err(ClientLoginError::Rejected { name: name.clone(), message, setting: setting.clone() });
         }
         let next = match hash {
             Some(hash) => self.exchange.step(*hash, password, &answer.auth_bytes)?,
@@ -184,7 +214,7 @@ impl Login {
     }
 }
 
-/// Draws the nonces of one client from what it was given at its start.
+/// Derives a client's nonces from one random seed.
 #[derive(Clone, Debug)]
 pub struct Nonces {
     seed: u128,
@@ -192,13 +222,12 @@ pub struct Nonces {
 }
 
 impl Nonces {
-    /// `seed` is random, and nobody else's.
+    /// `seed` must be random and secret.
     #[must_use]
     pub fn new(seed: u128) -> Self {
         Self { seed, drawn: 0 }
     }
 
-    /// Another one.
     pub fn draw(&mut self) -> u128 {
         self.drawn += 1;
         let text: Bytes = [&self.seed.to_be_bytes()[..], &self.drawn.to_be_bytes()].concat().into();

@@ -13,7 +13,16 @@ use super::TokenError;
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct KeySet(Vec<Key>);
 
-/// One of them.
+#[derive(Debug, thiserror::Error)]
+pub enum KeySetError {
+    #[error("it is not JSON: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error("it has no list `keys`, as a JSON Web Key Set does")]
+    MissingKeys,
+    #[error("it has no key that signs tokens; there must be an RSA key, or one on the curve P-256 or P-384")]
+    NoSigningKey,
+}
+
 #[derive(Clone, PartialEq, Eq)]
 struct Key {
     id: Option<String>,
@@ -39,7 +48,7 @@ enum Algorithm {
 }
 
 impl Algorithm {
-    /// Shared secrets (HS256) are not among them: who knows a public key could sign by it.
+    /// HMAC algorithms such as HS256 are excluded: anybody could use the public key as the shared secret.
     fn parse(name: &str) -> Option<Self> {
         Some(match name {
             "RS256" => Self::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
@@ -62,19 +71,16 @@ impl fmt::Debug for KeySet {
 }
 
 impl KeySet {
-    /// Reads a document with keys. Those that tokens cannot be checked by are left out.
+    /// Reads a JSON Web Key Set, and skips keys that cannot verify tokens.
     ///
     /// # Errors
-    /// What is wrong with it.
-    pub fn parse(document: &[u8]) -> Result<Self, String> {
-        let document: Value = serde_json::from_slice(document).map_err(|error| format!("it is not JSON: {error}"))?;
-        let keys = document["keys"].as_array().ok_or("it has no list `keys`, as a JSON Web Key Set does")?;
+    /// The document is malformed, or has no usable key.
+    pub fn parse(document: &[u8]) -> Result<Self, KeySetError> {
+        let document: Value = serde_json::from_slice(document)?;
+        let keys = document["keys"].as_array().ok_or(KeySetError::MissingKeys)?;
         let keys: Vec<Key> = keys.iter().filter_map(Key::read).collect();
         if keys.is_empty() {
-            return Err(
-                "it has no key that signs tokens; there must be an RSA key, or one on the curve P-256 or P-384"
-                    .to_owned(),
-            );
+            return Err(KeySetError::NoSigningKey);
         }
         Ok(Self(keys))
     }
@@ -122,7 +128,7 @@ impl Key {
                     "P-384" => 48,
                     _ => return None,
                 };
-                // What stands before the coordinates says that both of them follow.
+                // The leading 4 marks an uncompressed point.
                 let point = [&[4], &x[..], &y[..]].concat();
                 (x.len() == len && y.len() == len).then_some(Material::Curve(curve, point))?
             }

@@ -1,4 +1,4 @@
-//! Tokens of a provider that signs with a key on P-256, and what others make of them.
+//! Tests with a provider that signs with a P-256 key, and with forged tokens.
 
 use ring::hmac;
 use ring::rand::SystemRandom;
@@ -158,7 +158,7 @@ fn a_document_without_a_usable_key_is_refused() {
             "no key",
         ),
     ] {
-        let error = KeySet::parse(document.as_bytes()).unwrap_err();
+        let error = KeySet::parse(document.as_bytes()).unwrap_err().to_string();
         assert!(error.contains(expected), "{document}: {error}");
     }
 }

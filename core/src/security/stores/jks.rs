@@ -1,16 +1,16 @@
 //! JKS, the form of Java's own stores until Java 9.
 //!
-//! The file ends with a SHA-1 over the password and everything before it. Keys are hidden behind a stream of SHA-1 values.
+//! The file ends with a SHA-1 of the password and all preceding bytes. Keys are XORed with a stream of SHA-1 digests.
 
 use ring::digest::{Context, Digest, SHA1_FOR_LEGACY_USE_ONLY};
 
 use super::der::{Reader, tag};
-use super::{Contents, KeyEntry, Kind, PrivateKey};
+use super::{Contents, KeyEntry, Kind, PrivateKey, StoreError};
 
 const HASH_BYTES: usize = 20;
-/// What Java puts between the password and the bytes that it hashes.
+/// The constant that Java hashes between the password and the contents.
 const SEASONING: &[u8] = b"Mighty Aphrodite";
-/// Name of the way in which keys are hidden.
+/// The OID of Java's key protection algorithm.
 const KEY_PROTECTOR: &[u8] = &[0x2b, 0x06, 0x01, 0x04, 0x01, 0x2a, 0x02, 0x11, 0x01, 0x01];
 
 const KEY_ENTRY: u32 = 1;
@@ -21,27 +21,27 @@ pub(super) fn read(
     kind: Kind,
     password: Option<&str>,
     key_password: Option<&str>,
-) -> Result<Contents, String> {
+) -> Result<Contents, StoreError> {
     if password.is_none() && kind == Kind::Keys {
-        return Err("it is a JKS store, and those need a password; set ssl.keystore.password".to_owned());
+        return Err(StoreError::JksNeedsPassword);
     }
-    let damaged = || "it is a damaged JKS store; make it anew".to_owned();
-    let (entries, hash) = bytes.split_at_checked(bytes.len().saturating_sub(HASH_BYTES)).ok_or_else(damaged)?;
+    let (entries, hash) =
+        bytes.split_at_checked(bytes.len().saturating_sub(HASH_BYTES)).ok_or(StoreError::JksDamaged)?;
     // A trust store without a password is not checked, as in Java.
     if let Some(password) = password
         && sha1(&[&utf16(password), SEASONING, entries]).as_ref() != hash
     {
-        return Err(format!("the password is wrong, or the JKS store is damaged; correct ssl.{kind}.password"));
+        return Err(StoreError::JksWrongPassword(kind));
     }
-    let hidden = read_entries(entries).ok_or_else(damaged)?;
+    let hidden = read_entries(entries).ok_or(StoreError::JksDamaged)?;
     let mut contents = Contents { keys: Vec::new(), trusted: hidden.trusted };
     for (key, chain) in hidden.keys {
         let key = match kind {
             // It is not needed, and perhaps its password is not known.
             Kind::Trust => Vec::new(),
-            Kind::Keys => reveal(&key, key_password.or(password).unwrap_or_default()).ok_or(
-                "the private key in the JKS store cannot be read; set ssl.key.password to the password of the key",
-            )?,
+            Kind::Keys => {
+                reveal(&key, key_password.or(password).unwrap_or_default()).ok_or(StoreError::JksWrongKeyPassword)?
+            }
         };
         contents.keys.push(KeyEntry { key: PrivateKey::Pkcs8(key), chain });
     }
@@ -69,7 +69,7 @@ fn read_entries(bytes: &[u8]) -> Option<Hidden> {
             KEY_ENTRY => {
                 let key = bytes.block()?.to_vec();
                 let certificates = bytes.number()?;
-                // The count is not believed: each certificate must be there.
+                // The count is untrusted, so nothing is allocated by it.
                 let mut chain = Vec::new();
                 for _ in 0..certificates {
                     chain.push(bytes.certificate(version)?);
@@ -136,7 +136,7 @@ impl<'a> Bytes<'a> {
     }
 
     fn certificate(&mut self, version: u32) -> Option<Vec<u8>> {
-        // Version 1 does not say that it is one of X.509.
+        // Version 1 has no field for the certificate type.
         if version > 1 {
             self.text()?;
         }

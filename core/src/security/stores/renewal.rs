@@ -1,12 +1,12 @@
-//! Which certificate may take the place of another while a broker runs.
+//! The rules for replacing a certificate while a broker runs.
 //!
-//! As in Kafka, clients must find the same broker behind it: the subject stays, and no host name goes.
+//! As in Kafka, clients must still recognise the broker: the subject stays the same, and no host name is dropped.
 
 use std::collections::BTreeSet;
 
 use crate::security::certificates::{alternative_names, subject_name};
 
-/// What may be different in the next certificate of a listener.
+/// The changes that a listener's next certificate may have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AllowedChanges {
     /// The subject (`ssl.allow.dn.changes`).
@@ -15,28 +15,36 @@ pub struct AllowedChanges {
     pub hosts: bool,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RenewalError {
+    #[error(
+        "the subject of the certificate is {after}, and that of the present one is {before}; issue it for the same \
+         subject, or set ssl.allow.dn.changes=true in the broker's file and restart"
+    )]
+    SubjectChanged { before: String, after: String },
+    #[error(
+        "the certificate lacks {}, which the present one has; issue it for the same hosts, or set \
+         ssl.allow.san.changes=true in the broker's file and restart",
+        .missing.join(", ")
+    )]
+    MissingHosts { missing: Vec<String> },
+}
+
 /// Checks that `new` may follow `old`, both in DER.
 ///
 /// # Errors
-/// What is different that must not be, and what to do about it.
-pub fn check_renewal(old: &[u8], new: &[u8], allowed: AllowedChanges) -> Result<(), String> {
+/// The subject differs or a host name is missing, and `allowed` forbids that.
+pub fn check_renewal(old: &[u8], new: &[u8], allowed: AllowedChanges) -> Result<(), RenewalError> {
     let subject = |certificate| subject_name(certificate).unwrap_or_default();
     let (before, after) = (subject(old), subject(new));
     if !allowed.subject && before != after {
-        return Err(format!(
-            "the subject of the certificate is {after}, and that of the present one is {before}; issue it for the same \
-             subject, or set ssl.allow.dn.changes=true in the broker's file and restart"
-        ));
+        return Err(RenewalError::SubjectChanged { before, after });
     }
     let hosts = |certificate| -> BTreeSet<String> { alternative_names(certificate).unwrap_or_default() };
     let (before, after) = (hosts(old), hosts(new));
-    let missing: Vec<&str> = before.difference(&after).map(String::as_str).collect();
+    let missing: Vec<String> = before.difference(&after).cloned().collect();
     if !allowed.hosts && !missing.is_empty() {
-        return Err(format!(
-            "the certificate lacks {}, which the present one has; issue it for the same hosts, or set \
-             ssl.allow.san.changes=true in the broker's file and restart",
-            missing.join(", ")
-        ));
+        return Err(RenewalError::MissingHosts { missing });
     }
     Ok(())
 }

@@ -1,11 +1,11 @@
 //! The TLS engine of one connection: records in, plain bytes out, and the other way round.
 //!
-//! Records have numbers, so each is made once, and all leave in the order in which they were made: they gather in
-//! `outgoing`, whoever made them. The caller keeps what the socket has not taken yet.
+//! Records have sequence numbers, so each is encrypted once and all are sent in order. Handshake records, alerts and
+//! data therefore collect in one buffer, `outgoing`. The caller keeps the bytes that the socket has not taken yet.
 
 use std::collections::VecDeque;
+use std::io;
 use std::sync::Arc;
-use std::{fmt, io};
 
 use bytes::{Buf, Bytes, BytesMut};
 use corelane_core::limits::{TLS_OUTGOING_BYTES_MAX, TLS_SEND_BYTES};
@@ -21,17 +21,18 @@ use rustls::{ClientConfig, ServerConfig};
 const RECORD_BYTES: usize = 16 * 1024;
 const _: () = assert!(TLS_SEND_BYTES.is_multiple_of(RECORD_BYTES));
 
-/// Room for what a record has besides its plain bytes, and for an update of the keys in front of it.
+/// Space for a record's overhead, and for a key update before it.
 const RECORD_EXTRA_BYTES: usize = 64;
 
-/// Bytes of the longest record with an alert, which TLS 1.2 makes. All others are longer, but for the one below.
+/// Size of the longest alert record, which TLS 1.2 produces. Every other record but ChangeCipherSpec is longer.
 const ALERT_RECORD_BYTES_MAX: usize = 31;
 
 /// First byte of a record that says that the next ones are encrypted.
 const CHANGE_CIPHER_SPEC_RECORD: u8 = 20;
 
 /// Why a session cannot go on.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("{text}")]
 pub struct TlsError {
     /// The engine's error, if it is one.
     pub(crate) cause: Option<rustls::Error>,
@@ -44,14 +45,6 @@ impl TlsError {
         Self { cause: None, text: text.into() }
     }
 }
-
-impl fmt::Display for TlsError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl std::error::Error for TlsError {}
 
 impl From<rustls::Error> for TlsError {
     fn from(error: rustls::Error) -> Self {
@@ -67,10 +60,10 @@ impl From<TlsError> for io::Error {
 
 /// One side of a session, as rustls has it.
 pub trait Engine {
-    /// What the side keeps.
+    /// The connection data of rustls for this side.
     type Data;
 
-    /// Looks at what has come.
+    /// Processes the received records.
     fn process<'a>(&'a mut self, incoming: &'a mut [u8]) -> UnbufferedStatus<'a, 'a, Self::Data>;
 
     /// Whether the handshake has not ended.
@@ -118,7 +111,7 @@ pub struct Session<E = ServerSide> {
     /// Records to send.
     outgoing: BytesMut,
     has_peer_closed: bool,
-    /// It has failed, or the client was told the end. The engine must not be asked any more.
+    /// The session has failed or has sent close_notify. The engine must not be called again.
     is_over: bool,
 }
 
@@ -173,7 +166,8 @@ impl<E: Engine> Session<E> {
         !self.received.is_empty()
     }
 
-    /// A buffer to receive into, with room for `spare_bytes`. It begins with the bytes that the engine still needs.
+    /// A buffer to receive into, with `spare_bytes` of free capacity. It begins with the bytes that the engine still
+    /// needs.
     pub fn receive_buffer(&self, spare_bytes: usize) -> BytesMut {
         if self.incoming.is_empty() && spare_bytes == 0 {
             return BytesMut::new();
@@ -183,7 +177,7 @@ impl<E: Engine> Session<E> {
         buffer
     }
 
-    /// Takes the buffer back with what has come. Records that were sent meanwhile have changed nothing at its beginning.
+    /// Takes the buffer back after a receive. Sending records in between does not change the bytes at its beginning.
     pub fn has_received(&mut self, buffer: BytesMut) {
         if !self.is_over {
             debug_assert!(buffer.starts_with(&self.incoming));
@@ -194,18 +188,18 @@ impl<E: Engine> Session<E> {
     /// Decrypts all records that are complete, and appends up to `bytes_max` plain bytes to `buffer`. After an error,
     /// an alert for the client is among the records to send.
     pub fn decrypt(&mut self, buffer: &mut BytesMut, bytes_max: usize) -> Result<(), TlsError> {
-        let mut room = bytes_max;
-        let kept = self.received.len().min(room);
+        let mut capacity = bytes_max;
+        let kept = self.received.len().min(capacity);
         buffer.extend_from_slice(&self.received[..kept]);
         self.received.advance(kept);
-        room -= kept;
+        capacity -= kept;
         let decrypted = self.process(|plain, received| {
-            let (taken, rest) = plain.split_at(plain.len().min(room));
+            let (taken, rest) = plain.split_at(plain.len().min(capacity));
             buffer.extend_from_slice(taken);
             received.extend_from_slice(rest);
-            room -= taken.len();
+            capacity -= taken.len();
         });
-        // A connection on which nothing happens keeps no memory.
+        // An idle connection keeps no buffers.
         for emptied in [&mut self.incoming, &mut self.received] {
             if emptied.is_empty() {
                 *emptied = BytesMut::new();
@@ -214,7 +208,8 @@ impl<E: Engine> Session<E> {
         decrypted
     }
 
-    /// Has the engine look at all that has come. `take` gets the plain bytes of each record, and where to keep them.
+    /// Processes all received records. `take` gets the plaintext of each, and the buffer for bytes that it does not
+    /// use.
     fn process(&mut self, mut take: impl FnMut(&[u8], &mut BytesMut)) -> Result<(), TlsError> {
         if self.is_over {
             return Ok(());
@@ -231,7 +226,7 @@ impl<E: Engine> Session<E> {
                     true
                 }
                 Ok(ConnectionState::EncodeTlsData(mut message)) => {
-                    append(&mut self.outgoing, 0, |room| message.encode(room).map_err(encode_needs))?;
+                    append(&mut self.outgoing, 0, |out| message.encode(out).map_err(encode_needs))?;
                     true
                 }
                 Ok(ConnectionState::TransmitTlsData(transmit)) => {
@@ -263,15 +258,15 @@ impl<E: Engine> Session<E> {
         }
     }
 
-    /// Puts what the engine has for the client after an error among the records to send: the last one is the alert. It
-    /// must not be asked further, because it would look at the record again that it could not read.
+    /// Moves the engine's pending records to `outgoing` after an error, up to the alert. One more call after the alert
+    /// would make the engine process the bad record again.
     fn collect_alert(&mut self) {
         let mut is_alert = false;
         while !is_alert {
             let UnbufferedStatus { state, .. } = self.connection.process(&mut self.incoming);
             let Ok(ConnectionState::EncodeTlsData(mut message)) = state else { return };
             let len = self.outgoing.len();
-            if append(&mut self.outgoing, 0, |room| message.encode(room).map_err(encode_needs)).is_err() {
+            if append(&mut self.outgoing, 0, |out| message.encode(out).map_err(encode_needs)).is_err() {
                 return;
             }
             let record = &self.outgoing[len..];
@@ -310,50 +305,50 @@ impl<E: Engine> Session<E> {
         if plain.is_empty() {
             return Ok(());
         }
-        let room = plain.len() + plain.len().div_ceil(RECORD_BYTES) * RECORD_EXTRA_BYTES + RECORD_EXTRA_BYTES;
-        self.write(room, |writer, room| writer.encrypt(plain, room))
+        let capacity = plain.len() + plain.len().div_ceil(RECORD_BYTES) * RECORD_EXTRA_BYTES + RECORD_EXTRA_BYTES;
+        self.write(capacity, |writer, out| writer.encrypt(plain, out))
     }
 
-    /// Adds the notice that nothing more will come, and gives all records that are to be sent.
+    /// Queues close_notify, and returns all records to send.
     pub fn close(&mut self) -> Bytes {
         // A session that failed, or has not begun, has none.
-        let _ = self.write(RECORD_EXTRA_BYTES, |writer, room| writer.queue_close_notify(room));
+        let _ = self.write(RECORD_EXTRA_BYTES, |writer, out| writer.queue_close_notify(out));
         self.is_over = true;
         self.take_outgoing()
     }
 
-    /// The records that are to be sent, which the caller must send before it asks for others.
+    /// Takes the records to send. The caller must send them before any later ones.
     pub fn take_outgoing(&mut self) -> Bytes {
         std::mem::take(&mut self.outgoing).freeze()
     }
 
     fn write(
         &mut self,
-        room: usize,
+        capacity: usize,
         mut write: impl FnMut(&mut WriteTraffic<'_, E::Data>, &mut [u8]) -> Result<usize, EncryptError>,
     ) -> Result<(), TlsError> {
-        // Nothing complete is left in `incoming`, but the engine wants to see what it has noted of it.
+        // `incoming` has no complete record, but the engine must see the partial data that it has already noted.
         self.process(|plain, received| received.extend_from_slice(plain))?;
         if self.is_over {
             return Err(TlsError::new("the session has ended"));
         }
         match self.connection.process(&mut self.incoming).state? {
             ConnectionState::WriteTraffic(mut writer) => {
-                append(&mut self.outgoing, room, |room| write(&mut writer, room).map_err(encrypt_needs))
+                append(&mut self.outgoing, capacity, |out| write(&mut writer, out).map_err(encrypt_needs))
             }
             other => Err(TlsError::new(format!("nothing can be sent in this state: {other:?}"))),
         }
     }
 }
 
-/// Has `write` append to `buffer`, with more room if it asks for that: the error is the size that it needs.
+/// Lets `write` append to `buffer`. If `capacity` is too small, `write` returns the size that it needs, and is retried.
 fn append(
     buffer: &mut BytesMut,
-    room: usize,
+    capacity: usize,
     mut write: impl FnMut(&mut [u8]) -> Result<usize, Result<usize, TlsError>>,
 ) -> Result<(), TlsError> {
     let len = buffer.len();
-    buffer.resize(len + room, 0);
+    buffer.resize(len + capacity, 0);
     let mut written = write(&mut buffer[len..]);
     if let Err(Ok(needed)) = written {
         buffer.resize(len + needed, 0);
