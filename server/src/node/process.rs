@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use corelane_core::base::ShardId;
-use corelane_core::config::{AppendEngine, BrokerConfig, IoEngine, Listener};
+use corelane_core::config::{BrokerConfig, IoEngine, Listener};
 use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX, SHARD_ANSWER_MEMORY_BYTES_MIN};
 
 use crate::cluster::access::ClusterAccess;
@@ -73,8 +73,6 @@ fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
     let config = &node.settings.config;
     let options = ShardOptions {
         spin: Duration::from_micros(config.spin_us.into()),
-        writes_by_ring: config.append_engine == AppendEngine::Ring,
-        fetch_path: config.fetch_path,
         // A timeout of 0 would stand for the system's own.
         peer_timeout: node.settings.connection_idle_ms_max().map(|ms| Duration::from_millis(ms.max(1))),
     };
@@ -86,12 +84,8 @@ fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
             ended => return ended.map_err(StartError),
         }
     }
-    for (setting, is_given) in
-        [("corelane.append.engine=ring", options.writes_by_ring), ("corelane.spin.us", !options.spin.is_zero())]
-    {
-        if is_given {
-            tracing::warn!(target: loggers::PROCESS, "{setting} has no effect without io_uring");
-        }
+    if !options.spin.is_zero() {
+        tracing::warn!(target: loggers::PROCESS, "corelane.spin.us has no effect without io_uring");
     }
     let node = Arc::clone(node);
     let ran = tokio::run_shards(cores, options, move |sys| {

@@ -259,8 +259,8 @@ pub trait Sys: Clone + Sized + 'static {
     /// Writes all of `slices` one behind the other at `position` into the page cache.
     ///
     /// After an error any part of it may have been written: the caller truncates. Normally complete at the first
-    /// poll; while the device stalls it waits on a helper thread instead of holding the shard. It may also be told to
-    /// wait for the kernel each time. It goes on if its future is dropped.
+    /// poll; while the device stalls it waits on a helper thread instead of holding the shard.
+    /// It goes on if its future is dropped.
     fn write_at(
         &self,
         file: &Self::File,

@@ -4,7 +4,6 @@ use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use bytes::{Buf, Bytes};
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
@@ -13,46 +12,6 @@ use super::ring::Cargo;
 use super::shard::{Operation, Shard};
 use crate::sys::OpenMode;
 use crate::sys::linux::file::{self, File};
-
-/// Writes into the page cache, by the ring if the shard is told so.
-pub(super) async fn write_at(
-    shard: Rc<Shard>,
-    file: File,
-    position: FilePosition,
-    mut slices: Vec<Bytes>,
-) -> io::Result<()> {
-    if shard.writes_by_ring {
-        slices.retain(|slice| !slice.is_empty());
-        return write_by_ring(&shard, file, position.0, slices).await;
-    }
-    file::write_at(shard, file, position, slices).await
-}
-
-/// Has the kernel write into the page cache in its own time: at once where the file system can, else on one of its threads.
-async fn write_by_ring(shard: &Rc<Shard>, file: File, mut position: u64, mut slices: Vec<Bytes>) -> io::Result<()> {
-    while !slices.is_empty() {
-        let cargo = Cargo::Write { file: file.clone(), position, slices, vectors: None };
-        let (result, cargo) = Operation::start(shard, cargo).await;
-        let Cargo::Write { slices: back, .. } = cargo else { unreachable!("an operation gives back its own cargo") };
-        slices = back;
-        let mut written = result? as usize;
-        if written == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-        position += written as u64;
-        let whole = slices.iter().take_while(|slice| {
-            let is_written = written >= slice.len();
-            written -= if is_written { slice.len() } else { 0 };
-            is_written
-        });
-        let whole = whole.count();
-        slices.drain(..whole);
-        if let Some(first) = slices.first_mut() {
-            first.advance(written);
-        }
-    }
-    Ok(())
-}
 
 /// Writes blocks past the page cache and waits until the device has them.
 pub(super) async fn write_blocks(

@@ -279,7 +279,7 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
         position: FilePosition,
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
-        file::write_at(Rc::clone(&self.shard), file.clone(), position, slices)
+        linux::file::write_at(Rc::clone(&self.shard), file.clone(), position, slices)
     }
 
     fn write_blocks(

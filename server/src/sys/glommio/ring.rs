@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use corelane_core::log::blocks::{Block, bytes_of};
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
@@ -23,7 +23,6 @@ use super::buffers::ProvidedBuffers;
 use super::net::Endpoint;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::file::File;
-use crate::sys::linux::vectors::Vectors;
 
 /// Submissions that fit before they have to be handed to the kernel.
 const SUBMISSIONS: u32 = 256;
@@ -56,8 +55,6 @@ pub(super) enum Cargo {
     Connect { endpoint: Rc<Endpoint>, address: Box<PeerAddress> },
     /// Wait until the descriptor can be read.
     Readable { descriptor: Arc<OwnedFd> },
-    /// Write the first of the slices, one behind the other; `vectors` is made of them when the kernel is asked.
-    Write { file: File, position: u64, slices: Vec<Bytes>, vectors: Option<Box<Vectors>> },
     /// Have a file on the device: its data and the length needed to read them, or everything of it.
     Sync { file: File, is_whole: bool },
     /// Write the blocks from the byte `written` on, and have them on the device.
@@ -67,7 +64,7 @@ pub(super) enum Cargo {
 impl Cargo {
     /// Whether it changes what a file or the device holds: what was begun is not cut short.
     fn is_write(&self) -> bool {
-        matches!(self, Self::Write { .. } | Self::WriteBlocks { .. } | Self::Sync { .. })
+        matches!(self, Self::WriteBlocks { .. } | Self::Sync { .. })
     }
 }
 
@@ -427,11 +424,6 @@ fn entry(cargo: &mut Cargo) -> squeue::Entry {
             opcode::Connect::new(Fd(endpoint.as_raw_fd()), raw, len).build()
         }
         Cargo::Readable { descriptor } => opcode::PollAdd::new(Fd(descriptor.as_raw_fd()), libc::POLLIN as u32).build(),
-        Cargo::Write { file, position, slices, vectors } => {
-            let vectors = vectors.insert(Box::new(Vectors::of(&*slices, usize::MAX)));
-            let count = u32::try_from(vectors.len()).expect("a call takes few slices");
-            opcode::Writev::new(Fd(file.as_raw_fd()), vectors.as_mut_ptr(), count).offset(*position).build()
-        }
         Cargo::Sync { file, is_whole } => {
             let flags = if *is_whole { FsyncFlags::empty() } else { FsyncFlags::DATASYNC };
             opcode::Fsync::new(Fd(file.as_raw_fd())).flags(flags).build()
@@ -482,7 +474,6 @@ fn take_bytes(
         | Cargo::Accept { .. }
         | Cargo::Connect { .. }
         | Cargo::Readable { .. }
-        | Cargo::Write { .. }
         | Cargo::Sync { .. }
         | Cargo::WriteBlocks { .. } => {}
     }

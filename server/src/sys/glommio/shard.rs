@@ -42,8 +42,6 @@ pub(super) struct Shard {
     pub(super) resources: Resources,
     pub(super) pulse: Arc<Pulse>,
     names: Names,
-    /// Writes into the page cache go through the ring too.
-    pub(super) writes_by_ring: bool,
     ring: RefCell<Ring>,
     /// Deadlines, in order; the number tells two at the same instant apart.
     timers: RefCell<BTreeMap<(Monotonic, u64), Waker>>,
@@ -79,7 +77,6 @@ impl Shard {
             resources,
             pulse,
             names: Names::default(),
-            writes_by_ring: options.writes_by_ring,
             ring: RefCell::new(ring),
             timers: RefCell::default(),
             breathers: RefCell::default(),

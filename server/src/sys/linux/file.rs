@@ -143,7 +143,7 @@ pub(crate) async fn read_at(shard: Rc<impl Host>, file: File, position: FilePosi
 
 /// Appends up to `want` bytes of the file to `buffer`, which has room for them; `None` if the page cache does not have
 /// them, or the file system cannot tell.
-pub(crate) fn read_cached(file: &File, position: u64, want: usize, buffer: &mut BytesMut) -> io::Result<Option<usize>> {
+fn read_cached(file: &File, position: u64, want: usize, buffer: &mut BytesMut) -> io::Result<Option<usize>> {
     match read_some(file, position, want, buffer, libc::RWF_NOWAIT) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EOPNOTSUPP)) => Ok(None),
         result => result.map(Some),

@@ -21,17 +21,13 @@ pub(super) mod slow_tasks;
 pub(super) mod socket;
 pub(super) mod stall_guard;
 pub(super) mod threads;
-pub(super) mod vectors;
+mod vectors;
 pub(super) mod workers;
 
-use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
-
-use bytes::BytesMut;
-use corelane_core::config::FetchPath;
 
 pub use clock::is_synchronized as clock_is_synchronized;
 pub use cores::allowed_cores;
@@ -52,10 +48,6 @@ use workers::{Lane, Workers};
 pub struct ShardOptions {
     /// For how long a shard that expects something to do soon looks around before it sleeps. Only with io_uring.
     pub spin: Duration,
-    /// Writes into the page cache go through the shard's ring, not by calls of its own. Only with io_uring.
-    pub writes_by_ring: bool,
-    /// How files get to sockets.
-    pub fetch_path: FetchPath,
     /// Time after which a connection ends whose peer does not take what is sent to it; none is as long as the system allows.
     pub peer_timeout: Option<Duration>,
 }
@@ -66,12 +58,8 @@ pub(super) struct Resources {
     resolver: Resolver,
     pub(super) random: clock::Random,
     pub(super) stall_guard: StallGuard,
-    /// How files get to sockets.
-    pub(super) fetch_path: FetchPath,
     /// See [`ShardOptions::peer_timeout`].
     pub(super) peer_timeout: Option<Duration>,
-    /// Through which files are copied to sockets; empty but for the length of a call.
-    pub(super) passage: RefCell<BytesMut>,
 }
 
 impl Resources {
@@ -81,9 +69,7 @@ impl Resources {
             resolver: Resolver::default(),
             random: clock::Random::default(),
             stall_guard: StallGuard::default(),
-            fetch_path: options.fetch_path,
             peer_timeout: options.peer_timeout,
-            passage: RefCell::default(),
         }
     }
 }

@@ -7,11 +7,10 @@ use std::rc::Rc;
 
 use bytes::{Buf, Bytes};
 use corelane_core::base::FilePosition;
-use corelane_core::config::FetchPath;
 
+use super::Host;
 use super::file::{self, File};
-use super::socket::{SEND_BYTES_MAX, send_bytes, send_file_some, send_some};
-use super::{Host, Resources};
+use super::socket::{SEND_BYTES_MAX, send_file_some, send_some};
 
 /// Bytes of a connection after which a send that never had to wait gives way to other tasks.
 const SEND_UNBROKEN_BYTES: usize = 256 * 1024;
@@ -60,21 +59,13 @@ pub(crate) async fn send(outlet: impl Outlet, mut slices: Vec<Bytes>) -> io::Res
 
 /// Sends `len` bytes of a file from `position`.
 pub(crate) async fn send_file<O: Outlet>(outlet: O, file: File, position: FilePosition, len: u32) -> io::Result<()> {
-    let copies = outlet.shard().resources().fetch_path == FetchPath::Copy;
     let mut position = position.0;
     let end = position.saturating_add(u64::from(len));
     while position < end {
         give_way(&outlet).await;
         let count = usize::try_from(end - position).unwrap_or(usize::MAX).min(SEND_BYTES_MAX);
-        let copied = if copies { send_copy_some(&outlet, &file, position, count).transpose() } else { None };
-        let sent = match copied {
-            Some(sent) => sent,
-            None => {
-                file::make_resident(outlet.shard(), &file, position, count).await?;
-                outlet.attempt(|| send_file_some(outlet.socket(), O::IS_BLOCKING, &file, position, count))
-            }
-        };
-        match sent {
+        file::make_resident(outlet.shard(), &file, position, count).await?;
+        match outlet.attempt(|| send_file_some(outlet.socket(), O::IS_BLOCKING, &file, position, count)) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Ok(sent) => {
                 position += sent as u64;
@@ -100,19 +91,5 @@ async fn give_way(outlet: &impl Outlet) {
     if outlet.unbroken().get() >= SEND_UNBROKEN_BYTES {
         outlet.shard().give_way().await;
         outlet.unbroken().set(0);
-    }
-}
-
-/// One attempt to send from a file through memory that all connections of the shard share, without waiting for anything;
-/// `None` if the page cache does not have the bytes. What the socket does not take is read again.
-fn send_copy_some(outlet: &impl Outlet, file: &File, position: u64, count: usize) -> io::Result<Option<usize>> {
-    let Resources { passage, .. } = outlet.shard().resources();
-    let mut passage = passage.borrow_mut();
-    passage.clear();
-    passage.reserve(SEND_BYTES_MAX);
-    match file::read_cached(file, position, count, &mut passage)? {
-        Some(0) => Ok(Some(0)),
-        Some(_) => outlet.attempt(|| send_bytes(outlet.socket(), &passage)).map(Some),
-        None => Ok(None),
     }
 }

@@ -60,7 +60,7 @@ fn own_address(descriptor: &OwnedFd) -> io::Result<SocketAddr> {
 }
 
 /// One attempt to send bytes, without waiting.
-pub(crate) fn send_bytes(socket: &impl AsRawFd, bytes: &[u8]) -> io::Result<usize> {
+fn send_bytes(socket: &impl AsRawFd, bytes: &[u8]) -> io::Result<usize> {
     let len = bytes.len().min(SEND_BYTES_MAX);
     // SAFETY: the kernel reads bytes of a slice that lives through the call.
     let sent = unsafe { libc::send(socket.as_raw_fd(), bytes.as_ptr().cast(), len, SEND_FLAGS) };

@@ -2,7 +2,6 @@
 
 mod fairness;
 mod watchdog;
-mod writes_by_ring;
 
 use super::{GlommioSys as RealSys, run_shards};
 
