@@ -13,6 +13,9 @@ use std::task::{Context, Poll, Waker};
 
 use corelane_core::limits::REQUESTED_AT_ONCE_MAX;
 
+/// A boxed future that stays on its shard.
+pub(crate) type LocalBoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
+
 /// A fair mutex: one task at a time holds it, in order of arrival. It guards work, not data.
 #[derive(Clone, Default)]
 pub(crate) struct Mutex(Rc<MutexState>);

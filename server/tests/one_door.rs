@@ -34,6 +34,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "std::fs",
         "reads the kernel's boot id, keys and certificates before there are shards",
     ),
+    ("server/src/sys/runtime.rs", "glommio::", "forwards to the chosen runtime"),
+    ("server/src/sys/runtime.rs", "tokio::", "forwards to the chosen runtime"),
     ("server/src/storage/files/leader_epoch_file.rs", "tokio::", "in its tests"),
     ("core/ring/src/lib.rs", "std::thread", "in its tests"),
 ];

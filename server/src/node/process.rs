@@ -1,6 +1,5 @@
 //! One node as a process: looks whether it can run here, and runs its shards on their cores.
 
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -19,8 +18,9 @@ use crate::node::{self, Ready, StartError};
 use crate::security::token_keys::TokenKeys;
 use crate::shard::ShardSys;
 use crate::sys::linux::download::download;
-use crate::sys::linux::{ShardOptions, StopSignal, let_stop_signals_end_the_process, raise_open_files};
-use crate::sys::{glommio, tokio};
+use crate::sys::linux::{ShardOptions, let_stop_signals_end_the_process, raise_open_files};
+use crate::sys::runtime::RuntimeSys;
+use crate::sys::{Sys, glommio, tokio};
 use crate::tls::TlsListeners;
 
 /// Called once the node serves. As a generic parameter, it would have the caller's crate compile the whole broker.
@@ -88,10 +88,7 @@ fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
         tracing::warn!(target: loggers::PROCESS, "corelane.spin.us has no effect without io_uring");
     }
     let node = Arc::clone(node);
-    let ran = tokio::run_shards(cores, options, move |sys| {
-        let stop_requested = sys.stop_requested();
-        run_shard(Arc::clone(&node), sys, stop_requested)
-    });
+    let ran = tokio::run_shards(cores, options, move |sys| run_shard(Arc::clone(&node), RuntimeSys::from(sys)));
     ran.map_err(|error| StartError(format!("the shards could not be started: {error}")))
 }
 
@@ -102,15 +99,16 @@ fn run_with_io_uring(cores: &[usize], options: ShardOptions, node: &Arc<Node>) -
         problems.join("; ")
     })?;
     let node = Arc::clone(node);
-    let ran = glommio::run_shards(cores, options, move |sys| {
-        let stop_requested = sys.stop_requested();
-        run_shard(Arc::clone(&node), sys, stop_requested)
-    });
+    let ran = glommio::run_shards(cores, options, move |sys| run_shard(Arc::clone(&node), RuntimeSys::from(sys)));
     ran.map_err(|error| format!("the shards could not be started: {error}"))
 }
 
 /// Runs one shard until the node has stopped.
-async fn run_shard<S: ShardSys>(node: Arc<Node>, sys: S, stop_requested: impl Future<Output = io::Result<StopSignal>>) {
+async fn run_shard<M: Send + 'static>(node: Arc<Node>, sys: RuntimeSys<M>)
+where
+    RuntimeSys<M>: ShardSys,
+{
+    let stop_requested = sys.stop_requested();
     let leads = sys.shard() == ShardId(0);
     let stop = async move {
         match stop_requested.await {

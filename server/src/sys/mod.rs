@@ -15,6 +15,7 @@
 
 pub mod glommio;
 pub mod linux;
+pub mod runtime;
 pub mod tokio;
 
 use std::future::Future;
