@@ -3,6 +3,9 @@
 //! Each partition has a [`PartitionLog`] on the shard that owns it. Its parts keep their fields to themselves, each in its own
 //! module. The flows that need several parts are methods of `PartitionLog`.
 //!
+//! Large operations that are rare, such as opening, cleaning and truncating, return boxed futures and are never
+//! inlined. Their code would otherwise be compiled again into each caller.
+//!
 //! | module | job |
 //! | --- | --- |
 //! | **Appends** | |
@@ -91,7 +94,7 @@ use self::transactions::verification::PendingVerifications;
 use crate::metrics::latency::Stages;
 use crate::metrics::traffic::TopicTraffic;
 use crate::sys::Sys;
-use crate::task_sync::Mutex;
+use crate::task_sync::{LocalBoxFuture, Mutex};
 
 /// What a partition's log accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -253,18 +256,21 @@ impl<S: Sys> PartitionLog<S> {
     ///
     /// # Errors
     /// A write or a sync failed; the log is then as after a crash.
-    pub(crate) async fn close(self: &Rc<Self>) -> io::Result<()> {
-        let was = self.state.replace(State::Closed);
-        self.notify_readers();
-        self.queue.wake_roll_requesters();
-        self.queue.drained().await;
-        let _guard = self.maintenance.lock().await;
-        if was == State::Fenced {
-            return Err(io::Error::other(format!("{} is fenced", self.name)));
-        }
-        if self.write_failure.needs_reopen() {
-            self.reopen().await?;
-        }
-        self.finish_files().await
+    #[inline(never)]
+    pub(crate) fn close(self: &Rc<Self>) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let was = self.state.replace(State::Closed);
+            self.notify_readers();
+            self.queue.wake_roll_requesters();
+            self.queue.drained().await;
+            let _guard = self.maintenance.lock().await;
+            if was == State::Fenced {
+                return Err(io::Error::other(format!("{} is fenced", self.name)));
+            }
+            if self.write_failure.needs_reopen() {
+                self.reopen().await?;
+            }
+            self.finish_files().await
+        })
     }
 }

@@ -31,6 +31,7 @@ use super::AppendError;
 use crate::error_hints::WithRemedy;
 use crate::storage::{PartitionLog, State};
 use crate::sys::Sys;
+use crate::task_sync::LocalBoxFuture;
 
 const LOGGER: &str = "corelane_server::storage::write_failure";
 
@@ -133,29 +134,32 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Opens the log again if the disk has room.
-    async fn try_reopen(self: &Rc<Self>) -> io::Result<()> {
-        let reopened = {
-            // The cleaner must not replace files while they are recovered.
-            let _guard = self.maintenance.lock().await;
-            if self.state.get() == State::Paused
-                && let Err(error) = self.apply_retention_while_paused().await
-            {
-                tracing::debug!(target: LOGGER, partition = %self.name, %error, "old segments could not be deleted; tried again");
-            }
-            async {
-                self.check_free_space().await?;
-                self.reopen().await?;
-                self.lower_checkpoints().await
-            }
-            .await
-        };
-        self.write_failure.tried_at.set(self.sys.now());
-        self.write_failure.is_lasting.set(reopened.is_err());
-        reopened?;
-        tracing::warn!(target: LOGGER, partition = %self.name, "log opened again after a failed write");
-        // The state is another one if a sync has failed meanwhile, or the log is being closed.
-        self.change_state(State::Paused, State::Serving);
-        Ok(())
+    #[inline(never)]
+    fn try_reopen(self: &Rc<Self>) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let reopened = {
+                // The cleaner must not replace files while they are recovered.
+                let _guard = self.maintenance.lock().await;
+                if self.state.get() == State::Paused
+                    && let Err(error) = self.apply_retention_while_paused().await
+                {
+                    tracing::debug!(target: LOGGER, partition = %self.name, %error, "old segments could not be deleted; tried again");
+                }
+                async {
+                    self.check_free_space().await?;
+                    self.reopen().await?;
+                    self.lower_checkpoints().await
+                }
+                .await
+            };
+            self.write_failure.tried_at.set(self.sys.now());
+            self.write_failure.is_lasting.set(reopened.is_err());
+            reopened?;
+            tracing::warn!(target: LOGGER, partition = %self.name, "log opened again after a failed write");
+            // The state is another one if a sync has failed meanwhile, or the log is being closed.
+            self.change_state(State::Paused, State::Serving);
+            Ok(())
+        })
     }
 
     /// Removes expired segments. The caller holds the maintenance mutex and the append queue, so the active segment can end

@@ -32,6 +32,7 @@ use super::segment_swap::CleanedSegment;
 use crate::storage::files::segments::staged_path_of;
 use crate::storage::{PartitionLog, State};
 use crate::sys::{OpenMode, Sys};
+use crate::task_sync::LocalBoxFuture;
 
 const LOGGER: &str = "corelane_server::storage::cleaner";
 
@@ -230,11 +231,14 @@ impl<S: Sys> PartitionLog<S> {
     ///
     /// # Errors
     /// The disk fails. The log is as before, or partly cleaned.
-    pub(crate) async fn clean(self: &Rc<Self>, end: Offset, limits: CleaningLimits) -> io::Result<bool> {
-        self.cleaning.is_running.set(true);
-        let cleaned = self.lock_and_clean(end, limits).await;
-        self.cleaning.is_running.set(false);
-        cleaned
+    #[inline(never)]
+    pub(crate) fn clean(self: &Rc<Self>, end: Offset, limits: CleaningLimits) -> LocalBoxFuture<'_, io::Result<bool>> {
+        Box::pin(async move {
+            self.cleaning.is_running.set(true);
+            let cleaned = self.lock_and_clean(end, limits).await;
+            self.cleaning.is_running.set(false);
+            cleaned
+        })
     }
 
     async fn lock_and_clean(self: &Rc<Self>, end: Offset, limits: CleaningLimits) -> io::Result<bool> {

@@ -30,6 +30,7 @@ use crate::storage::files::segments::{SEGMENT_FILES, path_of, remove_all, staged
 use crate::storage::read::{LogOrError, readable};
 use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
+use crate::task_sync::LocalBoxFuture;
 
 const LOGGER: &str = "corelane_server::storage::retention";
 
@@ -154,11 +155,17 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Like [`advance_log_start`](Self::advance_log_start), for a caller that holds the maintenance mutex.
-    pub(in crate::storage) async fn remove_segments_below(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
-        self.machine.borrow_mut().advance_log_start(offset);
-        self.notify_readers();
-        self.remove_unneeded_segments().await?;
-        self.write_leader_epochs().await
+    #[inline(never)]
+    pub(in crate::storage) fn remove_segments_below(
+        self: &Rc<Self>,
+        offset: Offset,
+    ) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            self.machine.borrow_mut().advance_log_start(offset);
+            self.notify_readers();
+            self.remove_unneeded_segments().await?;
+            self.write_leader_epochs().await
+        })
     }
 
     async fn remove_unneeded_segments(self: &Rc<Self>) -> io::Result<()> {

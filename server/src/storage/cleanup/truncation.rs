@@ -37,7 +37,7 @@ use corelane_core::partition::{Extent, Leadership, Segment};
 use crate::storage::files::segments::{open_active, path_of, remove_segment, staged_path_of};
 use crate::storage::{PartitionLog, State};
 use crate::sys::{OpenMode, Sys};
-use crate::task_sync::{MutexGuard, Signal};
+use crate::task_sync::{LocalBoxFuture, MutexGuard, Signal};
 
 const INDEXES: [SegmentFileKind; 2] = [SegmentFileKind::TimeIndex, SegmentFileKind::OffsetIndex];
 
@@ -79,34 +79,40 @@ impl<S: Sys> PartitionLog<S> {
     ///
     /// # Errors
     /// The files could not be changed or read. The log may be cut or not.
-    pub(crate) async fn truncate_to(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
-        self.exclusively(async || {
-            let end = self.machine.borrow().log_end();
-            if offset >= end {
-                // A leadership without records has left an epoch at the end.
-                return self.truncate_leader_epochs(end).await;
-            }
-            self.run_cut(self.cut_files(offset)).await
+    #[inline(never)]
+    pub(crate) fn truncate_to(self: &Rc<Self>, offset: Offset) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            self.exclusively(async || {
+                let end = self.machine.borrow().log_end();
+                if offset >= end {
+                    // A leadership without records has left an epoch at the end.
+                    return self.truncate_leader_epochs(end).await;
+                }
+                self.run_cut(self.cut_files(offset)).await
+            })
+            .await
         })
-        .await
     }
 
     /// Removes all records and leader epochs. The log starts and ends at `offset`.
     ///
     /// # Errors
     /// The files could not be changed. The log may be empty or not.
-    pub(crate) async fn truncate_fully_and_start_at(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
-        let replace_segments = async {
-            let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
-            for base in bases.into_iter().rev() {
-                remove_segment(&self.sys, &self.directory, base).await?;
-            }
-            self.remove_snapshots_beyond(Offset(-1)).await?;
-            self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
-            self.truncate_leader_epochs(Offset(0)).await?;
-            self.retry_opening(|| open_active(&self.sys, &self.directory, offset)).await.map(drop)
-        };
-        self.exclusively(async || self.run_cut(replace_segments).await).await
+    #[inline(never)]
+    pub(crate) fn truncate_fully_and_start_at(self: &Rc<Self>, offset: Offset) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let replace_segments = async {
+                let bases: Vec<Offset> = self.machine.borrow().segments().iter().map(|segment| segment.base).collect();
+                for base in bases.into_iter().rev() {
+                    remove_segment(&self.sys, &self.directory, base).await?;
+                }
+                self.remove_snapshots_beyond(Offset(-1)).await?;
+                self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
+                self.truncate_leader_epochs(Offset(0)).await?;
+                self.retry_opening(|| open_active(&self.sys, &self.directory, offset)).await.map(drop)
+            };
+            self.exclusively(async || self.run_cut(replace_segments).await).await
+        })
     }
 
     /// Whether a cut waits for its locks or runs.

@@ -27,6 +27,7 @@ use super::files::segments::{open_active, path_of, remove_segments_durably, sync
 use super::sync::unsynced;
 use super::transactions::index::{self, IndexLengths};
 use crate::sys::{OpenMode, Sys};
+use crate::task_sync::LocalBoxFuture;
 
 /// A log that was recovered.
 pub(in crate::storage) struct RecoveredLog<S: Sys> {
@@ -93,20 +94,23 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
 ///
 /// # Errors
 /// The disk fails, or the log is [refused](crate::storage::recovery::refusal) for damage outside `scope`.
-pub(in crate::storage) async fn recover<S: Sys>(
-    sys: &S,
-    directory: &Path,
-    settings: &LogSettings,
+#[inline(never)]
+pub(in crate::storage) fn recover<'a, S: Sys>(
+    sys: &'a S,
+    directory: &'a Path,
+    settings: &'a LogSettings,
     scope: CrashScope,
-) -> io::Result<RecoveredLog<S>> {
-    loop {
-        let log = recover_once(sys, directory, settings, scope).await?;
-        // A producer snapshot beyond the end knows of batches and markers that are gone, as after a cut by hand. It has been
-        // removed now, so the next round begins at an earlier one.
-        if log.recovered.producers.known_to() <= log.recovered.log_end {
-            return Ok(log);
+) -> LocalBoxFuture<'a, io::Result<RecoveredLog<S>>> {
+    Box::pin(async move {
+        loop {
+            let log = recover_once(sys, directory, settings, scope).await?;
+            // A producer snapshot beyond the end knows of batches and markers that are gone, as after a cut by hand. It has been
+            // removed now, so the next round begins at an earlier one.
+            if log.recovered.producers.known_to() <= log.recovered.log_end {
+                return Ok(log);
+            }
         }
-    }
+    })
 }
 
 async fn recover_once<S: Sys>(

@@ -41,7 +41,7 @@ use crate::storage::transactions::producers::ProducerSnapshots;
 use crate::storage::transactions::verification::{PendingVerifications, VerifyWithCoordinator};
 use crate::storage::{OnProgress, PartitionKey, PartitionLog, State};
 use crate::sys::{OpenMode, Sys};
-use crate::task_sync::{GroupCommit, Mutex};
+use crate::task_sync::{GroupCommit, LocalBoxFuture, Mutex};
 
 /// Everything that a log needs of its surroundings.
 pub(crate) struct OpenOptions<'a, S: Sys> {
@@ -78,78 +78,84 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
 ///
 /// # Errors
 /// The disk fails, or the log is [refused](super::refusal) for its content.
-pub(crate) async fn open<S: Sys>(sys: &S, options: OpenOptions<'_, S>) -> io::Result<Rc<PartitionLog<S>>> {
-    let OpenOptions { root, root_syncs, topic, key, settings, checkpoints, .. } = options;
-    let directory = root.join(PartitionDirectory::live(topic, key.index).name());
-    directory::claim(sys, root, root_syncs, topic, key, &directory).await?;
-    let is_replica = options.on_progress.is_some();
-    let scope =
-        if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
-    let log = recover(sys, &directory, &settings, scope).await?;
-    let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file } = log;
-    recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
-    // Retention writes the epochs last. A follower that is told of an epoch below the log's start cannot cut its log there.
-    recovered.epochs.advance_to(recovered.log_start);
-    if is_replica && checkpoints.previous == PreviousRun::Stopped {
-        // Replicas had not acknowledged everything when this broker stopped. The producers repeat that, perhaps to this broker.
-        restore_batches(sys, &directory, &recovered.segments, &mut recovered.producers).await?;
-    }
-    let mut unsynced = unsynced_files(&recovered);
-    if settings.is_strict() && recovered.durable < recovered.log_end {
-        // No reader has seen the records that the last run did not sync. They are visible from now on.
-        sync_recovered(sys, &directory, &mut recovered, std::mem::take(&mut unsynced)).await?;
-    }
-    let leader_epoch_file = LeaderEpochFile::new(epochs_in_file);
-    let mut machine = Partition::new(settings, options.leadership, recovered, sys.random());
-    if is_replica {
-        // Until the leader or the followers say more, only this much is known to be on other replicas.
-        let known = checkpoints.high_watermark(topic, key.index);
-        machine.set_replicated(known.min(machine.log_end()).max(machine.log_start()));
-    }
-    leader_epoch_file.update(sys, &directory, machine.epochs().clone()).await?;
-    // A checkpoint beyond the log belongs to another topic that had this name.
-    let cleaned_to = machine.settings().compaction.and_then(|_| checkpoints.cleaned_to(topic, key.index));
-    let cleaned_to = cleaned_to.filter(|cleaned| *cleaned <= machine.log_end());
-    Ok(Rc::new(PartitionLog {
-        sys: sys.clone(),
-        stages: options.stages,
-        traffic: options.traffic,
-        key,
-        node: options.node,
-        topic: topic.to_owned(),
-        name: format!("{topic}-{}", key.index),
-        directory,
-        state: Cell::new(State::Serving),
-        is_refused: Cell::new(false),
-        queue: AppendQueue::default(),
-        write_batcher: options.write_batcher,
-        markers: MarkersInProgress::default(),
-        verification: PendingVerifications::new(options.verify_with_coordinator),
-        pending: PendingAppends::default(),
-        write_failure: WriteFailure::none(sys.now()),
-        cut: Cell::new(Cut::Done),
-        cuts_in_progress: CutsInProgress::default(),
-        lower_entries: options.lower_entries,
-        files: LogFiles::new(active, active_log),
-        open_files: options.open_files,
-        direct_io: DirectIo::new(options.may_use_direct_io),
-        reserved_space: ReservedSpace::default(),
-        writeback: Writeback::new(FilePosition(machine.active().bytes)),
-        unsynced: Unsynced::new(unsynced),
-        sync_task: SyncTask::default(),
-        producer_snapshots: ProducerSnapshots::new(snapshots),
-        producers_expired_at: Cell::new(sys.now()),
-        transaction_indexes: TransactionIndexes::new(transaction_indexes),
-        leader_epoch_file,
-        maintenance: Mutex::default(),
-        is_removal_queued: Cell::new(false),
-        segment_lock: SegmentLock::default(),
-        cleaning: CleaningState::new(cleaned_to, sys.now()),
-        watches: Watches::new(options.notify),
-        has_min_isr: Cell::new(true),
-        on_progress: options.on_progress,
-        machine: RefCell::new(machine),
-    }))
+#[inline(never)]
+pub(crate) fn open<'a, S: Sys>(
+    sys: &'a S,
+    options: OpenOptions<'a, S>,
+) -> LocalBoxFuture<'a, io::Result<Rc<PartitionLog<S>>>> {
+    Box::pin(async move {
+        let OpenOptions { root, root_syncs, topic, key, settings, checkpoints, .. } = options;
+        let directory = root.join(PartitionDirectory::live(topic, key.index).name());
+        directory::claim(sys, root, root_syncs, topic, key, &directory).await?;
+        let is_replica = options.on_progress.is_some();
+        let scope =
+            if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
+        let log = recover(sys, &directory, &settings, scope).await?;
+        let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file } = log;
+        recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
+        // Retention writes the epochs last. A follower that is told of an epoch below the log's start cannot cut its log there.
+        recovered.epochs.advance_to(recovered.log_start);
+        if is_replica && checkpoints.previous == PreviousRun::Stopped {
+            // Replicas had not acknowledged everything when this broker stopped. The producers repeat that, perhaps to this broker.
+            restore_batches(sys, &directory, &recovered.segments, &mut recovered.producers).await?;
+        }
+        let mut unsynced = unsynced_files(&recovered);
+        if settings.is_strict() && recovered.durable < recovered.log_end {
+            // No reader has seen the records that the last run did not sync. They are visible from now on.
+            sync_recovered(sys, &directory, &mut recovered, std::mem::take(&mut unsynced)).await?;
+        }
+        let leader_epoch_file = LeaderEpochFile::new(epochs_in_file);
+        let mut machine = Partition::new(settings, options.leadership, recovered, sys.random());
+        if is_replica {
+            // Until the leader or the followers say more, only this much is known to be on other replicas.
+            let known = checkpoints.high_watermark(topic, key.index);
+            machine.set_replicated(known.min(machine.log_end()).max(machine.log_start()));
+        }
+        leader_epoch_file.update(sys, &directory, machine.epochs().clone()).await?;
+        // A checkpoint beyond the log belongs to another topic that had this name.
+        let cleaned_to = machine.settings().compaction.and_then(|_| checkpoints.cleaned_to(topic, key.index));
+        let cleaned_to = cleaned_to.filter(|cleaned| *cleaned <= machine.log_end());
+        Ok(Rc::new(PartitionLog {
+            sys: sys.clone(),
+            stages: options.stages,
+            traffic: options.traffic,
+            key,
+            node: options.node,
+            topic: topic.to_owned(),
+            name: format!("{topic}-{}", key.index),
+            directory,
+            state: Cell::new(State::Serving),
+            is_refused: Cell::new(false),
+            queue: AppendQueue::default(),
+            write_batcher: options.write_batcher,
+            markers: MarkersInProgress::default(),
+            verification: PendingVerifications::new(options.verify_with_coordinator),
+            pending: PendingAppends::default(),
+            write_failure: WriteFailure::none(sys.now()),
+            cut: Cell::new(Cut::Done),
+            cuts_in_progress: CutsInProgress::default(),
+            lower_entries: options.lower_entries,
+            files: LogFiles::new(active, active_log),
+            open_files: options.open_files,
+            direct_io: DirectIo::new(options.may_use_direct_io),
+            reserved_space: ReservedSpace::default(),
+            writeback: Writeback::new(FilePosition(machine.active().bytes)),
+            unsynced: Unsynced::new(unsynced),
+            sync_task: SyncTask::default(),
+            producer_snapshots: ProducerSnapshots::new(snapshots),
+            producers_expired_at: Cell::new(sys.now()),
+            transaction_indexes: TransactionIndexes::new(transaction_indexes),
+            leader_epoch_file,
+            maintenance: Mutex::default(),
+            is_removal_queued: Cell::new(false),
+            segment_lock: SegmentLock::default(),
+            cleaning: CleaningState::new(cleaned_to, sys.now()),
+            watches: Watches::new(options.notify),
+            has_min_isr: Cell::new(true),
+            on_progress: options.on_progress,
+            machine: RefCell::new(machine),
+        }))
+    })
 }
 
 /// Makes everything in a recovered log durable.
@@ -171,12 +177,15 @@ async fn sync_recovered<S: Sys>(
 impl<S: Sys> PartitionLog<S> {
     /// Opens the log again after a failed write: truncates the active segment behind the last good write and recovers the
     /// state from the files. The caller holds the maintenance mutex and the append queue.
-    pub(in crate::storage) async fn reopen(&self) -> io::Result<()> {
-        self.truncate_to_written().await?;
-        if self.cut.get() == Cut::Failed {
-            return self.finish_cut().await;
-        }
-        self.reload().await
+    #[inline(never)]
+    pub(in crate::storage) fn reopen(&self) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            self.truncate_to_written().await?;
+            if self.cut.get() == Cut::Failed {
+                return self.finish_cut().await;
+            }
+            self.reload().await
+        })
     }
 
     /// Cuts off what a failed write has left in the active segment, and returns the segment's length.
@@ -191,33 +200,36 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Makes the partition's state anew from the files, in which nothing was changed above the log's end. The caller holds the
     /// maintenance mutex and the append queue.
-    pub(in crate::storage) async fn reload(&self) -> io::Result<()> {
-        let (settings, durable, log_start) = {
-            let machine = self.machine.borrow();
-            (machine.settings().clone(), machine.durable(), machine.log_start())
-        };
-        // Everything written is in the page cache or on the device, as after a kill on the same boot.
-        let scope = CrashScope::new(PreviousRun::SameBoot, durable, log_start, None);
-        let log = match self.retry_opening(|| recover(&self.sys, &self.directory, &settings, scope)).await {
-            Err(error) if is_refusal(&error) => {
-                self.refuse(&error);
-                return Err(error);
-            }
-            log => log?,
-        };
-        let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, .. } = log;
-        recovered.durable = durable.min(recovered.log_end);
-        self.unsynced.add_files(unsynced_files(&recovered));
-        // Order: the leadership may have changed during the recovery.
-        let leadership = self.machine.borrow().leadership();
-        let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());
-        machine.go_on_from(&self.machine.borrow());
-        *self.machine.borrow_mut() = machine;
-        self.interrupt_readers();
-        self.files.reset(active, active_log);
-        self.producer_snapshots.reset(snapshots);
-        self.transaction_indexes.reset(transaction_indexes);
-        self.write_failure.note_reopened();
-        Ok(())
+    #[inline(never)]
+    pub(in crate::storage) fn reload(&self) -> LocalBoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let (settings, durable, log_start) = {
+                let machine = self.machine.borrow();
+                (machine.settings().clone(), machine.durable(), machine.log_start())
+            };
+            // Everything written is in the page cache or on the device, as after a kill on the same boot.
+            let scope = CrashScope::new(PreviousRun::SameBoot, durable, log_start, None);
+            let log = match self.retry_opening(|| recover(&self.sys, &self.directory, &settings, scope)).await {
+                Err(error) if is_refusal(&error) => {
+                    self.refuse(&error);
+                    return Err(error);
+                }
+                log => log?,
+            };
+            let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, .. } = log;
+            recovered.durable = durable.min(recovered.log_end);
+            self.unsynced.add_files(unsynced_files(&recovered));
+            // Order: the leadership may have changed during the recovery.
+            let leadership = self.machine.borrow().leadership();
+            let mut machine = Partition::new(settings, leadership, recovered, self.sys.random());
+            machine.go_on_from(&self.machine.borrow());
+            *self.machine.borrow_mut() = machine;
+            self.interrupt_readers();
+            self.files.reset(active, active_log);
+            self.producer_snapshots.reset(snapshots);
+            self.transaction_indexes.reset(transaction_indexes);
+            self.write_failure.note_reopened();
+            Ok(())
+        })
     }
 }
