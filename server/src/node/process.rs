@@ -1,5 +1,6 @@
 //! One node as a process: looks whether it can run here, and runs its shards on their cores.
 
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -18,7 +19,7 @@ use crate::node::{self, Ready, StartError};
 use crate::security::token_keys::TokenKeys;
 use crate::shard::ShardSys;
 use crate::sys::linux::download::download;
-use crate::sys::linux::{ShardOptions, let_stop_signals_end_the_process, raise_open_files};
+use crate::sys::linux::{Problem, ShardOptions, let_stop_signals_end_the_process, raise_open_files};
 use crate::sys::runtime::RuntimeSys;
 use crate::sys::{Sys, glommio, tokio};
 use crate::tls::TlsListeners;
@@ -81,7 +82,7 @@ fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
             Err(why) if config.io_engine == IoEngine::Auto => {
                 tracing::warn!(target: loggers::PROCESS, "the broker uses epoll, which is slower than io_uring; {why}");
             }
-            ended => return ended.map_err(StartError),
+            ended => return ended.map_err(|error| StartError(error.to_string())),
         }
     }
     if !options.spin.is_zero() {
@@ -92,15 +93,20 @@ fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
     ran.map_err(|error| StartError(format!("the shards could not be started: {error}")))
 }
 
-/// An error says why io_uring cannot be used, and what to do about it. No shard has run then.
-fn run_with_io_uring(cores: &[usize], options: ShardOptions, node: &Arc<Node>) -> Result<(), String> {
-    glommio::preflight().map_err(|problems| {
-        let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
-        problems.join("; ")
-    })?;
+/// The reason why io_uring cannot be used, with its remedy. No shard has run.
+#[derive(Debug, thiserror::Error)]
+enum IoUringError {
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    Preflight(Vec<Problem>),
+    #[error("the shards could not be started: {0}")]
+    Start(#[source] io::Error),
+}
+
+fn run_with_io_uring(cores: &[usize], options: ShardOptions, node: &Arc<Node>) -> Result<(), IoUringError> {
+    glommio::preflight().map_err(IoUringError::Preflight)?;
     let node = Arc::clone(node);
     let ran = glommio::run_shards(cores, options, move |sys| run_shard(Arc::clone(&node), RuntimeSys::from(sys)));
-    ran.map_err(|error| format!("the shards could not be started: {error}"))
+    ran.map_err(IoUringError::Start)
 }
 
 /// Runs one shard until the node has stopped.

@@ -1,6 +1,5 @@
 //! What every node needs of the machine, looked at before anything is started.
 
-use std::fmt;
 use std::io;
 use std::mem::MaybeUninit;
 
@@ -10,18 +9,13 @@ use super::check;
 const OPEN_FILES_MIN: u64 = 1024;
 
 /// Something that keeps shards from running.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{what}: {remedy}")]
 pub struct Problem {
     /// What is wrong, as a sentence without its full stop.
     pub what: String,
     /// What the operator can do about it.
     pub remedy: String,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.what, self.remedy)
-    }
 }
 
 /// Raises the limit on open files as far as it goes.

@@ -2,6 +2,7 @@
 
 mod https;
 
+use std::fmt::Display;
 use std::fs;
 use std::io;
 use std::thread;
@@ -67,9 +68,9 @@ fn trusted(asked: &Download) -> io::Result<Vec<Vec<u8>>> {
             (AUTHORITIES.into_iter().find(|path| fs::exists(path).unwrap_or_default()).unwrap_or(AUTHORITIES[0]), None)
         }
     };
-    let read = fs::read(path).map_err(|error| error.to_string());
-    let found = read.and_then(|bytes| read_trust_store(&bytes, password));
-    found.map_err(|why| io::Error::other(format!("the trust store {path} cannot be used: {why}")))
+    let unusable = |why: &dyn Display| io::Error::other(format!("the trust store {path} cannot be used: {why}"));
+    let bytes = fs::read(path).map_err(|error| unusable(&error))?;
+    read_trust_store(&bytes, password).map_err(|why| unusable(&why))
 }
 
 #[cfg(test)]
