@@ -88,8 +88,8 @@ impl Future for LockMutex {
         }
         {
             let mut waiting = state.waiting.borrow_mut();
-            let place = waiting.iter_mut().find(|(t, _)| *t == ticket).expect("a waiting ticket is queued");
-            place.1 = Some(context.waker().clone());
+            let entry = waiting.iter_mut().find(|(t, _)| *t == ticket).expect("a waiting ticket is queued");
+            entry.1 = Some(context.waker().clone());
         }
         self.state = Some(state);
         Poll::Pending
@@ -101,8 +101,8 @@ impl Drop for LockMutex {
         let Some(state) = self.state.take() else { return };
         if state.serving.get() == self.ticket {
             state.pass();
-        } else if let Some(place) = state.waiting.borrow_mut().iter_mut().find(|(t, _)| *t == self.ticket) {
-            place.1 = None;
+        } else if let Some(entry) = state.waiting.borrow_mut().iter_mut().find(|(t, _)| *t == self.ticket) {
+            entry.1 = None;
         }
     }
 }
@@ -119,7 +119,7 @@ impl Drop for MutexGuard {
 pub(crate) struct GroupCommit {
     mutex: Mutex,
     /// How often it was asked for.
-    asked: Cell<u64>,
+    requested: Cell<u64>,
     /// Those who asked up to this number were served.
     served: Cell<u64>,
 }
@@ -130,11 +130,11 @@ impl GroupCommit {
     /// # Errors
     /// That of this caller's work, which then has served nobody.
     pub(crate) async fn share<E, F: Future<Output = Result<(), E>>>(&self, work: impl FnOnce() -> F) -> Result<(), E> {
-        let mine = self.asked.get() + 1;
-        self.asked.set(mine);
+        let mine = self.requested.get() + 1;
+        self.requested.set(mine);
         let _guard = self.mutex.lock().await;
         if self.served.get() < mine {
-            let serves = self.asked.get();
+            let serves = self.requested.get();
             work().await?;
             self.served.set(serves);
         }
@@ -195,13 +195,13 @@ impl<K: Ord> InProgress<K> {
 
     /// Whether the work has ended. If not, the caller must repeat it and call this again.
     pub(crate) fn end(&self, key: K) -> bool {
-        let was_asked_again = self.running.borrow_mut().remove(&key) == Some(true);
-        if was_asked_again {
+        let was_requested_again = self.running.borrow_mut().remove(&key) == Some(true);
+        if was_requested_again {
             self.running.borrow_mut().insert(key, false);
         } else {
             self.ended.raise();
         }
-        !was_asked_again
+        !was_requested_again
     }
 
     /// Waits until nothing runs for this key.
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mutex_is_held_in_the_order_in_which_it_was_asked_for() {
+    fn a_mutex_is_granted_in_the_order_of_the_lock_calls() {
         let mutex = Mutex::default();
         let mut first = Box::pin(mutex.lock());
         let mut second = Box::pin(mutex.lock());
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn work_serves_those_who_asked_before_it_began() {
+    fn a_run_serves_the_callers_that_came_before_it_began() {
         let (commit, begun, end) = (GroupCommit::default(), Cell::new(0), Signal::default());
         let work = || {
             begun.set(begun.get() + 1);

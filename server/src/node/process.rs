@@ -141,18 +141,18 @@ where
 /// What large requests may hold in memory. As in Kafka it must be enough for the largest, and what is not positive leaves it to
 /// the broker.
 fn request_memory_bytes_max(config: &BrokerConfig) -> Result<usize, StartError> {
-    let asked = config.value("queued.max.request.bytes").and_then(|text| text.trim().parse::<i64>().ok());
-    let Some(asked) = asked.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0) else {
+    let configured = config.value("queued.max.request.bytes").and_then(|text| text.trim().parse::<i64>().ok());
+    let Some(configured) = configured.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0) else {
         return Ok(REQUEST_MEMORY_BYTES_MAX);
     };
     let largest = u64::from(config.request_max_bytes);
-    if asked < largest {
+    if configured < largest {
         return Err(StartError(format!(
-            "queued.max.request.bytes is {asked}, which is less than one request may have: socket.request.max.bytes is \
+            "queued.max.request.bytes is {configured}, which is less than one request may have: socket.request.max.bytes is \
              {largest}; raise the first or lower the second"
         )));
     }
-    Ok(usize::try_from(asked).unwrap_or(usize::MAX))
+    Ok(usize::try_from(configured).unwrap_or(usize::MAX))
 }
 
 /// The addresses that a listener's host stands for; an empty host is every address of the machine.

@@ -77,7 +77,7 @@ use self::append::reserved_space::ReservedSpace;
 use self::append::write_batching::WriteBatcher;
 use self::append::write_failure::WriteFailure;
 use self::cleanup::cleaner::CleaningState;
-use self::cleanup::truncation::{Cut, CutsInProgress};
+use self::cleanup::truncation::{TruncationState, TruncationsInProgress};
 use self::files::checkpoints::{Availability, CheckpointOffsets, LowerEntries};
 use self::files::leader_epoch_file::LeaderEpochFile;
 use self::files::log_files::LogFiles;
@@ -136,8 +136,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     pending: PendingAppends,
     pub(crate) markers: MarkersInProgress,
     write_failure: WriteFailure,
-    cut: Cell<Cut>,
-    cuts_in_progress: CutsInProgress,
+    truncation: Cell<TruncationState>,
+    truncations_in_progress: TruncationsInProgress,
     lower_entries: LowerEntries,
 
     files: Rc<LogFiles<S>>,
@@ -212,7 +212,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Does the work that is due by time. Called several times a second.
     pub(crate) fn run_housekeeping(self: &Rc<Self>) {
-        debug_assert!(self.are_readers_told(), "{} has changed, and its readers were not told", self.name);
+        debug_assert!(self.are_readers_notified(), "{} has changed, and its readers were not told", self.name);
         match self.state.get() {
             State::Serving => {}
             State::Paused => return self.reopen_if_due(),

@@ -319,7 +319,7 @@ pub trait Sys: Clone + Sized + 'static {
     ///
     /// # Errors
     /// Why the last attempt has failed.
-    fn download(&self, asked: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static;
+    fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static;
 
     /// Reads a whole small file; `None` if there is none.
     fn read_file(&self, path: PathBuf) -> impl Future<Output = io::Result<Option<Bytes>>> {

@@ -133,8 +133,8 @@ impl<M: Send + 'static> Sys for RuntimeSys<M> {
         map_both!(&self.0, sys => sys.spawn_blocking(job))
     }
 
-    fn download(&self, asked: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
-        map_both!(&self.0, sys => sys.download(asked))
+    fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
+        map_both!(&self.0, sys => sys.download(request))
     }
 
     fn post(&self, to: ShardId, mail: M) -> Result<(), M> {

@@ -52,8 +52,8 @@ impl<S: Sys> PartitionLog<S> {
         leadership: Leadership,
         is_current: impl Fn() -> bool,
     ) -> io::Result<()> {
-        self.cuts_ended().await;
-        self.check_cut()?;
+        self.truncations_ended().await;
+        self.check_truncation()?;
         // A log that is led already takes appends during a wait, so the start of its new epoch is known only at the switch.
         if let (Leadership::Ours(epoch), Err(_)) = (leadership, self.check_leads()) {
             let mut epochs = self.machine.borrow().epochs().clone();

@@ -129,7 +129,7 @@ impl<S: Sys> PartitionLog<S> {
                 self.queue.put_back(queued);
                 return false;
             }
-            Admission::Refused(refusal) => queued.refuse(AppendError::new(refusal.code, refusal.message)),
+            Admission::Refused(error) => queued.refuse(AppendError::new(error.code, error.message)),
             Admission::Duplicate { base_offset, log_append_time, end } => {
                 let appended = Appended { base_offset, log_append_time, log_start };
                 group.appends.push(PendingAppend::new(queued, end, appended));

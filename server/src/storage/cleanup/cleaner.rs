@@ -217,8 +217,8 @@ impl<S: Sys> PartitionLog<S> {
         let _read_guard = self.segment_lock.read().await;
         let base = {
             let machine = self.machine.borrow();
-            let place = machine.segments().partition_point(|segment| segment.base <= offset);
-            machine.segments().get(place.saturating_sub(1)).map(|segment| segment.base)
+            let index = machine.segments().partition_point(|segment| segment.base <= offset);
+            machine.segments().get(index.saturating_sub(1)).map(|segment| segment.base)
         };
         let Some(base) = base else { return Ok(Timestamp::NONE) };
         let file = self.segment_file(base, SegmentFileKind::Log).await?;
@@ -441,8 +441,8 @@ impl<S: Sys> PartitionLog<S> {
     fn ended_segment(&self, base: Offset) -> Option<(u64, Offset)> {
         let machine = self.machine.borrow();
         let segments = machine.segments();
-        let place = segments.iter().position(|segment| segment.base == base)?;
-        Some((segments.get(place)?.bytes, segments.get(place + 1)?.base))
+        let index = segments.iter().position(|segment| segment.base == base)?;
+        Some((segments.get(index)?.bytes, segments.get(index + 1)?.base))
     }
 
     async fn create_copy(&self, base: Offset) -> io::Result<SegmentCopy<S>> {

@@ -12,7 +12,7 @@ use crate::sys::Sys;
 /// The turns of all shards of a node.
 #[derive(Debug, Default)]
 pub(crate) struct CleaningPermits {
-    asked: AtomicU64,
+    requested: AtomicU64,
     ended: AtomicU64,
 }
 
@@ -22,12 +22,12 @@ pub(crate) struct CleaningPermit<'a>(&'a CleaningPermits);
 impl CleaningPermits {
     /// Waits for a turn.
     pub(crate) async fn take<S: Sys>(&self, sys: &S) -> CleaningPermit<'_> {
-        let number = self.asked.fetch_add(1, Ordering::Relaxed);
-        let turn = CleaningPermit(self);
+        let number = self.requested.fetch_add(1, Ordering::Relaxed);
+        let permit = CleaningPermit(self);
         while number >= self.ended.load(Ordering::Relaxed) + CLEANINGS_AT_ONCE_MAX {
             sys.sleep_until(sys.now().plus_ms(HOUSEKEEPING_INTERVAL_MS)).await;
         }
-        turn
+        permit
     }
 }
 
@@ -46,13 +46,13 @@ mod tests {
     use crate::sys::tokio::{TokioSys, run_shards};
 
     #[test]
-    fn a_shard_waits_while_all_turns_are_taken() {
+    fn a_shard_waits_while_all_permits_are_taken() {
         let ran = run_shards(&[0], ShardOptions::default(), |sys: TokioSys<()>| async move {
-            let (turns, mut taken) = (CleaningPermits::default(), Vec::new());
+            let (permits, mut taken) = (CleaningPermits::default(), Vec::new());
             for _ in 0..CLEANINGS_AT_ONCE_MAX {
-                taken.push(turns.take(&sys).await);
+                taken.push(permits.take(&sys).await);
             }
-            let mut next = Box::pin(turns.take(&sys));
+            let mut next = Box::pin(permits.take(&sys));
             assert!(next.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
             taken.pop();
             next.await;

@@ -43,7 +43,7 @@ const INDEXES: [SegmentFileKind; 2] = [SegmentFileKind::TimeIndex, SegmentFileKi
 
 /// How the last cut of a log ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::storage) enum Cut {
+pub(in crate::storage) enum TruncationState {
     /// The state agrees with the files, or there was no cut.
     Done,
     /// The files may be changed, and the state is not.
@@ -52,22 +52,22 @@ pub(in crate::storage) enum Cut {
 
 /// The cuts of a log that wait for their locks or run.
 #[derive(Default)]
-pub(in crate::storage) struct CutsInProgress {
+pub(in crate::storage) struct TruncationsInProgress {
     count: Cell<usize>,
     ended: Signal,
 }
 
 /// Counts a cut while it lives.
-struct CutGuard<'a>(&'a CutsInProgress);
+struct TruncationGuard<'a>(&'a TruncationsInProgress);
 
-impl CutsInProgress {
-    fn begin(&self) -> CutGuard<'_> {
+impl TruncationsInProgress {
+    fn begin(&self) -> TruncationGuard<'_> {
         self.count.set(self.count.get() + 1);
-        CutGuard(self)
+        TruncationGuard(self)
     }
 }
 
-impl Drop for CutGuard<'_> {
+impl Drop for TruncationGuard<'_> {
     fn drop(&mut self) {
         self.0.count.set(self.0.count.get() - 1);
         self.0.ended.raise();
@@ -88,7 +88,7 @@ impl<S: Sys> PartitionLog<S> {
                     // A leadership without records has left an epoch at the end.
                     return self.truncate_leader_epochs(end).await;
                 }
-                self.run_cut(self.cut_files(offset)).await
+                self.run_truncation(self.truncate_files(offset)).await
             })
             .await
         })
@@ -111,33 +111,33 @@ impl<S: Sys> PartitionLog<S> {
                 self.truncate_leader_epochs(Offset(0)).await?;
                 self.retry_opening(|| open_active(&self.sys, &self.directory, offset)).await.map(drop)
             };
-            self.exclusively(async || self.run_cut(replace_segments).await).await
+            self.exclusively(async || self.run_truncation(replace_segments).await).await
         })
     }
 
     /// Whether a cut waits for its locks or runs.
     pub(crate) fn is_being_truncated(&self) -> bool {
-        self.cuts_in_progress.count.get() > 0
+        self.truncations_in_progress.count.get() > 0
     }
 
     /// Waits until no cut is in progress.
-    pub(in crate::storage) async fn cuts_ended(&self) {
+    pub(in crate::storage) async fn truncations_ended(&self) {
         while self.is_being_truncated() {
-            self.cuts_in_progress.ended.next().await;
+            self.truncations_in_progress.ended.next().await;
         }
     }
 
     /// Fails if a cut has failed, so that the partition's state may count records that are gone.
-    pub(in crate::storage) fn check_cut(&self) -> io::Result<()> {
-        match self.cut.get() {
-            Cut::Failed => Err(io::Error::other(self.write_failure.message())),
-            Cut::Done => Ok(()),
+    pub(in crate::storage) fn check_truncation(&self) -> io::Result<()> {
+        match self.truncation.get() {
+            TruncationState::Failed => Err(io::Error::other(self.write_failure.message())),
+            TruncationState::Done => Ok(()),
         }
     }
 
     /// Makes a change while nothing appends, syncs, cleans or reads. A cleaning that is in progress gives up.
     async fn exclusively(self: &Rc<Self>, change: impl AsyncFnOnce() -> io::Result<()>) -> io::Result<()> {
-        let _in_progress = self.cuts_in_progress.begin();
+        let _in_progress = self.truncations_in_progress.begin();
         let leadership = self.machine.borrow().leadership();
         let (checked, changed) = {
             let _guard = self.lock_maintenance_and_queue().await;
@@ -145,7 +145,7 @@ impl<S: Sys> PartitionLog<S> {
             let _readers_wait = self.segment_lock.write().await;
             // No plan may outlive the records that it names.
             self.interrupt_readers();
-            let checked = self.check_may_cut(leadership);
+            let checked = self.check_may_truncate(leadership);
             let changed = if checked.is_ok() { change().await } else { Ok(()) };
             (checked, changed)
         };
@@ -174,50 +174,51 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Checks that nothing has overtaken a cut while it waited for its locks.
-    fn check_may_cut(&self, leadership: Leadership) -> io::Result<()> {
+    fn check_may_truncate(&self, leadership: Leadership) -> io::Result<()> {
         if matches!(self.state.get(), State::Fenced | State::Closed) {
             return Err(io::Error::other(self.unavailable().message));
         }
         if self.machine.borrow().leadership() != leadership {
             return Err(io::Error::other(self.led_elsewhere().message));
         }
-        self.check_cut()
+        self.check_truncation()
     }
 
     /// Changes files, and makes the state anew from them.
-    async fn run_cut(&self, change: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+    async fn run_truncation(&self, change: impl Future<Output = io::Result<()>>) -> io::Result<()> {
         let changed = async {
             self.leave_direct_io(true).await?;
             self.release_reserved().await?;
             change.await?;
-            self.finish_cut().await
+            self.finish_truncation().await
         };
-        changed.await.inspect_err(|_| self.cut.set(Cut::Failed))?;
+        changed.await.inspect_err(|_| self.truncation.set(TruncationState::Failed))?;
         self.lower_checkpoints().await?;
         self.write_leader_epochs().await
     }
 
     /// Syncs the removal of files, and makes the state anew from those that are left.
-    pub(in crate::storage) async fn finish_cut(&self) -> io::Result<()> {
+    pub(in crate::storage) async fn finish_truncation(&self) -> io::Result<()> {
         self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
         self.reload().await?;
         self.writeback.restart();
         self.cleaning.lower_to(self.machine.borrow().active().base);
-        self.cut.set(Cut::Done);
+        self.truncation.set(TruncationState::Done);
         Ok(())
     }
 
-    async fn cut_files(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
+    async fn truncate_files(self: &Rc<Self>, offset: Offset) -> io::Result<()> {
         let segments: Vec<Segment> = self.machine.borrow().segments().to_vec();
-        let cut = segments.iter().rposition(|segment| segment.base <= offset).unwrap_or(0);
-        for later in segments.iter().skip(cut + 1).rev() {
+        let index = segments.iter().rposition(|segment| segment.base <= offset).unwrap_or(0);
+        for later in segments.iter().skip(index + 1).rev() {
             remove_segment(&self.sys, &self.directory, later.base).await?;
         }
         self.remove_snapshots_beyond(offset).await?;
-        let Some(segment) = segments.get(cut) else { return Ok(()) };
+        let Some(segment) = segments.get(index) else { return Ok(()) };
         let path = |kind| path_of(&self.directory, segment.base, kind);
         let log = self.open_files.open(&self.sys, path(SegmentFileKind::Log), OpenMode::Write).await?;
-        let extent = Extent { segment: segment.base, visible_bytes: segment.bytes, active: cut + 1 == segments.len() };
+        let extent =
+            Extent { segment: segment.base, visible_bytes: segment.bytes, active: index + 1 == segments.len() };
         let first = self.find_batch(&log, extent, offset).await?;
         let end = first.map_or(FilePosition(segment.bytes), |batch| batch.position);
         // Order: a start syncs a segment that has no indexes.
@@ -309,7 +310,7 @@ mod tests {
 
     /// The cut is the first to get the maintenance mutex, while the failed write holds the queue.
     #[test]
-    fn a_cut_and_a_failed_write_do_not_wait_for_each_other() {
+    fn a_truncation_and_a_failed_write_do_not_wait_for_each_other() {
         let ran = run_shards(&[0], ShardOptions::default(), move |sys: TokioSys<()>| async move {
             let root = tempfile::tempdir().unwrap();
             let log = empty_log(&sys, root.path()).await;

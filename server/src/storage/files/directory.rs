@@ -23,7 +23,7 @@ const PARTITION_METADATA: &str = "partition.metadata";
 /// Makes sure that the directory exists and belongs to this topic. A directory of another topic that had the same name is
 /// renamed, never overwritten. `root_syncs` shares the sync of the data directory, `root`, with logs that are opened at the same
 /// time.
-pub(in crate::storage) async fn claim<S: Sys>(
+pub(in crate::storage) async fn ensure_owned<S: Sys>(
     sys: &S,
     root: &Path,
     root_syncs: &GroupCommit,

@@ -68,8 +68,8 @@ impl LeaderEpochFile {
                 || (Some(entry) == first && known.epoch == entry.epoch && known.start_offset < entry.start_offset)
         };
         let lacks = |entry: &&EpochEntry| {
-            let place = known.entries().binary_search_by_key(&entry.epoch, |known| known.epoch);
-            !place.is_ok_and(|place| covers(&known.entries()[place], entry))
+            let index = known.entries().binary_search_by_key(&entry.epoch, |known| known.epoch);
+            !index.is_ok_and(|index| covers(&known.entries()[index], entry))
         };
         epochs.entries().iter().find(lacks).map(|entry| entry.start_offset)
     }

@@ -125,22 +125,22 @@ impl LogDirectories {
         if self.0.len() == 1 {
             return Ok(0);
         }
-        for (place, directory) in self.of_partitions() {
+        for (index, directory) in self.of_partitions() {
             match sys.list(directory.path.join(name)).await {
-                Ok(_) => return Ok(place),
+                Ok(_) => return Ok(index),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err((place, error)),
+                Err(error) => return Err((index, error)),
             }
         }
-        if let Some((place, _)) = self.of_partitions().find(|(_, directory)| Some(directory.id) == wanted) {
-            return Ok(place);
+        if let Some((index, _)) = self.of_partitions().find(|(_, directory)| Some(directory.id) == wanted) {
+            return Ok(index);
         }
         // Shards begin at different directories, so that their first logs do not meet in one.
         let ShardId(shard) = sys.shard();
-        let turned = |place: usize| (place + usize::from(shard)) % self.0.len();
-        let logs = |place: usize| uses.get(place).map_or(0, |of_shard| of_shard.logs.get());
-        let fewest = self.of_partitions().min_by_key(|(place, _)| (logs(*place), turned(*place)));
-        Ok(fewest.map_or(0, |(place, _)| place))
+        let rotated = |index: usize| (index + usize::from(shard)) % self.0.len();
+        let logs = |index: usize| uses.get(index).map_or(0, |of_shard| of_shard.logs.get());
+        let fewest = self.of_partitions().min_by_key(|(index, _)| (logs(*index), rotated(*index)));
+        Ok(fewest.map_or(0, |(index, _)| index))
     }
 
     /// Replaces the checkpoint files of each directory by what `checkpoint_offsets` say of its logs.
@@ -154,9 +154,9 @@ impl LogDirectories {
         mut checkpoint_offsets: Vec<CheckpointOffsets>,
     ) -> io::Result<()> {
         checkpoint_offsets.sort_by_key(|checkpoint_offsets| checkpoint_offsets.directory);
-        for (place, directory) in self.0.iter().enumerate() {
-            let from = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory < place);
-            let to = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory <= place);
+        for (index, directory) in self.0.iter().enumerate() {
+            let from = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory < index);
+            let to = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory <= index);
             let checkpoint_offsets = checkpoint_offsets.get(from..to).unwrap_or_default();
             open_files.retry(sys, || checkpoints::write(sys, &directory.path, checkpoint_offsets)).await?;
         }

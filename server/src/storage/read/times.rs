@@ -30,9 +30,9 @@ impl<S: Sys> PartitionLog<S> {
             let with_records = machine.segments().iter().filter(|segment| segment.bytes > 0);
             with_records.map(|segment| (segment.base, machine.largest(segment).timestamp)).collect()
         };
-        for (place, (segment, largest)) in segments.iter().copied().enumerate() {
+        for (index, (segment, largest)) in segments.iter().copied().enumerate() {
             if largest < time {
-                let next = segments.get(place + 1).map(|(base, _)| *base);
+                let next = segments.get(index + 1).map(|(base, _)| *base);
                 if largest != Timestamp::NONE || !self.may_hide_times(segment, next, time).await? {
                     continue;
                 }
@@ -74,7 +74,7 @@ impl<S: Sys> PartitionLog<S> {
         loop {
             // The batch before the one that claims a late record. If it hides its times, it may have one too.
             let hidden = Cell::new(None);
-            let claims = |batch: &BatchAt, header: &BatchHeader| {
+            let is_candidate = |batch: &BatchAt, header: &BatchHeader| {
                 let hides = hides_its_times(header);
                 let known = if hides { header.base_timestamp() } else { batch.max_timestamp };
                 if known < time {
@@ -82,8 +82,8 @@ impl<S: Sys> PartitionLog<S> {
                 }
                 known >= time
             };
-            let claiming = self.scan_headers(&file, from, visible, claims).await?;
-            for at in [hidden.get(), claiming].into_iter().flatten() {
+            let candidate = self.scan_headers(&file, from, visible, is_candidate).await?;
+            for at in [hidden.get(), candidate].into_iter().flatten() {
                 let log_start = self.machine.borrow().log_start();
                 let batch = self.read_batch(&file, at).await?;
                 let found = self.search_batch(batch, move |batch| first_at_or_after(batch, time, log_start)).await?;
@@ -92,7 +92,7 @@ impl<S: Sys> PartitionLog<S> {
                 }
             }
             // The late record that a header claims may lie below the log's start, or not exist.
-            let Some(at) = claiming else { return Ok(None) };
+            let Some(at) = candidate else { return Ok(None) };
             from = at.end;
         }
     }
@@ -125,13 +125,13 @@ impl<S: Sys> PartitionLog<S> {
                 self.scan_start(segment, active, Offset(i64::MAX)).await?
             };
             let mut hidden = None;
-            let claims = |batch: &BatchAt, header: &BatchHeader| {
+            let is_candidate = |batch: &BatchAt, header: &BatchHeader| {
                 if hides_its_times(header) {
                     hidden = Some(*batch);
                 }
                 largest > Timestamp::NONE && batch.max_timestamp == largest
             };
-            if let Some(at) = self.scan_headers(&file, from, FilePosition(visible_bytes), claims).await? {
+            if let Some(at) = self.scan_headers(&file, from, FilePosition(visible_bytes), is_candidate).await? {
                 let batch = self.read_batch(&file, at).await?;
                 return self.search_batch(batch, max_timestamp_record).await;
             }

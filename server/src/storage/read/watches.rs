@@ -115,7 +115,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     /// Whether the watches know of every change.
-    pub(in crate::storage) fn are_readers_told(&self) -> bool {
+    pub(in crate::storage) fn are_readers_notified(&self) -> bool {
         self.watches.known.get().is_none_or(|known| known == self.view(Interest::LogEnd))
     }
 }

@@ -135,11 +135,11 @@ async fn recover_once<S: Sys>(
         segments: Vec::with_capacity(plan.segments.len().max(1)),
         transaction_indexes: IndexLengths::new(),
         last: None,
-        is_cut: false,
+        is_truncated: false,
     };
-    for (place, plan) in plan.segments.iter().enumerate() {
-        recovery.segment(place, plan).await?;
-        if recovery.is_cut {
+    for (segment_index, plan) in plan.segments.iter().enumerate() {
+        recovery.segment(segment_index, plan).await?;
+        if recovery.is_truncated {
             break;
         }
     }
@@ -196,17 +196,19 @@ struct Recovery<'a, S: Sys> {
     /// Set if the last segment that is kept was scanned.
     last: Option<ScannedEnd<S>>,
     /// Batches were lost, so the later segments were removed: offsets would have a gap that was never acknowledged.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 impl<S: Sys> Recovery<'_, S> {
     /// Handles the segment at `place` in the listing.
-    async fn segment(&mut self, place: usize, plan: &SegmentPlan) -> io::Result<()> {
-        let base = self.listing.segments[place].base_offset;
+    async fn segment(&mut self, segment_index: usize, plan: &SegmentPlan) -> io::Result<()> {
+        let base = self.listing.segments[segment_index].base_offset;
         match *plan {
             SegmentPlan::Trust => self.trust(base).await,
-            SegmentPlan::Replay { from } => self.scan(place, base, from, None).await,
-            SegmentPlan::Scan { from, checksums_from } => self.scan(place, base, from, Some(checksums_from)).await,
+            SegmentPlan::Replay { from } => self.scan(segment_index, base, from, None).await,
+            SegmentPlan::Scan { from, checksums_from } => {
+                self.scan(segment_index, base, from, Some(checksums_from)).await
+            }
         }
     }
 
@@ -222,7 +224,7 @@ impl<S: Sys> Recovery<'_, S> {
 
     async fn scan(
         &mut self,
-        place: usize,
+        segment_index: usize,
         base: Offset,
         from: Offset,
         checksums_from: Option<Offset>,
@@ -235,7 +237,8 @@ impl<S: Sys> Recovery<'_, S> {
                 aborted.extend(self.producers.replay(header, marker).and_then(|ended| ended.aborted()));
             }
         };
-        let (has_indexes, later) = (self.listing.segments[place].has_indexes, &self.listing.segments[place + 1..]);
+        let (has_indexes, later) =
+            (self.listing.segments[segment_index].has_indexes, &self.listing.segments[segment_index + 1..]);
         if later.is_empty() && !has_indexes {
             // A kill may have interrupted a truncation. Order: the scan makes the indexes again, and so hides that.
             sync_file(sys, sys.open(path_of(directory, base, SegmentFileKind::Log), OpenMode::Write)).await?;
@@ -243,12 +246,12 @@ impl<S: Sys> Recovery<'_, S> {
         }
         let segment = SegmentToScan { directory, base, settings, from, checksums_from, has_indexes, later, scope };
         let scanned = segment.run(sys, &mut on_batch).await?;
-        self.is_cut = scanned.is_cut;
-        if !self.is_cut && self.has_gap_behind(place, scanned.next_offset) {
+        self.is_truncated = scanned.is_truncated;
+        if !self.is_truncated && self.has_gap_behind(segment_index, scanned.next_offset) {
             let (next_offset, segments) = (scanned.next_offset.0, later.len());
             tracing::warn!(directory = %directory.display(), next_offset, segments, "log cut where batches are missing");
             remove_segments_durably(sys, directory, later).await?;
-            self.is_cut = true;
+            self.is_truncated = true;
         }
         if self.listing.with_transaction_index.contains(&base) || !aborted.is_empty() {
             let trusted_to = replay_from.min(scanned.next_offset);
@@ -261,8 +264,8 @@ impl<S: Sys> Recovery<'_, S> {
     }
 
     /// Whether the segment at `place` has lost whole batches at its end. Only the base offset of the next segment shows that.
-    fn has_gap_behind(&self, place: usize, next_offset: Offset) -> bool {
-        let [segment, next, ..] = &self.listing.segments[place..] else { return false };
+    fn has_gap_behind(&self, segment_index: usize, next_offset: Offset) -> bool {
+        let [segment, next, ..] = &self.listing.segments[segment_index..] else { return false };
         self.settings.compaction.is_none()
             && self.scope.has_lost_batches(segment.base_offset, next_offset, next.base_offset)
     }

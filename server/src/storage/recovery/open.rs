@@ -23,7 +23,7 @@ use crate::storage::append::reserved_space::ReservedSpace;
 use crate::storage::append::write_batching::WriteBatcher;
 use crate::storage::append::write_failure::WriteFailure;
 use crate::storage::cleanup::cleaner::CleaningState;
-use crate::storage::cleanup::truncation::{Cut, CutsInProgress};
+use crate::storage::cleanup::truncation::{TruncationState, TruncationsInProgress};
 use crate::storage::files::checkpoints::{Checkpoints, LowerEntries};
 use crate::storage::files::directory;
 use crate::storage::files::leader_epoch_file::LeaderEpochFile;
@@ -86,7 +86,7 @@ pub(crate) fn open<'a, S: Sys>(
     Box::pin(async move {
         let OpenOptions { root, root_syncs, topic, key, settings, checkpoints, .. } = options;
         let directory = root.join(PartitionDirectory::live(topic, key.index).name());
-        directory::claim(sys, root, root_syncs, topic, key, &directory).await?;
+        directory::ensure_owned(sys, root, root_syncs, topic, key, &directory).await?;
         let is_replica = options.on_progress.is_some();
         let scope =
             if options.is_cache { CrashScope::whole_log() } else { checkpoints.scope(topic, key.index, is_replica) };
@@ -132,8 +132,8 @@ pub(crate) fn open<'a, S: Sys>(
             verification: PendingVerifications::new(options.verify_with_coordinator),
             pending: PendingAppends::default(),
             write_failure: WriteFailure::none(sys.now()),
-            cut: Cell::new(Cut::Done),
-            cuts_in_progress: CutsInProgress::default(),
+            truncation: Cell::new(TruncationState::Done),
+            truncations_in_progress: TruncationsInProgress::default(),
             lower_entries: options.lower_entries,
             files: LogFiles::new(active, active_log),
             open_files: options.open_files,
@@ -181,8 +181,8 @@ impl<S: Sys> PartitionLog<S> {
     pub(in crate::storage) fn reopen(&self) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
             self.truncate_to_written().await?;
-            if self.cut.get() == Cut::Failed {
-                return self.finish_cut().await;
+            if self.truncation.get() == TruncationState::Failed {
+                return self.finish_truncation().await;
             }
             self.reload().await
         })

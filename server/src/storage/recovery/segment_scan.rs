@@ -45,7 +45,7 @@ pub(in crate::storage) struct ScannedSegment<S: Sys> {
     pub(in crate::storage) index: IndexBuilder,
     pub(in crate::storage) next_offset: Offset,
     /// The segment was truncated, and the later ones were removed.
-    pub(in crate::storage) is_cut: bool,
+    pub(in crate::storage) is_truncated: bool,
 }
 
 impl SegmentToScan<'_> {
@@ -82,16 +82,16 @@ impl SegmentToScan<'_> {
         let next_offset = scan.next_offset();
         let damage = scan.damage();
         if let Some(damage) = damage {
-            self.cut(sys, &log, damage).await?;
+            self.truncate_at_damage(sys, &log, damage).await?;
         }
-        let is_cut = damage.is_some();
+        let is_truncated = damage.is_some();
         let mut index = scan.into_index();
-        if is_trusted && !is_cut {
+        if is_trusted && !is_truncated {
             // The index files are on the device and the next start trusts them, so they stay as they are.
             let segment = trusted_segment(sys, self.directory, self.base).await?;
-            return Ok(ScannedSegment { segment, log, index, next_offset, is_cut });
+            return Ok(ScannedSegment { segment, log, index, next_offset, is_truncated });
         }
-        if !self.later.is_empty() && !is_cut {
+        if !self.later.is_empty() && !is_truncated {
             index.finish();
         }
         let UnwrittenEntries { offset_position, offset_entries, time_position, time_entries } = index.take_unwritten();
@@ -112,7 +112,7 @@ impl SegmentToScan<'_> {
             largest: index.largest(),
             ..Segment::new(self.base, sys.wall())
         };
-        Ok(ScannedSegment { segment, log, index, next_offset, is_cut })
+        Ok(ScannedSegment { segment, log, index, next_offset, is_truncated })
     }
 
     /// Opens the offset index and the time index, and creates those that are missing.
@@ -125,7 +125,7 @@ impl SegmentToScan<'_> {
     ///
     /// # Errors
     /// A [refusal](super::refusal) if no crash explains the damage. No file is changed then.
-    async fn cut<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
+    async fn truncate_at_damage<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
         let path = path_of(self.directory, self.base, SegmentFileKind::Log);
         let Damage { kind, position, next_offset, .. } = damage;
         let examined = sys.read_at(log, position, damage.examined_bytes()).await?;

@@ -13,7 +13,7 @@ use corelane_core::partition::SyncTarget;
 use corelane_core::protocol::ErrorCode;
 
 use super::append::AppendError;
-use super::cleanup::truncation::Cut;
+use super::cleanup::truncation::TruncationState;
 use super::{PartitionLog, State};
 use crate::metrics::latency::Stage;
 use crate::sys::Sys;
@@ -103,7 +103,7 @@ impl<S: Sys> PartitionLog<S> {
     /// or on the device if the topic is strict. False if the log is fenced or closed, or a cut has failed.
     pub(crate) async fn can_be_continued(self: &Rc<Self>) -> bool {
         self.queue.drained().await;
-        if self.cut.get() == Cut::Failed {
+        if self.truncation.get() == TruncationState::Failed {
             return false;
         }
         let end = self.machine.borrow().log_end();

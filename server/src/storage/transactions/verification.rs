@@ -72,7 +72,11 @@ impl PendingVerifications {
 
     /// Asks the coordinator. Producers go on with a newer epoch after INVALID_PRODUCER_EPOCH, but give up after
     /// PRODUCER_FENCED, so they get the former.
-    async fn ask(&self, verification: TransactionVerification, partition: PartitionKey) -> Result<(), ErrorCode> {
+    async fn call_coordinator(
+        &self,
+        verification: TransactionVerification,
+        partition: PartitionKey,
+    ) -> Result<(), ErrorCode> {
         let answer = (self.verify_with_coordinator)(verification, partition).await;
         answer.map_err(|code| match code {
             ErrorCode::PRODUCER_FENCED => ErrorCode::INVALID_PRODUCER_EPOCH,
@@ -106,7 +110,7 @@ impl<S: Sys> PartitionLog<S> {
             return Ok(());
         }
         let guarded = self.take_guard(&verification);
-        self.verification.ask(verification, self.key).await?;
+        self.verification.call_coordinator(verification, self.key).await?;
         // Another commit of the same transaction may have begun it meanwhile.
         if !self.machine.borrow().must_verify_producer(producer, epoch, adds) {
             return Ok(());
@@ -144,7 +148,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Queues or refuses the waiting batches of a transaction, as its coordinator says.
     async fn verify_waiting(self: Rc<Self>, verification: TransactionVerification, guarded: Guarded) {
-        let answer = self.verification.ask(verification, self.key).await;
+        let answer = self.verification.call_coordinator(verification, self.key).await;
         let waiting = self.verification.take(guarded);
         match answer.map_err(|code| self.not_in_transaction(code)).and_then(|()| self.accept_answer(guarded)) {
             Ok(()) => waiting.into_iter().for_each(|queued| self.enqueue(queued)),

@@ -8,7 +8,7 @@ use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
 
-use super::ring::Cargo;
+use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
 use crate::sys::OpenMode;
 use crate::sys::linux::file::{self, File};
@@ -22,10 +22,10 @@ pub(super) async fn write_blocks(
 ) -> io::Result<()> {
     let mut written = 0;
     while written < bytes_of(&blocks).len() {
-        let cargo = Cargo::WriteBlocks { file: file.clone(), position: position.0, blocks, written };
-        let (result, cargo) = Operation::start(&shard, cargo).await;
-        let Cargo::WriteBlocks { blocks: back, .. } = cargo else {
-            unreachable!("an operation gives back its own cargo")
+        let request = IoRequest::WriteBlocks { file: file.clone(), position: position.0, blocks, written };
+        let (result, request) = Operation::start(&shard, request).await;
+        let IoRequest::WriteBlocks { blocks: back, .. } = request else {
+            unreachable!("an operation gives back its own request")
         };
         blocks = back;
         let count = result? as usize;
@@ -39,11 +39,11 @@ pub(super) async fn write_blocks(
 
 /// Has the data of a file on the device. Many may wait at once, each for the same commit of the file system's journal.
 pub(super) async fn sync_data(shard: Rc<Shard>, file: File) -> io::Result<()> {
-    Operation::start(&shard, Cargo::Sync { file, is_whole: false }).await.0.map(drop)
+    Operation::start(&shard, IoRequest::Sync { file, is_whole: false }).await.0.map(drop)
 }
 
 /// Has the names of a directory on the device.
 pub(super) async fn sync_directory(shard: Rc<Shard>, path: PathBuf) -> io::Result<()> {
     let file = file::open(Rc::clone(&shard), path, OpenMode::Read).await?;
-    Operation::start(&shard, Cargo::Sync { file, is_whole: true }).await.0.map(drop)
+    Operation::start(&shard, IoRequest::Sync { file, is_whole: true }).await.0.map(drop)
 }

@@ -37,7 +37,7 @@ use super::linux::socket::Socket;
 use super::linux::workers::Lane;
 use super::linux::{self, Host, StopSignal, clock, device, directory, download, sending, signals};
 use super::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
-use ring::Cargo;
+use ring::IoRequest;
 use shard::{Operation, Shard};
 
 /// A shard's handle on the real world; shards send each other messages of type `M`.
@@ -73,8 +73,8 @@ impl<M> GlommioSys<M> {
         let (shard, descriptor) = (Rc::clone(&self.shard), Arc::clone(descriptor));
         async move {
             let readable = async || {
-                let cargo = Cargo::Readable { descriptor: Arc::clone(&descriptor) };
-                Operation::start(&shard, cargo).await.0.map(drop)
+                let request = IoRequest::Readable { descriptor: Arc::clone(&descriptor) };
+                Operation::start(&shard, request).await.0.map(drop)
             };
             signals::next(&descriptor, readable).await
         }
@@ -156,8 +156,8 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
         self.shard.work(Lane::Quick, job)
     }
 
-    fn download(&self, asked: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
-        self.shard.work(Lane::Own, move || download::download(&asked))
+    fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
+        self.shard.work(Lane::Own, move || download::download(&request))
     }
 
     fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
@@ -165,7 +165,7 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
     }
 
     fn mailbox_capacity(&self, to: ShardId) -> usize {
-        self.mailbox.room(to)
+        self.mailbox.capacity(to)
     }
 
     fn full_ring(&self) -> Option<ShardId> {
@@ -174,7 +174,7 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
 
     fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
         let mailbox = Rc::clone(&self.mailbox);
-        poll_fn(move |context| if mailbox.poll_room(to, context.waker()) { Poll::Ready(()) } else { Poll::Pending })
+        poll_fn(move |context| if mailbox.poll_capacity(to, context.waker()) { Poll::Ready(()) } else { Poll::Pending })
     }
 
     fn mail(&self) -> impl Future<Output = (ShardId, M)> + 'static {

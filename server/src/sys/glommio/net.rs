@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 
-use super::ring::Cargo;
+use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
 use crate::sys::lands_in_place;
 use crate::sys::linux::address::PeerAddress;
@@ -101,9 +101,11 @@ impl Listener {
     pub(super) fn accept(&self, shard: Rc<Shard>) -> impl Future<Output = io::Result<(Socket, SocketAddr)>> + 'static {
         let listener = Rc::clone(&self.descriptor);
         async move {
-            let cargo = Cargo::Accept { listener, peer: Box::new(PeerAddress::new()) };
-            let (result, cargo) = Operation::start(&shard, cargo).await;
-            let Cargo::Accept { peer, .. } = cargo else { unreachable!("an operation gives back its own cargo") };
+            let request = IoRequest::Accept { listener, peer: Box::new(PeerAddress::new()) };
+            let (result, request) = Operation::start(&shard, request).await;
+            let IoRequest::Accept { peer, .. } = request else {
+                unreachable!("an operation gives back its own request")
+            };
             let descriptor = result?;
             // SAFETY: the kernel has just made this descriptor for us, and nobody else knows it.
             let descriptor = unsafe { OwnedFd::from_raw_fd(descriptor as RawFd) };
@@ -115,9 +117,11 @@ impl Listener {
 
 pub(super) async fn connect(shard: Rc<Shard>, address: SocketAddr) -> io::Result<Connection> {
     let connection = adopt(Socket { descriptor: socket::new_socket(address)? }, shard.resources.peer_timeout)?;
-    let cargo =
-        Cargo::Connect { endpoint: Rc::clone(&connection.0), address: Box::new(PeerAddress::from_address(address)) };
-    Operation::start(&shard, cargo).await.0?;
+    let request = IoRequest::Connect {
+        endpoint: Rc::clone(&connection.0),
+        address: Box::new(PeerAddress::from_address(address)),
+    };
+    Operation::start(&shard, request).await.0?;
     Ok(connection)
 }
 
@@ -165,19 +169,19 @@ pub(super) async fn receive(
     if let Err(error) = endpoint.check_connected() {
         return (Err(error), buffer);
     }
-    let cargo = if exact {
-        Cargo::ReceiveExact { endpoint: Rc::clone(&endpoint), buffer, missing }
+    let request = if exact {
+        IoRequest::ReceiveExact { endpoint: Rc::clone(&endpoint), buffer, missing }
     } else {
-        Cargo::Receive { endpoint: Rc::clone(&endpoint), buffer }
+        IoRequest::Receive { endpoint: Rc::clone(&endpoint), buffer }
     };
     endpoint.receiving.set(true);
-    let (result, cargo) = Operation::start(&shard, cargo).await;
+    let (result, request) = Operation::start(&shard, request).await;
     endpoint.receiving.set(false);
     endpoint.has_received.set(true);
     // A client that gets little at a time never gives way.
     endpoint.unbroken.set(0);
-    let (Cargo::Receive { buffer, .. } | Cargo::ReceiveExact { buffer, .. }) = cargo else {
-        unreachable!("an operation gives back its own cargo")
+    let (IoRequest::Receive { buffer, .. } | IoRequest::ReceiveExact { buffer, .. }) = request else {
+        unreachable!("an operation gives back its own request")
     };
     let result = match result {
         // Our own end: the socket says "end of stream" after a shutdown.
@@ -219,6 +223,6 @@ impl Outlet for Sender {
     }
 
     async fn writable(&self) -> io::Result<()> {
-        Operation::start(&self.shard, Cargo::Writable { endpoint: Rc::clone(&self.endpoint) }).await.0.map(drop)
+        Operation::start(&self.shard, IoRequest::Writable { endpoint: Rc::clone(&self.endpoint) }).await.0.map(drop)
     }
 }

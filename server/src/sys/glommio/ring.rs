@@ -42,7 +42,7 @@ const CANCEL: u64 = u64::MAX - 1;
 const POLL_FIRST: u16 = 1;
 
 /// What an operation does and everything that the kernel touches for it.
-pub(super) enum Cargo {
+pub(super) enum IoRequest {
     /// Receive into a provided buffer, from which the bytes are appended to `buffer`.
     Receive { endpoint: Rc<Endpoint>, buffer: BytesMut },
     /// Receive at most `missing` bytes straight into the spare capacity of `buffer`.
@@ -61,7 +61,7 @@ pub(super) enum Cargo {
     WriteBlocks { file: File, position: u64, blocks: Vec<Block>, written: usize },
 }
 
-impl Cargo {
+impl IoRequest {
     /// Whether it changes what a file or the device holds: what was begun is not cut short.
     fn is_write(&self) -> bool {
         matches!(self, Self::WriteBlocks { .. } | Self::Sync { .. })
@@ -78,14 +78,14 @@ pub(super) struct Key {
 enum State {
     Free,
     /// In the kernel's hands.
-    Flying {
-        cargo: Cargo,
+    InFlight {
+        request: IoRequest,
         waker: Option<Waker>,
         abandoned: bool,
     },
     /// Completed and not yet asked for.
-    Landed {
-        cargo: Cargo,
+    Completed {
+        request: IoRequest,
         result: io::Result<u32>,
     },
 }
@@ -98,12 +98,12 @@ struct Slot {
 /// What one completion leaves to do, once nothing of the ring is borrowed any more: a waker or a value that is
 /// dropped may run code that comes back to the ring.
 #[derive(Default)]
-pub(super) struct Landing {
+pub(super) struct CompletionEffects {
     pub(super) waker: Option<Waker>,
     /// Not to be woken, only to be dropped.
     pub(super) unneeded: Option<Waker>,
     /// Of an operation that nobody waits for, to be dropped.
-    pub(super) abandoned: Option<Cargo>,
+    pub(super) abandoned: Option<IoRequest>,
 }
 
 pub(super) struct Ring {
@@ -159,30 +159,30 @@ impl Ring {
     }
 
     /// Starts an operation; it is handed to the kernel with the next [`enter`](Self::enter).
-    pub(super) fn start(&mut self, cargo: Cargo) -> Key {
+    pub(super) fn start(&mut self, request: IoRequest) -> Key {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot { generation: 0, state: State::Free });
             u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 operations are in flight")
         });
         let slot = &mut self.slots[index as usize];
         let key = Key { index, generation: slot.generation };
-        slot.state = State::Flying { cargo, waker: None, abandoned: false };
+        slot.state = State::InFlight { request, waker: None, abandoned: false };
         self.submit(key);
         key
     }
 
     /// The result of an operation and its cargo once it has completed. Until then `waker` is woken when it does; the
     /// error is the waker that it takes the place of, to be dropped by the caller.
-    pub(super) fn poll(&mut self, key: Key, waker: &Waker) -> Result<(io::Result<u32>, Cargo), Option<Waker>> {
+    pub(super) fn poll(&mut self, key: Key, waker: &Waker) -> Result<(io::Result<u32>, IoRequest), Option<Waker>> {
         let slot = &mut self.slots[key.index as usize];
         assert_eq!(slot.generation, key.generation, "an operation is asked for once");
         match &mut slot.state {
-            State::Flying { waker: waiting, .. } => {
+            State::InFlight { waker: waiting, .. } => {
                 let known = waiting.as_ref().is_some_and(|known| known.will_wake(waker));
                 Err(if known { None } else { waiting.replace(waker.clone()) })
             }
-            State::Landed { .. } => match self.release(key) {
-                State::Landed { cargo, result } => Ok((result, cargo)),
+            State::Completed { .. } => match self.release(key) {
+                State::Completed { request, result } => Ok((result, request)),
                 _ => unreachable!("matched above"),
             },
             State::Free => unreachable!("its generation would differ"),
@@ -190,18 +190,18 @@ impl Ring {
     }
 
     /// The future that waited is gone: asks the kernel to stop unless it writes, and returns what there is to drop.
-    pub(super) fn abandon(&mut self, key: Key) -> Landing {
+    pub(super) fn abandon(&mut self, key: Key) -> CompletionEffects {
         let slot = &mut self.slots[key.index as usize];
         assert_eq!(slot.generation, key.generation, "an operation is abandoned once");
         match &mut slot.state {
-            State::Flying { waker, abandoned, .. } => {
+            State::InFlight { waker, abandoned, .. } => {
                 *abandoned = true;
                 let unneeded = waker.take();
                 self.cancel(key);
-                Landing { unneeded, ..Landing::default() }
+                CompletionEffects { unneeded, ..CompletionEffects::default() }
             }
-            State::Landed { .. } => match self.release(key) {
-                State::Landed { cargo, result } => settle(cargo, &result),
+            State::Completed { .. } => match self.release(key) {
+                State::Completed { request, result } => settle(request, &result),
                 _ => unreachable!("matched above"),
             },
             State::Free => unreachable!("its generation would differ"),
@@ -211,7 +211,7 @@ impl Ring {
     /// Takes every waker that waits for an operation, to be dropped by the caller: the shard ends.
     pub(super) fn dismiss(&mut self) -> Vec<Waker> {
         let waiting = |slot: &mut Slot| match &mut slot.state {
-            State::Flying { waker, .. } => waker.take(),
+            State::InFlight { waker, .. } => waker.take(),
             _ => None,
         };
         self.slots.iter_mut().filter_map(waiting).collect()
@@ -246,15 +246,15 @@ impl Ring {
     }
 
     /// The next completion, if there is one.
-    pub(super) fn next(&mut self) -> Option<Landing> {
+    pub(super) fn next(&mut self) -> Option<CompletionEffects> {
         let completion = self.uring.completion().next()?;
         match completion.user_data() {
-            CANCEL => Some(Landing::default()),
+            CANCEL => Some(CompletionEffects::default()),
             WAKE => {
                 self.wake_armed &= cqueue::more(completion.flags());
-                Some(Landing::default())
+                Some(CompletionEffects::default())
             }
-            data => Some(self.land(key_of(data), &completion)),
+            data => Some(self.complete(key_of(data), &completion)),
         }
     }
 
@@ -266,7 +266,7 @@ impl Ring {
         }
         for key in std::mem::take(&mut self.again) {
             self.submit(key);
-            if let State::Flying { abandoned: true, .. } = self.slots[key.index as usize].state {
+            if let State::InFlight { abandoned: true, .. } = self.slots[key.index as usize].state {
                 // Its cancellation came while the kernel did not have it.
                 self.cancel(key);
             }
@@ -294,11 +294,11 @@ impl Ring {
         }
     }
 
-    fn land(&mut self, key: Key, completion: &cqueue::Entry) -> Landing {
+    fn complete(&mut self, key: Key, completion: &cqueue::Entry) -> CompletionEffects {
         let slot = &mut self.slots[key.index as usize];
         assert_eq!(slot.generation, key.generation, "an operation completes once");
-        let State::Flying { cargo, waker, abandoned } = &mut slot.state else {
-            unreachable!("only a flying operation completes")
+        let State::InFlight { request, waker, abandoned } = &mut slot.state else {
+            unreachable!("only an operation in flight completes")
         };
         let result = match completion.result() {
             errno if errno < 0 => Err(io::Error::from_raw_os_error(-errno)),
@@ -306,22 +306,22 @@ impl Ring {
         };
         if let Err(error) = &result {
             let later = matches!(error.raw_os_error(), Some(libc::ENOBUFS | libc::EINTR | libc::EAGAIN));
-            if later && (!*abandoned || cargo.is_write()) {
+            if later && (!*abandoned || request.is_write()) {
                 self.again.push(key);
-                return Landing::default();
+                return CompletionEffects::default();
             }
         }
-        take_bytes(cargo, &result, completion, self.buffers.as_mut(), &mut self.received);
+        take_bytes(request, &result, completion, self.buffers.as_mut(), &mut self.received);
         if *abandoned {
-            let State::Flying { cargo, .. } = self.release(key) else { unreachable!("matched above") };
-            return settle(cargo, &result);
+            let State::InFlight { request, .. } = self.release(key) else { unreachable!("matched above") };
+            return settle(request, &result);
         }
         let waker = waker.take();
-        let State::Flying { cargo, .. } = std::mem::replace(&mut slot.state, State::Free) else {
+        let State::InFlight { request, .. } = std::mem::replace(&mut slot.state, State::Free) else {
             unreachable!("matched above")
         };
-        slot.state = State::Landed { cargo, result };
-        Landing { waker, ..Landing::default() }
+        slot.state = State::Completed { request, result };
+        CompletionEffects { waker, ..CompletionEffects::default() }
     }
 
     fn release(&mut self, key: Key) -> State {
@@ -332,16 +332,16 @@ impl Ring {
     }
 
     fn submit(&mut self, key: Key) {
-        let State::Flying { cargo, .. } = &mut self.slots[key.index as usize].state else {
-            unreachable!("only flying operations are submitted")
+        let State::InFlight { request, .. } = &mut self.slots[key.index as usize].state else {
+            unreachable!("only operations in flight are submitted")
         };
-        let entry = entry(cargo).user_data(user_data(key));
+        let entry = entry(request).user_data(user_data(key));
         self.push(&entry);
     }
 
     /// Asks the kernel to end an operation, unless it writes; its completion says how that went.
     fn cancel(&mut self, key: Key) {
-        if matches!(&self.slots[key.index as usize].state, State::Flying { cargo, .. } if cargo.is_write()) {
+        if matches!(&self.slots[key.index as usize].state, State::InFlight { request, .. } if request.is_write()) {
             return;
         }
         self.push(&opcode::AsyncCancel::new(user_data(key)).build().user_data(CANCEL));
@@ -366,7 +366,7 @@ impl Drop for Ring {
     fn drop(&mut self) {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
-            if let State::Flying { abandoned, .. } = &mut slot.state {
+            if let State::InFlight { abandoned, .. } = &mut slot.state {
                 *abandoned = true;
                 let key = Key { index: index as u32, generation: slot.generation };
                 self.cancel(key);
@@ -374,16 +374,16 @@ impl Drop for Ring {
         }
         self.again.clear();
         let started = Instant::now();
-        let flying = |slot: &Slot| matches!(slot.state, State::Flying { .. });
-        while self.slots.iter().any(flying) && started.elapsed() < QUIESCE_MAX {
+        let in_flight = |slot: &Slot| matches!(slot.state, State::InFlight { .. });
+        while self.slots.iter().any(in_flight) && started.elapsed() < QUIESCE_MAX {
             if self.enter_kernel(1, Some(Duration::from_millis(10))).is_err() {
                 break;
             }
-            while let Some(landing) = self.next() {
-                drop(landing);
+            while let Some(effects) = self.next() {
+                drop(effects);
             }
         }
-        if self.slots.iter().any(flying) {
+        if self.slots.iter().any(in_flight) {
             tracing::error!("operations did not end with their ring; their buffers are leaked");
             std::mem::forget(std::mem::take(&mut self.slots));
             std::mem::forget(self.buffers.take());
@@ -400,35 +400,39 @@ fn key_of(user_data: u64) -> Key {
 }
 
 /// What to ask the kernel for. Every pointer in it is to the heap behind `cargo`.
-fn entry(cargo: &mut Cargo) -> squeue::Entry {
-    match cargo {
-        Cargo::Receive { endpoint, .. } => opcode::Recv::new(Fd(endpoint.as_raw_fd()), std::ptr::null_mut(), 0)
+fn entry(request: &mut IoRequest) -> squeue::Entry {
+    match request {
+        IoRequest::Receive { endpoint, .. } => opcode::Recv::new(Fd(endpoint.as_raw_fd()), std::ptr::null_mut(), 0)
             .buf_group(ProvidedBuffers::GROUP)
             .ioprio(poll_first(endpoint))
             .build()
             .flags(squeue::Flags::BUFFER_SELECT),
-        Cargo::ReceiveExact { endpoint, buffer, missing } => {
+        IoRequest::ReceiveExact { endpoint, buffer, missing } => {
             let spare = buffer.spare_capacity_mut();
             let len = u32::try_from(spare.len().min(*missing)).unwrap_or(i32::MAX as u32);
             opcode::Recv::new(Fd(endpoint.as_raw_fd()), spare.as_mut_ptr().cast(), len)
                 .ioprio(poll_first(endpoint))
                 .build()
         }
-        Cargo::Writable { endpoint } => opcode::PollAdd::new(Fd(endpoint.as_raw_fd()), libc::POLLOUT as u32).build(),
-        Cargo::Accept { listener, peer } => {
+        IoRequest::Writable { endpoint } => {
+            opcode::PollAdd::new(Fd(endpoint.as_raw_fd()), libc::POLLOUT as u32).build()
+        }
+        IoRequest::Accept { listener, peer } => {
             let (address, len) = peer.as_pointers();
             opcode::Accept::new(Fd(listener.as_raw_fd()), address, len).flags(libc::SOCK_CLOEXEC).build()
         }
-        Cargo::Connect { endpoint, address } => {
+        IoRequest::Connect { endpoint, address } => {
             let (raw, len) = address.as_raw();
             opcode::Connect::new(Fd(endpoint.as_raw_fd()), raw, len).build()
         }
-        Cargo::Readable { descriptor } => opcode::PollAdd::new(Fd(descriptor.as_raw_fd()), libc::POLLIN as u32).build(),
-        Cargo::Sync { file, is_whole } => {
+        IoRequest::Readable { descriptor } => {
+            opcode::PollAdd::new(Fd(descriptor.as_raw_fd()), libc::POLLIN as u32).build()
+        }
+        IoRequest::Sync { file, is_whole } => {
             let flags = if *is_whole { FsyncFlags::empty() } else { FsyncFlags::DATASYNC };
             opcode::Fsync::new(Fd(file.as_raw_fd())).flags(flags).build()
         }
-        Cargo::WriteBlocks { file, position, blocks, written } => {
+        IoRequest::WriteBlocks { file, position, blocks, written } => {
             let rest = &bytes_of(blocks)[*written..];
             let len = u32::try_from(rest.len()).unwrap_or(i32::MAX as u32);
             opcode::Write::new(Fd(file.as_raw_fd()), rest.as_ptr(), len)
@@ -446,15 +450,15 @@ fn poll_first(endpoint: &Endpoint) -> u16 {
 
 /// Puts what a receive brought where it belongs and returns the provided buffer.
 fn take_bytes(
-    cargo: &mut Cargo,
+    request: &mut IoRequest,
     result: &io::Result<u32>,
     completion: &cqueue::Entry,
     buffers: Option<&mut ProvidedBuffers>,
     received: &mut Received,
 ) {
     let count = result.as_ref().map_or(0, |&count| count as usize);
-    match cargo {
-        Cargo::Receive { endpoint, buffer } => {
+    match request {
+        IoRequest::Receive { endpoint, buffer } => {
             endpoint.may_hold_more.set(cqueue::sock_nonempty(completion.flags()));
             if let (Some(id), Some(buffers)) = (cqueue::buffer_select(completion.flags()), buffers) {
                 buffers.take(id, count, buffer);
@@ -462,7 +466,7 @@ fn take_bytes(
                 received.copied_bytes += count as u64;
             }
         }
-        Cargo::ReceiveExact { endpoint, buffer, .. } => {
+        IoRequest::ReceiveExact { endpoint, buffer, .. } => {
             endpoint.may_hold_more.set(cqueue::sock_nonempty(completion.flags()));
             assert!(count <= buffer.capacity() - buffer.len(), "the kernel stays within the length it was given");
             // SAFETY: (1) the kernel has written `count` bytes from the start of the spare capacity, which it was
@@ -470,28 +474,28 @@ fn take_bytes(
             unsafe { buffer.set_len(buffer.len() + count) };
             received.bytes += count as u64;
         }
-        Cargo::Writable { .. }
-        | Cargo::Accept { .. }
-        | Cargo::Connect { .. }
-        | Cargo::Readable { .. }
-        | Cargo::Sync { .. }
-        | Cargo::WriteBlocks { .. } => {}
+        IoRequest::Writable { .. }
+        | IoRequest::Accept { .. }
+        | IoRequest::Connect { .. }
+        | IoRequest::Readable { .. }
+        | IoRequest::Sync { .. }
+        | IoRequest::WriteBlocks { .. } => {}
     }
 }
 
 /// Puts away what an operation brought that nobody waits for: bytes are kept for the next receive of the connection,
 /// which may go on now, and an accepted connection is closed.
-fn settle(mut cargo: Cargo, result: &io::Result<u32>) -> Landing {
+fn settle(mut request: IoRequest, result: &io::Result<u32>) -> CompletionEffects {
     let mut waker = None;
-    match (&mut cargo, result) {
-        (Cargo::Receive { endpoint, buffer } | Cargo::ReceiveExact { endpoint, buffer, .. }, result) => {
+    match (&mut request, result) {
+        (IoRequest::Receive { endpoint, buffer } | IoRequest::ReceiveExact { endpoint, buffer, .. }, result) => {
             waker = endpoint.keep(buffer, result.as_ref().map_or(0, |&count| count as usize));
         }
-        (Cargo::Accept { .. }, Ok(descriptor)) => {
+        (IoRequest::Accept { .. }, Ok(descriptor)) => {
             // SAFETY: the kernel has just made this descriptor for us, and nobody else knows it.
             drop(unsafe { OwnedFd::from_raw_fd(*descriptor as i32) });
         }
         _ => {}
     }
-    Landing { waker, unneeded: None, abandoned: Some(cargo) }
+    CompletionEffects { waker, unneeded: None, abandoned: Some(request) }
 }

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use corelane_core::base::{Monotonic, ShardId};
 
-use super::ring::{Cargo, Key, Landing, Ring};
+use super::ring::{CompletionEffects, IoRequest, Key, Ring};
 use super::spin::Spin;
 use super::watchdog::{Names, Pulse};
 use crate::sys::Activity;
@@ -46,7 +46,7 @@ pub(super) struct Shard {
     /// Deadlines, in order; the number tells two at the same instant apart.
     timers: RefCell<BTreeMap<(Monotonic, u64), Waker>>,
     /// Tasks that let others go first.
-    breathers: RefCell<Vec<Waker>>,
+    yielded: RefCell<Vec<Waker>>,
     /// Tasks that go on when there is nothing else to do, and since when the first of them waits for that.
     giving_way: RefCell<Vec<Waker>>,
     gave_way_at: Cell<Monotonic>,
@@ -79,7 +79,7 @@ impl Shard {
             names: Names::default(),
             ring: RefCell::new(ring),
             timers: RefCell::default(),
-            breathers: RefCell::default(),
+            yielded: RefCell::default(),
             giving_way: RefCell::default(),
             gave_way_at: Cell::new(clock::now()),
             next_number: Cell::new(0),
@@ -123,7 +123,7 @@ impl Shard {
         Activity {
             cpu_ns: clock::thread_cpu_ns(),
             spun_ns: self.spin.spun_ns(),
-            turns: self.pulse.turns(),
+            turns: self.pulse.ticks(),
             stalls: self.pulse.stalls(),
             received_bytes: received.bytes,
             copied_bytes: received.copied_bytes,
@@ -145,9 +145,9 @@ impl Shard {
                 self.pulse.set_driver(None);
                 return Poll::Ready(());
             }
-            self.pulse.turn();
+            self.pulse.tick();
             let ran = std::mem::replace(&mut polls_seen, self.polls.get()) != self.polls.get();
-            let woken = self.turn(ran);
+            let woken = self.tick(ran);
             if slept && ran {
                 // Nothing wakes a task between the sleep and here, so one was runnable all the while: a waker was
                 // woken on another thread, or the driver missed that it woke somebody.
@@ -187,9 +187,9 @@ impl Shard {
     fn drop_wakers(&self) {
         let operations = self.ring.borrow_mut().dismiss();
         let timers = self.timers.take();
-        let breathers = self.breathers.take();
+        let yielded = self.yielded.take();
         let giving_way = self.giving_way.take();
-        drop((operations, timers, breathers, giving_way));
+        drop((operations, timers, yielded, giving_way));
         self.resources.jobs.dismiss();
         self.mailbox.dismiss();
     }
@@ -199,7 +199,7 @@ impl Shard {
     /// What only waits to be submitted is left for one turn: mostly the shard has nothing else to do then, and going to
     /// sleep submits it in the same call. To hand writes to a device over at once was tried with strict
     /// topics and was no better.
-    fn turn(&self, ran: bool) -> bool {
+    fn tick(&self, ran: bool) -> bool {
         let mut ring = self.ring.borrow_mut();
         let waiting = ring.has_submissions();
         if ring.is_due() || (waiting && ran && self.deferred.get()) {
@@ -209,13 +209,13 @@ impl Shard {
             self.deferred.set(waiting);
         }
         drop(ring);
-        let mut woken = self.land();
+        let mut woken = self.reap_completions();
         woken |= self.fire_timers();
         woken |= self.mailbox.deliver();
         woken |= self.resources.jobs.wake_finished();
-        let breathers = self.breathers.take();
-        woken |= !breathers.is_empty();
-        breathers.into_iter().for_each(Waker::wake);
+        let yielded = self.yielded.take();
+        woken |= !yielded.is_empty();
+        yielded.into_iter().for_each(Waker::wake);
         woken
     }
 
@@ -232,13 +232,13 @@ impl Shard {
     }
 
     /// Takes the completions; whether there were any, since each may have woken a task.
-    fn land(&self) -> bool {
+    fn reap_completions(&self) -> bool {
         let mut any = false;
         loop {
-            let landing = self.ring.borrow_mut().next();
-            let Some(landing) = landing else { return any };
+            let effects = self.ring.borrow_mut().next();
+            let Some(effects) = effects else { return any };
             any = true;
-            finish(landing);
+            finish(effects);
         }
     }
 
@@ -286,7 +286,7 @@ impl Shard {
             let timeout = next.map_or(SLEEP_MAX, |ns| Duration::from_nanos(ns).min(SLEEP_MAX));
             self.pulse.sleep();
             self.ring.borrow_mut().wait(timeout).expect("the shard's own ring can be entered");
-            self.pulse.turn();
+            self.pulse.tick();
         }
         doorbell.bell.disarm();
         idle
@@ -310,13 +310,13 @@ impl Host for Shard {
     /// Resolves in the shard's next turn, when completions, timers and mail have been looked at.
     fn yield_now(self: &Rc<Self>) -> impl Future<Output = ()> + 'static {
         let shard = Rc::clone(self);
-        let mut turns = None;
+        let mut ticks = None;
         poll_fn(move |context| {
-            let now = shard.pulse.turns();
-            if *turns.get_or_insert(now) != now {
+            let now = shard.pulse.ticks();
+            if *ticks.get_or_insert(now) != now {
                 return Poll::Ready(());
             }
-            shard.breathers.borrow_mut().push(context.waker().clone());
+            shard.yielded.borrow_mut().push(context.waker().clone());
             Poll::Pending
         })
     }
@@ -342,12 +342,12 @@ impl Host for Shard {
 }
 
 /// Wakes and drops what a completion left; nothing of the shard is borrowed here, since both may run code of tasks.
-fn finish(landing: Landing) {
-    if let Some(waker) = landing.waker {
+fn finish(effects: CompletionEffects) {
+    if let Some(waker) = effects.waker {
         waker.wake();
     }
-    drop(landing.unneeded);
-    drop(landing.abandoned);
+    drop(effects.unneeded);
+    drop(effects.abandoned);
 }
 
 /// An operation of the ring, awaited. Dropped early it goes on by itself until the kernel lets go of it.
@@ -357,19 +357,19 @@ pub(super) struct Operation {
 }
 
 impl Operation {
-    pub(super) fn start(shard: &Rc<Shard>, cargo: Cargo) -> Self {
-        let key = shard.ring.borrow_mut().start(cargo);
+    pub(super) fn start(shard: &Rc<Shard>, request: IoRequest) -> Self {
+        let key = shard.ring.borrow_mut().start(request);
         Self { shard: Rc::clone(shard), key: Some(key) }
     }
 }
 
 impl Future for Operation {
-    type Output = (std::io::Result<u32>, Cargo);
+    type Output = (std::io::Result<u32>, IoRequest);
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let key = self.key.expect("not polled again after it has resolved");
-        let landed = self.shard.ring.borrow_mut().poll(key, context.waker());
-        match landed {
+        let polled = self.shard.ring.borrow_mut().poll(key, context.waker());
+        match polled {
             Ok(output) => {
                 self.key = None;
                 Poll::Ready(output)
@@ -385,8 +385,8 @@ impl Future for Operation {
 impl Drop for Operation {
     fn drop(&mut self) {
         if let Some(key) = self.key.take() {
-            let landing = self.shard.ring.borrow_mut().abandon(key);
-            finish(landing);
+            let effects = self.shard.ring.borrow_mut().abandon(key);
+            finish(effects);
         }
     }
 }

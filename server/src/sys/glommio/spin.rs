@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn one_that_is_told_nothing_sleeps() {
+    fn a_shard_sleeps_if_spinning_is_off() {
         let (spin, mut clock) = (Spin::new(Duration::ZERO), 1);
         assert_eq!((0..100).map(|_| pause(&spin, &mut clock, 1)).sum::<u64>(), 0);
         assert_eq!(spin.spun_ns(), 0);

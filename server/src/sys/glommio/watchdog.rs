@@ -17,7 +17,7 @@ use corelane_core::base::ShardId;
 use crate::sys::linux::workers::lock;
 
 /// How long a shard may take for a turn.
-const TURN_MAX: Duration = Duration::from_millis(10);
+const TICK_MAX: Duration = Duration::from_millis(10);
 /// How often shards are looked at while any of them is awake.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 /// How often they are looked at while all sleep.
@@ -55,7 +55,7 @@ impl Names {
 #[repr(align(128))]
 pub(super) struct Pulse {
     shard: ShardId,
-    turns: AtomicU64,
+    ticks: AtomicU64,
     state: AtomicU32,
     /// The kernel's number of the thread and its CPU clock; 0 until it has started.
     thread: AtomicI32,
@@ -70,7 +70,7 @@ impl Pulse {
     pub(super) fn new(shard: ShardId) -> Self {
         Self {
             shard,
-            turns: AtomicU64::new(0),
+            ticks: AtomicU64::new(0),
             state: AtomicU32::new(ASLEEP),
             thread: AtomicI32::new(0),
             cpu_clock: AtomicI32::new(0),
@@ -93,14 +93,14 @@ impl Pulse {
     }
 
     /// The shard looks at its completions, timers and mail.
-    pub(super) fn turn(&self) {
-        self.turns.store(self.turns.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+    pub(super) fn tick(&self) {
+        self.ticks.store(self.ticks.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         self.state.store(BETWEEN_TASKS, Ordering::Relaxed);
     }
 
     /// Turns that the shard has made.
-    pub(super) fn turns(&self) -> u64 {
-        self.turns.load(Ordering::Relaxed)
+    pub(super) fn ticks(&self) -> u64 {
+        self.ticks.load(Ordering::Relaxed)
     }
 
     pub(super) fn enter(&self, name_index: u32) {
@@ -196,7 +196,7 @@ impl Drop for Watchdog {
 
 /// When a shard was last seen to move, and what it had used by then.
 struct Sighting {
-    turns: u64,
+    ticks: u64,
     at: Instant,
     cpu_time: Option<Duration>,
     /// Seen blocked the last time.
@@ -219,24 +219,24 @@ fn watch(pulses: &[Arc<Pulse>], stop: &AtomicBool) {
 /// Looks at one shard; whether it is awake.
 fn look(pulse: &Pulse, sighting: &mut Option<Sighting>) -> bool {
     let asleep = pulse.state.load(Ordering::Relaxed) == ASLEEP;
-    let turns = pulse.turns();
+    let ticks = pulse.ticks();
     let now = Instant::now();
-    let moved = sighting.as_ref().is_none_or(|last| last.turns != turns);
+    let moved = sighting.as_ref().is_none_or(|last| last.ticks != ticks);
     if asleep || moved {
         let reported_at = sighting.as_ref().and_then(|last| last.reported_at);
         let cpu_time = if asleep { None } else { pulse.cpu_time() };
-        *sighting = Some(Sighting { turns, at: now, cpu_time, blocked: false, counted: false, reported_at });
+        *sighting = Some(Sighting { ticks, at: now, cpu_time, blocked: false, counted: false, reported_at });
         return !asleep;
     }
     let last = sighting.as_mut().expect("a shard that was never seen has moved");
-    if now - last.at < TURN_MAX {
+    if now - last.at < TICK_MAX {
         return true;
     }
     let used = pulse.cpu_time().unwrap_or_default().saturating_sub(last.cpu_time.unwrap_or_default());
     let blocked = pulse.is_blocked();
     let still_blocked = blocked && last.blocked;
     last.blocked = blocked;
-    if !(used >= TURN_MAX || still_blocked) {
+    if !(used >= TICK_MAX || still_blocked) {
         return true;
     }
     // Each time, not only the first: an executor that was woken may park again before the driver has run.

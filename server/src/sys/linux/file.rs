@@ -20,7 +20,7 @@ use crate::sys::OpenMode;
 /// Bytes that one read from the page cache copies, before other tasks have their turn.
 const READ_BYTES_MAX: usize = 256 * 1024;
 /// Bytes after which a large write lets other tasks run.
-const WRITE_BREATH_BYTES: usize = 16 * APPEND_BYTES_MAX;
+const WRITE_YIELD_BYTES: usize = 16 * APPEND_BYTES_MAX;
 
 /// An open file.
 #[derive(Clone)]
@@ -212,7 +212,7 @@ pub(crate) async fn write_at(
     let stall_guard = &shard.resources().stall_guard;
     let mut unbroken = 0;
     while !rest.slices.is_empty() {
-        if unbroken >= WRITE_BREATH_BYTES {
+        if unbroken >= WRITE_YIELD_BYTES {
             shard.yield_now().await;
             unbroken = 0;
         }

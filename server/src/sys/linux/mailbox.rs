@@ -52,13 +52,13 @@ pub(crate) fn signal(eventfd: &OwnedFd) {
 struct Inbound<M> {
     messages: Consumer<M>,
     /// Struck when messages were taken out; the sender arms it while it waits for room.
-    room: Arc<Bell>,
+    capacity_freed: Arc<Bell>,
     is_ready: bool,
 }
 
 struct Outbound<M> {
     messages: Producer<M>,
-    room: Arc<Bell>,
+    capacity_freed: Arc<Bell>,
 }
 
 /// A mailbox as its shard's loop sees it, which knows nothing of what the messages are.
@@ -115,10 +115,10 @@ pub(crate) fn mailboxes<M: Send>(doorbells: &Arc<[Doorbell]>) -> Vec<MailboxPart
     for from in 0..shards {
         for to in 0..shards {
             let (producer, consumer) = ring(mailbox_messages(shards));
-            let room = Arc::new(Bell::new());
+            let capacity_freed = Arc::new(Bell::new());
             // Each list is in the order of the other side's number.
-            parts[from].outbound.push(Outbound { messages: producer, room: Arc::clone(&room) });
-            parts[to].inbound.push(Inbound { messages: consumer, room, is_ready: false });
+            parts[from].outbound.push(Outbound { messages: producer, capacity_freed: Arc::clone(&capacity_freed) });
+            parts[to].inbound.push(Inbound { messages: consumer, capacity_freed, is_ready: false });
         }
     }
     parts
@@ -157,21 +157,21 @@ impl<M: Send> Mailbox<M> {
     /// A shard whose ring takes no message now.
     pub(crate) fn full_ring(&self) -> Option<ShardId> {
         let mut full = self.full.borrow_mut();
-        full.retain(|to| self.room(*to) == 0);
+        full.retain(|to| self.capacity(*to) == 0);
         full.first().copied()
     }
 
-    pub(crate) fn room(&self, to: ShardId) -> usize {
+    pub(crate) fn capacity(&self, to: ShardId) -> usize {
         self.outbound.borrow_mut()[usize::from(to.0)].messages.room()
     }
 
     /// Whether there is room; if not, `waker` is woken when there is.
-    pub(crate) fn poll_room(&self, to: ShardId, waker: &Waker) -> bool {
-        if self.room(to) > 0 {
+    pub(crate) fn poll_capacity(&self, to: ShardId, waker: &Waker) -> bool {
+        if self.capacity(to) > 0 {
             return true;
         }
-        self.outbound.borrow()[usize::from(to.0)].room.arm();
-        if self.room(to) > 0 {
+        self.outbound.borrow()[usize::from(to.0)].capacity_freed.arm();
+        if self.capacity(to) > 0 {
             return true;
         }
         let mut writers = self.writers.borrow_mut();
@@ -216,7 +216,7 @@ impl<M: Send> Mailbox<M> {
         ready.rotate_left(1);
         let inbound = &mut self.inbound.borrow_mut()[from];
         let (from, mail) = (ShardId(from as u16), inbound.messages.pop()?);
-        if inbound.room.strike() {
+        if inbound.capacity_freed.strike() {
             self.doorbell(from).ring();
         }
         Some((from, mail))
@@ -246,7 +246,7 @@ impl<M: Send> Inbox for Mailbox<M> {
         if !self.writers.borrow().is_empty() {
             let writers = self.writers.take();
             for (to, waker) in writers {
-                if self.poll_room(to, &waker) {
+                if self.poll_capacity(to, &waker) {
                     waker.wake();
                     woken = true;
                 }

@@ -111,7 +111,7 @@ mod tests {
         Resolver { lookup: Arc::new(lookup), state: Arc::default() }
     }
 
-    fn ask(resolver: &Resolver, host: &str, port: u16) -> mpsc::Receiver<Vec<SocketAddr>> {
+    fn look_up(resolver: &Resolver, host: &str, port: u16) -> mpsc::Receiver<Vec<SocketAddr>> {
         let (sender, receiver) = mpsc::channel();
         resolver.resolve(host.to_owned(), port, move |found| sender.send(found.unwrap()).unwrap());
         receiver
@@ -121,8 +121,8 @@ mod tests {
     fn a_name_that_takes_long_delays_no_other_however_often_it_is_asked_for() {
         let gate = Arc::default();
         let (resolver, closed) = (resolver(&gate), gate.write());
-        let slow: Vec<_> = (0..100).map(|port| (port, ask(&resolver, "slow", port))).collect();
-        assert_eq!(ask(&resolver, "quick", 9092).recv().unwrap(), [(FOUND, 9092).into()]);
+        let slow: Vec<_> = (0..100).map(|port| (port, look_up(&resolver, "slow", port))).collect();
+        assert_eq!(look_up(&resolver, "quick", 9092).recv().unwrap(), [(FOUND, 9092).into()]);
         drop(closed);
         for (port, found) in slow {
             assert_eq!(found.recv().unwrap(), [(FOUND, port).into()]);
@@ -134,9 +134,9 @@ mod tests {
         let gate = Arc::default();
         let (resolver, closed) = (resolver(&gate), gate.write());
         let slow: Vec<_> =
-            (0..3 * NAME_LOOKUPS_MAX).map(|number| ask(&resolver, &format!("slow-{number}"), 1)).collect();
+            (0..3 * NAME_LOOKUPS_MAX).map(|number| look_up(&resolver, &format!("slow-{number}"), 1)).collect();
         assert_eq!(lock(&resolver.state).threads, NAME_LOOKUPS_MAX);
-        assert_eq!(ask(&resolver, "::1", 9092).try_recv().unwrap(), ["[::1]:9092".parse().unwrap()]);
+        assert_eq!(look_up(&resolver, "::1", 9092).try_recv().unwrap(), ["[::1]:9092".parse().unwrap()]);
         drop(closed);
         assert!(slow.iter().all(|found| found.recv().is_ok()));
     }

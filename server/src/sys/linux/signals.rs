@@ -62,7 +62,7 @@ pub fn let_stop_signals_end_the_process() -> io::Result<()> {
 /// The signals that stop the process.
 pub(crate) const STOP: &[libc::c_int] = &[libc::SIGTERM, libc::SIGINT];
 /// The signal that asks what it does.
-pub(crate) const ASK: &[libc::c_int] = &[libc::SIGUSR1];
+pub(crate) const STATS: &[libc::c_int] = &[libc::SIGUSR1];
 
 /// A descriptor that can be read when one of these signals has come.
 pub(crate) fn descriptor(signals: &[libc::c_int]) -> io::Result<OwnedFd> {

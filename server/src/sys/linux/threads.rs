@@ -90,7 +90,7 @@ where
         doorbells: Arc::clone(&doorbells),
         returned: AtomicUsize::new(0),
         stop_signals: Arc::new(signals::descriptor(signals::STOP)?),
-        stats_signals: Arc::new(signals::descriptor(signals::ASK)?),
+        stats_signals: Arc::new(signals::descriptor(signals::STATS)?),
     });
     let (report, reports) = mpsc::channel();
     let mut shards = Vec::new();

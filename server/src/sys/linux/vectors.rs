@@ -16,14 +16,14 @@ impl Vectors {
     pub(crate) fn of<'a>(slices: impl IntoIterator<Item = &'a Bytes>, bytes_max: usize) -> Self {
         let mut this =
             Self { vectors: [libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 }; SLICES_MAX], count: 0 };
-        let mut room = bytes_max;
+        let mut bytes_left = bytes_max;
         for (vector, slice) in this.vectors.iter_mut().zip(slices) {
-            if room == 0 {
+            if bytes_left == 0 {
                 break;
             }
             vector.iov_base = slice.as_ptr().cast_mut().cast();
-            vector.iov_len = slice.len().min(room);
-            room -= vector.iov_len;
+            vector.iov_len = slice.len().min(bytes_left);
+            bytes_left -= vector.iov_len;
             this.count += 1;
         }
         this

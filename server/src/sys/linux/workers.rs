@@ -19,7 +19,7 @@ use super::mailbox::Doorbell;
 use super::panics;
 
 /// Nanoseconds of a turn that a helper asks for, the most that there are.
-const TURN_NS: u64 = 100_000_000;
+const TIME_SLICE_NS: u64 = 100_000_000;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -201,7 +201,7 @@ pub fn let_shards_go_first() {
         sched_flags: 0,
         sched_nice: nice,
         sched_priority: 0,
-        sched_runtime: TURN_NS,
+        sched_runtime: TIME_SLICE_NS,
         sched_deadline: 0,
         sched_period: 0,
     };

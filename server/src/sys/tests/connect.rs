@@ -15,10 +15,10 @@ fn a_shard_talks_to_a_server() {
     let port = listener.local_addr().unwrap().port();
     let server = thread::spawn(move || {
         let (mut stream, _) = listener.accept().unwrap();
-        let mut asked = [0; 4];
-        stream.read_exact(&mut asked).unwrap();
+        let mut request = [0; 4];
+        stream.read_exact(&mut request).unwrap();
         stream.write_all(b"pong").unwrap();
-        asked
+        request
     });
     let answered = on_shard(move |sys| async move {
         let addresses = sys.resolve("127.0.0.1".to_owned(), port).await.unwrap();

@@ -41,7 +41,7 @@ fn a_letter_wakes_a_sleeping_shard_every_time() {
 }
 
 #[test]
-fn a_full_ring_gives_mail_back_and_tells_when_there_is_room() {
+fn a_full_ring_gives_mail_back_and_wakes_the_sender_when_it_has_capacity() {
     const LETTERS: usize = 3 * MAILBOX_MESSAGES_MAX;
     let got = Arc::new(Mutex::new(Vec::new()));
     let receiver = Arc::clone(&got);
@@ -81,7 +81,7 @@ fn a_full_ring_gives_mail_back_and_tells_when_there_is_room() {
 }
 
 #[test]
-fn several_writers_wait_for_room_and_all_go_on() {
+fn several_writers_wait_for_capacity_and_all_go_on() {
     run_shards(&cores(2), ShardOptions::default(), |sys| async move {
         const WRITERS: usize = 8;
         const EACH: usize = 300;

@@ -292,7 +292,7 @@ fn a_slow_reader_waits_for_its_bytes_and_holds_nobody_else() {
 }
 
 #[test]
-fn files_are_sent_in_their_place_in_the_stream() {
+fn files_are_sent_in_stream_order() {
     let directory = tempfile::tempdir_in(".").unwrap();
     let path = directory.path().canonicalize().unwrap().join("log");
     on_shard(move |sys| async move {
@@ -354,14 +354,14 @@ fn a_disconnect_ends_what_waits_and_the_peer_sees_the_end() {
         for missing in [0, 1 << 20] {
             let (connection, mut client) = pair(&sys).await;
             let waiting = sys.receive(&connection, BytesMut::with_capacity(missing), missing);
-            let (cut, ended) = (sys.clone(), ended.clone());
+            let ended = ended.clone();
             sys.spawn("receiver", async move {
                 let (result, _) = waiting.await;
                 assert_eq!(result.unwrap_err().kind(), std::io::ErrorKind::NotConnected);
                 ended.set(ended.get() + 1);
             });
-            cut.sleep_until(cut.now().plus_ms(5)).await;
-            cut.disconnect(&connection);
+            sys.sleep_until(sys.now().plus_ms(5)).await;
+            sys.disconnect(&connection);
             assert_eq!(client.read(&mut [0]).unwrap(), 0);
         }
         let sending = sys.send(&other, vec![bytes::Bytes::from(vec![0; 64 << 20])]);

@@ -58,7 +58,7 @@ fn a_dropped_timer_does_not_hold_the_shard_nor_wake_anybody() {
 }
 
 #[test]
-fn breathing_lets_timers_and_other_tasks_run() {
+fn yielding_lets_timers_and_other_tasks_run() {
     on_shard(|sys| async move {
         let seen = Rc::new(RefCell::new(0));
         let (other, counted) = (sys.clone(), Rc::clone(&seen));

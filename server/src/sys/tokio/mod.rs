@@ -140,8 +140,8 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
         self.shard.work(Lane::Quick, job)
     }
 
-    fn download(&self, asked: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
-        self.shard.work(Lane::Own, move || download::download(&asked))
+    fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
+        self.shard.work(Lane::Own, move || download::download(&request))
     }
 
     fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
@@ -149,7 +149,7 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
     }
 
     fn mailbox_capacity(&self, to: ShardId) -> usize {
-        self.mailbox.room(to)
+        self.mailbox.capacity(to)
     }
 
     fn full_ring(&self) -> Option<ShardId> {
@@ -158,7 +158,7 @@ impl<M: Send + 'static> Sys for TokioSys<M> {
 
     fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
         let mailbox = Rc::clone(&self.mailbox);
-        poll_fn(move |context| if mailbox.poll_room(to, context.waker()) { Poll::Ready(()) } else { Poll::Pending })
+        poll_fn(move |context| if mailbox.poll_capacity(to, context.waker()) { Poll::Ready(()) } else { Poll::Pending })
     }
 
     fn mail(&self) -> impl Future<Output = (ShardId, M)> + 'static {

@@ -140,7 +140,7 @@ pub(super) async fn receive(
 
 /// One attempt to receive, without waiting.
 fn receive_some(shard: &Shard, endpoint: &Endpoint, buffer: &mut BytesMut, missing: usize) -> io::Result<usize> {
-    let (count, asked) = if lands_in_place(buffer, missing) {
+    let (count, wanted) = if lands_in_place(buffer, missing) {
         (endpoint.stream.try_read_buf(&mut buffer.limit(missing))?, missing)
     } else {
         let mut received = shard.received.borrow_mut();
@@ -150,8 +150,8 @@ fn receive_some(shard: &Shard, endpoint: &Endpoint, buffer: &mut BytesMut, missi
         (count, received.len())
     };
     shard.received_bytes.set(shard.received_bytes.get() + count as u64);
-    endpoint.got_all.set(count == asked);
-    if count < asked {
+    endpoint.got_all.set(count == wanted);
+    if count < wanted {
         // The socket is empty. Said like this, it is not tried again before epoll reports something new.
         let _ = endpoint.stream.try_io(Interest::READABLE, || Err::<(), _>(io::ErrorKind::WouldBlock.into()));
     }

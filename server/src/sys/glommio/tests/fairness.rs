@@ -16,8 +16,8 @@ use crate::sys::linux::workers::Lane;
 use crate::sys::linux::{Host, ShardOptions};
 
 /// A task that has something to do in so many turns of its shard, or for a second; gives how many are left.
-fn busy(sys: &GlommioSys<()>, turns: u32) -> Rc<Cell<u32>> {
-    let left = Rc::new(Cell::new(turns));
+fn busy(sys: &GlommioSys<()>, ticks: u32) -> Rc<Cell<u32>> {
+    let left = Rc::new(Cell::new(ticks));
     let (its_sys, its_left, end) = (sys.clone(), Rc::clone(&left), sys.now().plus_ms(1_000));
     sys.spawn("busy", async move {
         while its_left.get() > 0 && its_sys.now() < end {
@@ -29,7 +29,7 @@ fn busy(sys: &GlommioSys<()>, turns: u32) -> Rc<Cell<u32>> {
 }
 
 #[test]
-fn who_gives_way_goes_on_when_nobody_else_has_anything_to_do() {
+fn a_task_that_gives_way_resumes_when_the_shard_is_idle() {
     on_shard(|sys| async move {
         // A machine that is busy with something else may take longer for them than anybody gives way.
         for _ in 0..50 {
@@ -39,7 +39,7 @@ fn who_gives_way_goes_on_when_nobody_else_has_anything_to_do() {
                 return;
             }
         }
-        panic!("a task gave way for less than five turns, 50 times");
+        panic!("a task gave way for less than five ticks, 50 times");
     });
 }
 
@@ -114,7 +114,7 @@ fn a_job_that_waits_for_the_device_holds_no_quick_one() {
 }
 
 #[test]
-fn a_shard_that_is_told_to_spin_waits_awake_while_pauses_are_short() {
+fn a_shard_spins_while_pauses_are_short() {
     let counted = Arc::new(Mutex::new(None));
     let sink = Arc::clone(&counted);
     run_shards(

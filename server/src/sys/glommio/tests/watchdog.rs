@@ -91,13 +91,13 @@ fn a_driver_whose_wake_was_lost_is_woken() {
         let _watchdog = Watchdog::start(vec![Arc::clone(&pulse)]).unwrap();
         pulse.start();
         glommio::LocalExecutorBuilder::default().make().unwrap().run(async {
-            let mut turns = 0;
+            let mut ticks = 0;
             poll_fn(|context| {
-                pulse.set_driver((turns < LOST).then(|| context.waker().clone()));
-                pulse.turn();
-                turns += 1;
+                pulse.set_driver((ticks < LOST).then(|| context.waker().clone()));
+                pulse.tick();
+                ticks += 1;
                 // Nobody else wakes it.
-                if turns > LOST { Poll::Ready(()) } else { Poll::Pending }
+                if ticks > LOST { Poll::Ready(()) } else { Poll::Pending }
             })
             .await;
         });

@@ -20,12 +20,12 @@ use crate::sys::Download;
 const AUTHORITIES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
 /// Gets a document, and tries again if that fails, for as long as `asked` says.
-pub(crate) fn download(asked: &Download) -> io::Result<Vec<u8>> {
-    let agent = agent(asked)?;
-    let deadline = Instant::now() + Duration::from_millis(asked.retry_ms_max);
-    let mut pause = Duration::from_millis(asked.retry_ms);
+pub(crate) fn download(request: &Download) -> io::Result<Vec<u8>> {
+    let agent = agent(request)?;
+    let deadline = Instant::now() + Duration::from_millis(request.retry_ms_max);
+    let mut pause = Duration::from_millis(request.retry_ms);
     loop {
-        let failed = match get(&agent, asked) {
+        let failed = match get(&agent, request) {
             Ok(document) => return Ok(document),
             Err(error) => error,
         };
@@ -37,32 +37,32 @@ pub(crate) fn download(asked: &Download) -> io::Result<Vec<u8>> {
     }
 }
 
-fn agent(asked: &Download) -> io::Result<Agent> {
+fn agent(request: &Download) -> io::Result<Agent> {
     let config = Agent::config_builder()
-        .timeout_global(Some(Duration::from_millis(asked.timeout_ms)))
+        .timeout_global(Some(Duration::from_millis(request.timeout_ms)))
         // Only the URL that somebody has allowed is opened.
         .max_redirects(0)
         .proxy(None)
         .build();
-    if !asked.url.starts_with("https:") {
+    if !request.url.starts_with("https:") {
         return Ok(config.new_agent());
     }
-    let connector = ().chain(TcpConnector::default()).chain(HttpsConnector::new(trusted(asked)?)?);
+    let connector = ().chain(TcpConnector::default()).chain(HttpsConnector::new(trusted(request)?)?);
     Ok(Agent::with_parts(config, connector, DefaultResolver::default()))
 }
 
-fn get(agent: &Agent, asked: &Download) -> io::Result<Vec<u8>> {
-    let mut response = agent.get(&asked.url).call().map_err(io::Error::other)?;
+fn get(agent: &Agent, request: &Download) -> io::Result<Vec<u8>> {
+    let mut response = agent.get(&request.url).call().map_err(io::Error::other)?;
     if !response.status().is_success() {
         return Err(io::Error::other(format!("the server answers {}", response.status())));
     }
-    let body = response.body_mut().with_config().limit(asked.bytes_max);
+    let body = response.body_mut().with_config().limit(request.bytes_max);
     body.read_to_vec().map_err(io::Error::other)
 }
 
 /// The entries of the trust store that the server is checked by.
-fn trusted(asked: &Download) -> io::Result<Vec<Vec<u8>>> {
-    let (path, password) = match &asked.trust_store {
+fn trusted(request: &Download) -> io::Result<Vec<Vec<u8>>> {
+    let (path, password) = match &request.trust_store {
         Some(store) => (store.path.as_str(), store.password.as_deref()),
         None => {
             (AUTHORITIES.into_iter().find(|path| fs::exists(path).unwrap_or_default()).unwrap_or(AUTHORITIES[0]), None)
@@ -101,21 +101,21 @@ mod tests {
         )
     }
 
-    fn ask(answers: Vec<String>, retry_ms_max: u64) -> io::Result<Vec<u8>> {
+    fn fetch(answers: Vec<String>, retry_ms_max: u64) -> io::Result<Vec<u8>> {
         let url = server(answers);
         download(&Download { url, trust_store: None, bytes_max: 10, timeout_ms: 5_000, retry_ms: 1, retry_ms_max })
     }
 
     #[test]
     fn a_document_comes_whole_or_not_at_all() {
-        assert_eq!(ask(vec![answer("200 OK", "0123456789")], 0).unwrap(), b"0123456789");
-        assert_eq!(ask(vec![answer("500 Oops", ""), answer("200 OK", "later")], 10_000).unwrap(), b"later");
+        assert_eq!(fetch(vec![answer("200 OK", "0123456789")], 0).unwrap(), b"0123456789");
+        assert_eq!(fetch(vec![answer("500 Oops", ""), answer("200 OK", "later")], 10_000).unwrap(), b"later");
         for (given, expected) in [
             (answer("200 OK", "0123456789x"), "limit"),
             (answer("404 No", ""), "404"),
             (answer("302 Found", ""), "302"),
         ] {
-            let error = ask(vec![given.clone()], 0).unwrap_err().to_string();
+            let error = fetch(vec![given.clone()], 0).unwrap_err().to_string();
             assert!(error.contains(expected), "{given}: {error}");
         }
     }
