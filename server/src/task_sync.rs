@@ -1,4 +1,4 @@
-//! Waiting between tasks of one shard.
+//! Synchronisation between the tasks of one shard.
 //!
 //! Single-threaded on purpose: a shard shares nothing, so none of this locks or counts atomically. All queues are
 //! served first come, first served; the order in which futures are first polled is the order of arrival, and the
@@ -26,7 +26,7 @@ struct MutexState {
     issued: Cell<u64>,
     /// The ticket that may act: it is held if `serving < issued`.
     serving: Cell<u64>,
-    /// Who waits, by ticket, ascending; `None` once its future was dropped.
+    /// The waiters, by ascending ticket. The waker is `None` once its future was dropped.
     waiting: RefCell<VecDeque<(u64, Option<Waker>)>>,
 }
 
@@ -34,7 +34,7 @@ struct MutexState {
 pub(crate) struct MutexGuard(Rc<MutexState>);
 
 impl Mutex {
-    /// Waits for the mutex. The place in the queue is taken by this call, not by the first poll.
+    /// Waits for the mutex. The position in the queue is taken by this call, not by the first poll.
     pub(crate) fn lock(&self) -> LockMutex {
         let ticket = self.0.issued.get();
         self.0.issued.set(ticket + 1);
@@ -44,14 +44,13 @@ impl Mutex {
         LockMutex { state: Some(Rc::clone(&self.0)), ticket }
     }
 
-    /// Whether somebody has it.
     pub(crate) fn is_locked(&self) -> bool {
         self.0.serving.get() < self.0.issued.get()
     }
 }
 
 impl MutexState {
-    /// Hands the mutex to the next that still waits.
+    /// Hands the mutex to the next waiter that was not dropped.
     fn pass(&self) {
         loop {
             let next = self.serving.get() + 1;
@@ -113,14 +112,14 @@ impl Drop for MutexGuard {
     }
 }
 
-/// Work that serves all who have asked for it before it begins: one is done at a time, and who asks meanwhile shares the
-/// next.
+/// Shares work between callers. One run is in progress at a time, and it serves all callers that came before it began.
+/// Later callers share the next run.
 #[derive(Default)]
 pub(crate) struct GroupCommit {
     mutex: Mutex,
-    /// How often it was asked for.
+    /// The number of calls so far.
     requested: Cell<u64>,
-    /// Those who asked up to this number were served.
+    /// Calls up to this number were served.
     served: Cell<u64>,
 }
 
@@ -128,7 +127,7 @@ impl GroupCommit {
     /// Returns once `work` that began after this call has succeeded, this caller's or another's.
     ///
     /// # Errors
-    /// That of this caller's work, which then has served nobody.
+    /// This caller's own run failed. It then counts for no other caller.
     pub(crate) async fn share<E, F: Future<Output = Result<(), E>>>(&self, work: impl FnOnce() -> F) -> Result<(), E> {
         let mine = self.requested.get() + 1;
         self.requested.set(mine);
@@ -142,7 +141,7 @@ impl GroupCommit {
     }
 }
 
-/// Something that happens again and again; whoever waits is woken by the next time it does.
+/// A recurring event. Waiters are woken at its next occurrence.
 #[derive(Default)]
 pub(crate) struct Signal {
     times: Cell<u64>,
@@ -150,7 +149,7 @@ pub(crate) struct Signal {
 }
 
 impl Signal {
-    /// Wakes everybody who waits.
+    /// Wakes all waiters.
     pub(crate) fn raise(&self) {
         self.times.set(self.times.get() + 1);
         for waker in self.waiting.take() {
@@ -174,9 +173,9 @@ impl Signal {
     }
 }
 
-/// Work of which one piece runs for each key. A piece that is asked for while it runs is done once more.
+/// Allows one run of some work for each key. If the work is requested while it runs, it runs once more.
 pub(crate) struct InProgress<K> {
-    /// Whether each was asked for again.
+    /// Whether each running key was requested again.
     running: RefCell<BTreeMap<K, bool>>,
     ended: Signal,
 }
@@ -234,7 +233,7 @@ impl<T> Default for Slot<T> {
 }
 
 impl<T> Slot<T> {
-    /// Leaves the value. A second one is a defect of ours.
+    /// Stores the value. Panics if the slot was filled before.
     pub(crate) fn fill(&self, value: T) {
         let before = self.0.replace(SlotState::Full(Some(value)));
         match before {
@@ -256,7 +255,7 @@ impl<T> Slot<T> {
     }
 }
 
-/// What of two futures came first.
+/// The result of whichever of two futures ended first.
 pub(crate) enum Either<A, B> {
     First(A),
     Second(B),
@@ -274,8 +273,8 @@ pub(crate) async fn first_of<A, B>(a: impl Future<Output = A>, b: impl Future<Ou
     .await
 }
 
-/// Gives the results of as many futures as a client asks for, in order. Only some are made and run at once, because each takes
-/// far more memory than its part of the request.
+/// Runs a number of futures that a client controls, and returns their results in order. Only some exist at a time,
+/// because each takes far more memory than its part of the request.
 pub(crate) async fn each_of<F: Future>(futures: impl IntoIterator<Item = F>) -> Vec<F::Output> {
     let mut futures = futures.into_iter();
     let mut results = Vec::new();
@@ -351,7 +350,7 @@ mod tests {
         drop(second);
         drop(guard);
         assert!(poll_once(third.as_mut()).is_ready());
-        // Dropped before it was ever polled while it was its turn.
+        // This future is dropped while it holds the mutex, without ever being polled.
         drop(mutex.lock());
         assert!(poll_once(Box::pin(mutex.lock()).as_mut()).is_ready());
     }
@@ -369,7 +368,7 @@ mod tests {
         };
         let mut first = Box::pin(commit.share(work));
         assert!(poll_once(first.as_mut()).is_pending());
-        // Both come while it is in progress, so that it says nothing of what they did before.
+        // Both come during the first run, so that run does not cover their changes.
         let (mut second, mut third) = (Box::pin(commit.share(work)), Box::pin(commit.share(work)));
         assert!(poll_once(second.as_mut()).is_pending() && poll_once(third.as_mut()).is_pending());
         end.raise();

@@ -1,4 +1,4 @@
-//! One node as a process: looks whether it can run here, and runs its shards on their cores.
+//! One node as a process: checks that it can run on this machine, and runs its shards on their cores.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -24,14 +24,14 @@ use crate::sys::runtime::RuntimeSys;
 use crate::sys::{Sys, glommio, tokio};
 use crate::tls::TlsListeners;
 
-/// Called once the node serves. As a generic parameter, it would have the caller's crate compile the whole broker.
+/// Called once the node serves. A generic parameter would make the caller's crate compile the whole broker.
 pub type OnReady = Box<dyn FnOnce(Ready) + Send>;
 
 /// Runs a node with one shard on each of `cores` until SIGTERM or SIGINT. The shards answer `queries` from the
 /// beginning. A second signal ends the process at once, as `kill -9` does.
 ///
 /// # Errors
-/// Why it could not start, or what went wrong when it stopped.
+/// The node could not start, or could not stop cleanly.
 pub fn run(
     config: BrokerConfig,
     cores: &[usize],
@@ -62,7 +62,7 @@ pub fn run(
     node.outcome.lock().map_or(Ok(()), |mut outcome| std::mem::replace(&mut outcome, Ok(())))
 }
 
-/// What the shards of the node begin with, and how it ended.
+/// The inputs that all shards share, and the outcome of the node.
 struct Node {
     settings: Arc<Settings>,
     ready: Mutex<Option<OnReady>>,
@@ -74,7 +74,7 @@ fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
     let config = &node.settings.config;
     let options = ShardOptions {
         spin: Duration::from_micros(config.spin_us.into()),
-        // A timeout of 0 would stand for the system's own.
+        // A timeout of 0 would select the system's default.
         peer_timeout: node.settings.connection_idle_ms_max().map(|ms| Duration::from_millis(ms.max(1))),
     };
     if config.io_engine != IoEngine::Epoll {
@@ -138,8 +138,8 @@ where
     }
 }
 
-/// What large requests may hold in memory. As in Kafka it must be enough for the largest, and what is not positive leaves it to
-/// the broker.
+/// The memory budget for large requests. As in Kafka, it must fit the largest request. A value that is not positive
+/// selects the default.
 fn request_memory_bytes_max(config: &BrokerConfig) -> Result<usize, StartError> {
     let configured = config.value("queued.max.request.bytes").and_then(|text| text.trim().parse::<i64>().ok());
     let Some(configured) = configured.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0) else {
@@ -155,10 +155,10 @@ fn request_memory_bytes_max(config: &BrokerConfig) -> Result<usize, StartError> 
     Ok(usize::try_from(configured).unwrap_or(usize::MAX))
 }
 
-/// The addresses that a listener's host stands for; an empty host is every address of the machine.
+/// Resolves a listener's host. An empty host means every address of the machine.
 fn resolve(listener: &Listener) -> Result<Vec<SocketAddr>, StartError> {
     if listener.host == "localhost" {
-        // Both, whatever the machine's hosts file says: clients try one or the other first.
+        // Listen on both, whatever the hosts file says: clients differ in which they try first.
         let both = [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)];
         return Ok(both.map(|ip| SocketAddr::new(ip, listener.port)).to_vec());
     }
@@ -170,7 +170,7 @@ fn resolve(listener: &Listener) -> Result<Vec<SocketAddr>, StartError> {
     if listener.host.is_empty() {
         addresses.push(SocketAddr::from(([0, 0, 0, 0], listener.port)));
     }
-    // The old protocol first: with port 0 it draws the port, and a machine without IPv6 still has it.
+    // IPv4 comes first: with port 0 the first bind picks the port, and IPv4 works on machines without IPv6.
     addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses.dedup();
     Ok(addresses)
@@ -182,7 +182,7 @@ fn absolute(directory: &str) -> Result<PathBuf, StartError> {
     })
 }
 
-/// What the kernel drew when this machine was started; without it every start counts as one on another boot.
+/// The kernel's boot id. If it cannot be read, every start counts as a start after a reboot.
 fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
 }

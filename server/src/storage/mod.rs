@@ -1,55 +1,54 @@
-//! The partitions' logs on disk: performs what `corelane_core::partition` and `corelane_core::log` decide.
+//! The partitions' logs on disk. This module carries out the decisions of `corelane_core::partition` and
+//! `corelane_core::log`.
 //!
-//! Each partition has a [`PartitionLog`] on the shard that owns it. Its parts keep their fields to themselves, each in its own
-//! module. The flows that need several parts are methods of `PartitionLog`.
+//! Each partition has a [`PartitionLog`] on the shard that owns it. Its parts keep their fields to themselves, each in
+//! its own module. The flows that need several parts are methods of `PartitionLog`.
 //!
 //! Large operations that are rare, such as opening, cleaning and truncating, return boxed futures and are never
 //! inlined. Their code would otherwise be compiled again into each caller.
 //!
-//! | module | job |
-//! | --- | --- |
-//! | **Appends** | |
-//! | [`append`] | accepts batches and answers them |
-//! | `append_queue` | keeps the batches of a partition in order |
-//! | `append_task` | takes batches from the queue, has their offsets assigned and writes them |
-//! | `pending_appends` | holds written appends until they are acknowledged |
-//! | [`write_batching`] | writes appends together that follow each other at once |
-//! | [`markers_in_progress`] | lets a repeated transaction marker wait for the first |
-//! | [`transaction_verification`] | holds batches until their transaction is verified (KIP-890) |
-//! | `direct_io` | writes past the page cache |
-//! | `write_failure` | goes on after a failed write |
-//! | **Durability** | |
-//! | `sync` | syncs what was written, by group commit |
-//! | `unsynced` | knows what the next sync must cover |
-//! | `writeback` | starts the device on what was written |
-//! | `reserved_space` | reserves disk space behind the log |
-//! | **Files** | |
-//! | `segments` | names segment files, ends segments and begins new ones |
-//! | `log_files` | the open files of one log |
-//! | [`log_directories`] | the data directories of the node, and which of them a log is in |
-//! | [`open_files`] | bounds the open files of a shard |
-//! | `directory` | claims, renames and removes the directory of a partition |
-//! | `leader_epoch_file`, `transaction_index`, [`producers`] | the files beside the segments: leader epochs, aborted transactions, producer snapshots |
-//! | [`checkpoints`] | the files in the data directory that cover all partitions |
-//! | **Opening** | |
-//! | [`open`] | opens a log |
-//! | `recovery`, `segment_scan`, `producer_recovery` | recover a log, one segment of it, its idempotent producers |
-//! | [`refusal`] | takes a log offline whose content cannot be used |
-//! | **Maintenance** | |
-//! | [`retention`] | deletes old segments |
-//! | [`cleaner`] | compacts |
-//! | [`cleaning_permits`] | bounds the cleanings of all shards |
-//! | `segment_swap` | has a cleaned segment take the place of others |
-//! | `segment_lock` | keeps readers and replaced files apart |
-//! | **Replicas** | |
-//! | `replica` | follows the leader of a partition, or takes the leadership |
-//! | `truncation` | cuts off what the leader does not have |
-//! | **Readers** | |
-//! | [`read`] | finds records by offset or time, and the ends of epochs |
-//! | `index_search` | searches the index files of ended segments |
-//! | [`segment_times`] | answers ListOffsets 0 |
-//! | `report` | says where a log stands, for metrics |
-//! | [`watches`] | tells readers that a log has changed |
+//! | folder | module | job |
+//! | --- | --- | --- |
+//! | [`append`] | | accepts batches and answers them |
+//! | | `queue` | keeps the batches of a partition in order |
+//! | | `task` | takes batches from the queue, assigns their offsets and writes them |
+//! | | `pending` | holds written appends until they are acknowledged |
+//! | | `write_batching` | combines consecutive appends into one write |
+//! | | `direct_io` | writes past the page cache |
+//! | | `reserved_space` | reserves disk space after the log's end |
+//! | | `write_failure` | reopens a log after a failed write |
+//! | | `replica` | appends as a follower, and applies changes of leadership |
+//! | `sync` | | syncs written records by group commit |
+//! | | `unsynced` | tracks the files and bytes that the next sync must cover |
+//! | | `writeback` | starts the writeback of appended pages in even steps |
+//! | [`read`] | | serves Fetch, ListOffsets and OffsetForLeaderEpoch |
+//! | | `search`, `times` | find batches by offset, and records by time |
+//! | | `index_search` | searches the index files of ended segments |
+//! | | `segment_times` | answers ListOffsets version 0 |
+//! | | `watches` | notifies readers when a log changes |
+//! | [`transactions`] | `producers` | writes producer snapshots |
+//! | | `index` | stores aborted transactions |
+//! | | `verification` | holds batches until their transaction is verified (KIP-890) |
+//! | | `markers_in_progress` | lets a repeated transaction marker wait for the first |
+//! | [`recovery`] | | recovers a log from its files |
+//! | | `open` | opens and reopens a log |
+//! | | `segment_scan` | checks and repairs one segment |
+//! | | `producer_recovery` | restores the last batches of idempotent producers |
+//! | | `refusal` | takes a log offline whose content cannot be used |
+//! | [`cleanup`] | `retention` | deletes old segments |
+//! | | `cleaner` | compacts a log |
+//! | | `permits` | bounds the concurrent cleanings of all shards |
+//! | | `segment_swap` | replaces segments with their cleaned copy |
+//! | | `truncation` | removes the records that a follower has and its leader lacks |
+//! | [`files`] | `segments` | names segment files, and rolls segments |
+//! | | `log_files`, `open_files` | hold the open files of a log, and bound those of a shard |
+//! | | `segment_lock` | keeps readers out while files are replaced |
+//! | | `leader_epoch_file` | stores the leader epochs of a partition |
+//! | | `directory` | creates, renames and removes the directory of a partition |
+//! | | `log_directories` | assigns logs to the node's data directories |
+//! | | `checkpoints` | stores the offsets of all partitions in a data directory |
+//!
+//! `report` describes the state of a log for metrics.
 
 pub(crate) mod append;
 pub(crate) mod cleanup;
@@ -96,7 +95,7 @@ use crate::metrics::traffic::TopicTraffic;
 use crate::sys::Sys;
 use crate::task_sync::{LocalBoxFuture, Mutex};
 
-/// What a partition's log accepts.
+/// The operations that a partition's log accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     /// Appends and reads.
@@ -120,11 +119,11 @@ pub(crate) struct PartitionLog<S: Sys> {
     /// This broker, which leads the partition.
     pub(crate) node: NodeId,
     pub(crate) topic: String,
-    /// `<topic>-<partition>`, for people.
+    /// `<topic>-<partition>`, for messages.
     pub(crate) name: String,
     directory: PathBuf,
 
-    /// Decides on appends, and knows the segments and how far the log got.
+    /// Decides on appends, and knows the log's segments and offsets.
     pub(crate) machine: RefCell<Partition>,
     state: Cell<State>,
     /// The log is fenced for its content, not for its device.
@@ -147,7 +146,7 @@ pub(crate) struct PartitionLog<S: Sys> {
     leader_epoch_file: LeaderEpochFile,
     transaction_indexes: TransactionIndexes,
     producer_snapshots: ProducerSnapshots,
-    /// When silent producers were last forgotten.
+    /// When idle producers were last expired.
     producers_expired_at: Cell<Monotonic>,
 
     writeback: Writeback,
@@ -156,19 +155,19 @@ pub(crate) struct PartitionLog<S: Sys> {
 
     /// Held by the one task that removes or replaces segments, or reopens or closes the log.
     maintenance: Mutex,
-    /// A task waits for that mutex to remove what lies below the log's start.
+    /// A task waits for that mutex to remove the segments below the log's start.
     is_removal_queued: Cell<bool>,
     segment_lock: SegmentLock,
     cleaning: CleaningState,
 
     watches: Watches,
-    /// Whether `min.insync.replicas` replicas are in sync. Until then, records that all replicas should have are refused.
+    /// Whether `min.insync.replicas` replicas are in sync. If not, appends with `acks=all` are refused.
     has_min_isr: Cell<bool>,
-    /// Told when this node has more of the log, if replicas decide on the high watermark.
+    /// Set if the high watermark depends on other replicas.
     on_progress: Option<OnProgress>,
 }
 
-/// Called when the end of what a node has by itself of a partition has moved.
+/// Called when the end of this node's own replica of a partition has advanced.
 pub(crate) type OnProgress = Rc<dyn Fn(PartitionKey)>;
 
 impl<S: Sys> PartitionLog<S> {
@@ -176,7 +175,7 @@ impl<S: Sys> PartitionLog<S> {
         self.state.get()
     }
 
-    /// Takes over a changed configuration of the topic.
+    /// Applies a changed configuration of the topic.
     pub(crate) fn set_settings(self: &Rc<Self>, settings: LogSettings) {
         if settings.compaction.is_none() {
             // If the topic is compacted again, records from now on count as not cleaned.
@@ -188,7 +187,7 @@ impl<S: Sys> PartitionLog<S> {
         self.high_watermark_moved();
     }
 
-    /// Lets the high watermark follow after this node has more of the log.
+    /// Reports that this node's replica has advanced, so that the high watermark can follow.
     fn progressed(&self) {
         if let Some(on_progress) = &self.on_progress {
             on_progress(self.key);

@@ -1,4 +1,4 @@
-//! Where a log stands, for those who watch the broker.
+//! The state of a log, for metrics.
 
 use corelane_core::partition::Leadership;
 
@@ -7,7 +7,7 @@ use crate::metrics::report::PartitionReport;
 use crate::sys::Sys;
 
 impl<S: Sys> PartitionLog<S> {
-    /// Where it stands. `directory` is the place of its data directory.
+    /// `directory` is the index of the log's data directory.
     pub(crate) fn report(&self, directory: usize) -> PartitionReport {
         let machine = self.machine.borrow();
         PartitionReport {

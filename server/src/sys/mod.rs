@@ -1,17 +1,17 @@
-//! The one door to the outside world.
+//! The broker's only interface to the operating system.
 //!
-//! Flows of the broker are ordinary async functions written against [`Sys`]. Files, sockets, both clocks, timers,
-//! random bits, mailboxes between shards and work for a helper thread are reached through it and in no other way, so
-//! that the whole broker, unchanged, also runs as a simulation: `sys::glommio` performs these operations with io_uring,
-//! `sys::tokio` where that is blocked, and the `simulation` test crate imitates them with a virtual clock, a memory disk that
-//! can lose power and a memory network.
+//! The broker consists of ordinary async functions written against [`Sys`]. It has no other access to files, sockets,
+//! clocks, timers, random bits, mailboxes between shards or helper threads. So the whole broker also runs unchanged as
+//! a simulation. `sys::glommio` implements the trait with io_uring, and `sys::tokio` with epoll where io_uring is
+//! blocked. `sys::runtime` joins these two in one type. The `simulation` test crate implements it with a virtual clock,
+//! a memory disk that can lose power, and a memory network.
 //!
-//! Shape: completion. A receive is given a buffer and yields it back filled; a send takes owned slices. Nothing is
-//! borrowed across an await, so an operation that was abandoned (its future dropped) can finish in peace.
+//! The interface is completion-based. A receive takes a buffer and returns it filled, and a send takes owned slices.
+//! Nothing is borrowed across an await, so an operation can finish safely after its future was dropped.
 //!
-//! Every method runs on the shard that owns the value, except that [`Sys::File`] and [`Sys::Socket`] may travel
-//! between shards. None of them blocks the shard's thread on a device, save [`Sys::write_at`] while the page cache
-//! takes it, which is what makes an append cheap.
+//! Every method runs on the shard that owns the value, except that [`Sys::File`] and [`Sys::Socket`] may move between
+//! shards. No method blocks the shard's thread on a device. Only [`Sys::write_at`] copies to the page cache inline,
+//! which makes an append cheap.
 
 pub mod glommio;
 pub mod linux;
@@ -29,7 +29,7 @@ use corelane_core::config::TrustStore;
 use corelane_core::limits::EXACT_RECEIVE_BYTES_MIN;
 use corelane_core::log::Block;
 
-/// Whether what is missing of a frame is received straight into its buffer: that has room for it, and the frame is a large one.
+/// Whether the rest of a frame is received directly into its buffer. That requires a large frame and enough capacity.
 #[must_use]
 pub fn lands_in_place(buffer: &BytesMut, missing: usize) -> bool {
     missing > 0 && buffer.len() + missing >= EXACT_RECEIVE_BYTES_MIN && buffer.capacity() - buffer.len() >= missing
@@ -56,7 +56,6 @@ pub enum OpenMode {
 pub struct DirectoryEntry {
     /// The name, without its directory. Names that are not UTF-8 are left out: the broker never makes one.
     pub name: String,
-    /// Whether it is a directory.
     pub is_directory: bool,
     /// Length in bytes; 0 for a directory.
     pub len: u64,
@@ -65,11 +64,10 @@ pub struct DirectoryEntry {
 /// A small document that another machine publishes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Download {
-    /// Where it is, by HTTP or HTTPS.
+    /// An HTTP or HTTPS URL.
     pub url: String,
-    /// The authorities that the other machine is trusted by; `None` is those of the system.
+    /// The authorities that verify the server; `None` means those of the system.
     pub trust_store: Option<TrustStore>,
-    /// Its largest size.
     pub bytes_max: u64,
     /// Milliseconds that an attempt may take.
     pub timeout_ms: u64,
@@ -79,29 +77,28 @@ pub struct Download {
     pub retry_ms_max: u64,
 }
 
-/// How much a file system holds.
+/// The size and free space of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
-    /// Bytes in all.
     pub total_bytes: u64,
     /// Bytes that this process may still use.
     pub usable_bytes: u64,
 }
 
-/// What a shard did with its time so far.
+/// A shard's use of time and buffers since its start.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Activity {
     /// CPU time of its thread in nanoseconds.
     pub cpu_ns: u64,
-    /// What of it went into waiting without sleeping.
+    /// The part of `cpu_ns` that was spent spinning.
     pub spun_ns: u64,
-    /// How often it looked at completions, timers and mail.
+    /// How often it polled completions, timers and mail.
     pub turns: u64,
-    /// How often it used 10 ms or more between two of these, or was blocked in the kernel for as long.
+    /// How often it computed, or was blocked in the kernel, for 10 ms or more between two such polls.
     pub stalls: u64,
     /// Bytes that its sockets have received.
     pub received_bytes: u64,
-    /// What of them was copied from one place in memory to another: small frames, and the beginnings of large ones, come
+    /// The part of `received_bytes` that was copied in memory. Small frames, and the beginnings of large ones, come
     /// through buffers that all connections share.
     pub copied_bytes: u64,
     /// Tasks that held it for more than a millisecond at once.
@@ -111,15 +108,12 @@ pub struct Activity {
 /// A task that held its shard for more than a millisecond at once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowTask {
-    /// Its name.
     pub task: &'static str,
-    /// How often.
     pub count: u64,
-    /// For how long at most, in nanoseconds.
     pub max_ns: u64,
 }
 
-/// What the flows of one shard need of the world. One value a shard; a clone is another handle on the same.
+/// The operating system as one shard sees it. Each shard has one value, and a clone is another handle on it.
 pub trait Sys: Clone + Sized + 'static {
     /// An open file. A clone is the same file; it is closed with its last clone and may be read from any shard.
     type File: Clone + Send + Sync + 'static;
@@ -152,15 +146,14 @@ pub trait Sys: Clone + Sized + 'static {
 
     // Tasks.
 
-    /// Runs `task` on this shard until it ends, perhaps up to its first wait, or its end, before this returns. `name` is
-    /// what the watchdog reports.
+    /// Runs `task` on this shard until it ends. It may be polled before this call returns. The watchdog reports it by
+    /// `name`.
     fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + 'static);
-    /// A real yield: lets completions, timers and mail be looked at before the task goes on. Long loops call it
-    /// every [`limits::TASK_BUDGET_US`](corelane_core::limits::TASK_BUDGET_US).
+    /// Lets the shard poll completions, timers and mail before the task continues. Long loops call it every
+    /// [`limits::TASK_BUDGET_US`](corelane_core::limits::TASK_BUDGET_US).
     fn yield_now(&self) -> impl Future<Output = ()> + 'static;
-    /// What this shard did with its time so far.
     fn activity(&self) -> Activity;
-    /// Resolves when somebody outside asks what the node does, with SIGUSR1. One shard at a time waits for it.
+    /// Resolves at the next SIGUSR1, which requests statistics. Only one shard at a time may wait for it.
     fn stats_signal(&self) -> impl Future<Output = io::Result<()>> + 'static;
     /// Runs `job` on a helper thread. For CPU work longer than a shard may be held, such as recompressing a batch.
     fn spawn_blocking<T: Send + 'static>(
@@ -181,7 +174,7 @@ pub trait Sys: Clone + Sized + 'static {
     fn full_ring(&self) -> Option<ShardId> {
         (0..self.shards()).map(ShardId).find(|to| self.mailbox_capacity(*to) == 0)
     }
-    /// Resolves when the ring to that shard has taken messages out since the future was first polled, or has room.
+    /// Resolves when the ring to that shard has capacity, or messages were taken out of it since the first poll.
     fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static;
     /// The next message for this shard. One task at a time waits here.
     fn mail(&self) -> impl Future<Output = (ShardId, Self::Mail)> + 'static;
@@ -193,41 +186,43 @@ pub trait Sys: Clone + Sized + 'static {
     /// Listens on `address`, with address reuse and a backlog for bursts of clients.
     ///
     /// # Errors
-    /// Those of bind and listen.
+    /// bind or listen fails.
     fn listen(&self, address: SocketAddr) -> io::Result<Self::Listener>;
-    /// Where a listener really listens, with the port the system picked if 0 was asked for.
+    /// The address that a listener is bound to, including the port that the system picked for port 0.
     fn local_address(&self, listener: &Self::Listener) -> SocketAddr;
     /// The next connection and its peer.
     fn accept(&self, listener: &Self::Listener) -> impl Future<Output = io::Result<(Self::Socket, SocketAddr)>>;
     /// Connects to `address`. The system gives up after minutes only, so the caller limits the time.
     fn connect(&self, address: SocketAddr) -> impl Future<Output = io::Result<Self::Connection>> + 'static;
-    /// The addresses that a host name stands for, asked off the shard. A lookup and work on files never wait for each other.
+    /// Resolves a host name off the shard. Lookups and file operations never wait for each other.
     fn resolve(&self, host: String, port: u16) -> impl Future<Output = io::Result<Vec<SocketAddr>>> + 'static;
     /// Makes an accepted connection this shard's own.
     ///
     /// # Errors
-    /// Those of setting the socket's options; the connection is closed then.
+    /// The socket's options cannot be set. The connection is closed then.
     fn adopt(&self, socket: Self::Socket) -> io::Result<Self::Connection>;
-    /// Gives a connection back, for another shard to adopt, and this one to drop without another operation on it. `None` if
-    /// something is in progress or kept for it here, or the system has no descriptor left: it stays where it is then. A receive
-    /// in progress cannot be taken back without losing bytes, so a connection is released when a request has arrived.
+    /// Releases a connection for another shard to adopt. This shard must drop it without any further operation. Returns
+    /// `None`, and the connection stays here, if it has an operation in progress or buffered bytes, or if the system
+    /// has no descriptor left. A receive in progress cannot be cancelled without losing bytes, so a connection is
+    /// released right after a request has arrived.
     fn release(&self, connection: &Self::Connection) -> Option<Self::Socket>;
-    /// Appends what has arrived, at least one byte, to `buffer` and gives it back with the count; 0 is the peer's end.
+    /// Appends at least one byte to `buffer`, and returns the count and the buffer. A count of 0 means that the peer
+    /// has closed the connection.
     ///
-    /// `missing` says how many more bytes are wanted, or is 0 if that is not known. Where [`lands_in_place`] says
-    /// so, they come without a copy, and no more than those. Other tasks have their turn meanwhile. One receive at a time.
+    /// `missing` is the number of bytes still wanted, or 0 if that is unknown. If [`lands_in_place`] is true, at most
+    /// that many are received, without a copy. Other tasks run meanwhile. Only one receive may be in progress.
     fn receive(
         &self,
         connection: &Self::Connection,
         buffer: BytesMut,
         missing: usize,
     ) -> impl Future<Output = (io::Result<usize>, BytesMut)> + 'static;
-    /// Whether more than was received last is known to have come: the next receive need not wait for the peer.
+    /// Whether more bytes are known to have arrived, so that the next receive need not wait for the peer.
     fn holds_more(&self, connection: &Self::Connection) -> bool;
     /// Sends all of `slices` in order. One send at a time.
     fn send(&self, connection: &Self::Connection, slices: Vec<Bytes>)
     -> impl Future<Output = io::Result<()>> + 'static;
-    /// Sends `len` bytes of a file from `position`, in their place in the stream; the file must have them.
+    /// Sends `len` bytes of a file from `position`, in order with other sends. The file must have them.
     fn send_file(
         &self,
         connection: &Self::Connection,
@@ -240,7 +235,6 @@ pub trait Sys: Clone + Sized + 'static {
 
     // Files. Paths are absolute.
 
-    /// Opens a file.
     fn open(&self, path: PathBuf, mode: OpenMode) -> impl Future<Output = io::Result<Self::File>> + 'static;
     /// Opens (making it if missing) and locks a file against other processes until the last clone is dropped.
     /// Fails with [`io::ErrorKind::WouldBlock`] if another process holds it.
@@ -268,8 +262,8 @@ pub trait Sys: Clone + Sized + 'static {
         position: FilePosition,
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + 'static;
-    /// Writes whole blocks at a block's bound of a file that was opened with [`OpenMode::Blocks`], past the page cache, and
-    /// resolves when they, and the length needed to read them, survive a loss of power.
+    /// Writes whole blocks at a block-aligned position, bypassing the page cache. The file must be opened with
+    /// [`OpenMode::Blocks`]. Resolves when the blocks, and the length needed to read them, survive a loss of power.
     ///
     /// After an error any of their sectors may have been written. It goes on if its future is dropped.
     fn write_blocks(
@@ -299,18 +293,17 @@ pub trait Sys: Clone + Sized + 'static {
     ) -> impl Future<Output = io::Result<()>> + 'static;
     /// Makes a directory; its parent must exist. One that is there already is not an error.
     fn create_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static;
-    /// What a directory holds, sorted by name.
+    /// The entries of a directory, sorted by name.
     fn list(&self, path: PathBuf) -> impl Future<Output = io::Result<Vec<DirectoryEntry>>> + 'static;
     /// Renames, replacing the target.
     fn rename(&self, from: PathBuf, to: PathBuf) -> impl Future<Output = io::Result<()>> + 'static;
-    /// Removes a file.
     fn remove_file(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static;
     /// Removes an empty directory.
     fn remove_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static;
     /// Makes the names in a directory survive a loss of power (fsync of the directory), off the shard.
     fn sync_directory(&self, path: PathBuf) -> impl Future<Output = io::Result<()>> + 'static;
 
-    /// How much the file system of a path holds, asked off the shard.
+    /// The size and free space of the file system that holds `path`, queried off the shard.
     fn disk_space(&self, path: PathBuf) -> impl Future<Output = io::Result<DiskSpace>> + 'static;
 
     // Other machines.
@@ -318,7 +311,7 @@ pub trait Sys: Clone + Sized + 'static {
     /// Gets a document, on a thread of its own.
     ///
     /// # Errors
-    /// Why the last attempt has failed.
+    /// The last attempt has failed.
     fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static;
 
     /// Reads a whole small file; `None` if there is none.
@@ -335,8 +328,8 @@ pub trait Sys: Clone + Sized + 'static {
         }
     }
 
-    /// Replaces a small file so that after a crash it has the old contents or the new, never a mixture: written
-    /// beside it, synced, renamed over it, directory synced.
+    /// Replaces a small file atomically: after a crash it has the old contents or the new. Writes and syncs a temporary
+    /// file, renames it, and syncs the directory.
     fn replace_file(&self, path: &Path, contents: Bytes) -> impl Future<Output = io::Result<()>> {
         let beside = path.with_added_extension("tmp");
         let path = path.to_owned();

@@ -3,23 +3,23 @@
 //!
 //! | step | the batch is in | after kill -9 | after loss of power | seen by readers |
 //! | --- | --- | --- | --- | --- |
-//! | zeros are written ahead | – | zeros behind the log's end, cut off at the start | the same | no |
+//! | zeros are written ahead | – | zeros behind the log's end, truncated at the next start | the same | no |
 //! | admitted | the block that is being filled | gone, not acknowledged | gone, not acknowledged | no |
-//! | being written | the device's queue | there, or cut off at a torn batch | the same | no |
+//! | being written | the device's queue | there, or truncated at a torn batch | the same | no |
 //! | written | the device | there | there | no |
 //! | acknowledged | the device | there | there | yes |
 //!
-//! The device writes whole blocks, so each append writes the last block of the log again. Its old bytes stay the same:
-//! they survive whatever part of the write a crash lets through ([`BlockTail`]).
+//! The device writes whole blocks, so each append writes the last block of the log again. Its old bytes stay the same,
+//! so they survive a torn write ([`BlockTail`]).
 //!
 //! A write is fast only into blocks that exist and that the file system no longer counts as unwritten. So zeros are
-//! written ahead of the log, which makes the file longer than the log. They are cut off when the segment ends, when the
-//! topic is no longer strict, and before a clean stop is recorded. After a crash the next start cuts them off like a torn
-//! batch. A write of the killed process may still be in flight then, but the file system completes it before the cut, and
-//! wherever one is in flight there are zeros to cut.
+//! written ahead of the log, which makes the file longer than the log. They are truncated when the segment ends, when
+//! the topic is no longer strict, and before a clean stop is recorded. After a crash, the next start truncates them
+//! like a torn batch. A write of the killed process may still be in flight then. The file system completes it before
+//! the truncation, and a file with such a write always has zeros to truncate.
 //!
-//! Order: one task appends, and waits for each write. Another task writes zeros, behind the blocks that the appends use.
-//! Anything else that truncates the file or writes to it waits for that task first.
+//! Order: one task appends, and waits for each write. Another task writes zeros, behind the blocks that the appends
+//! use. Anything else that truncates the file or writes to it waits for that task first.
 //!
 //! Readers go through the page cache, which has nothing of these writes: they read from the device.
 
@@ -130,7 +130,7 @@ impl<S: Sys> DirectFile<S> {
         Ok(())
     }
 
-    /// Starts a task that writes zeros behind what is ready, at least up to `needed`.
+    /// Starts a task that writes zeros after the ready blocks, at least up to `needed`.
     fn zero_ahead(self: &Rc<Self>, needed: FilePosition, segment_bytes: u64) {
         let log_end = self.tail.borrow().end();
         let wanted = block_end(log_end.plus(ahead_bytes(log_end)).min(FilePosition(segment_bytes)));
@@ -145,7 +145,8 @@ impl<S: Sys> DirectFile<S> {
             let mut at = block_end(this.tail.borrow().end()).max(this.ready.get());
             this.ready.set(at);
             while at < end {
-                // An append waits for the needed part, and a disk that is nearly full may have no room for more.
+                // Write the needed part first: an append waits for it, and a nearly full disk may have no space for
+                // more.
                 let next = if at < needed { needed } else { end };
                 let bytes = (next.0 - at.0).min(ZEROED_BYTES);
                 if let Err(error) = this.sys.write_blocks(&this.file, at, zeros(bytes)).await {
@@ -186,8 +187,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(true)
     }
 
-    /// Opens the active segment, which ends at `end`. Returns `None`, and the log does not try again, if the file system has
-    /// no direct I/O.
+    /// Opens the active segment, which ends at `end`. Returns `None`, and the log does not try again, if the file
+    /// system has no direct I/O.
     async fn open_direct(&self, end: FilePosition) -> io::Result<Option<Rc<DirectFile<S>>>> {
         let base = self.machine.borrow().active().base;
         let path = path_of(&self.directory, base, SegmentFileKind::Log);
@@ -216,7 +217,7 @@ impl<S: Sys> PartitionLog<S> {
         Ok(Some(file))
     }
 
-    /// Returns to the page cache and cuts the zeros off. With `is_durable` the cut is on the device afterwards.
+    /// Returns to buffered writes and truncates the zeros. With `is_durable`, the truncation is also synced.
     pub(in crate::storage) async fn leave_direct_io(&self, is_durable: bool) -> io::Result<()> {
         if !self.direct_io.close().await {
             return Ok(());

@@ -1,16 +1,16 @@
-//! Appends: each batch takes its place in the queue of its partition, and is answered once it is acknowledged.
+//! Appends: each batch enters the queue of its partition, and is answered once it is acknowledged.
 //!
 //! | step | the batch is in | after kill -9 | after loss of power | seen by readers |
 //! | --- | --- | --- | --- | --- |
 //! | queued | the received frame | gone, not acknowledged | gone, not acknowledged | no |
 //! | admitted | the same; offset assigned | gone, not acknowledged | gone, not acknowledged | no |
-//! | written | the page cache | there, or cut at a torn batch | may be gone | plain topics |
+//! | written | the page cache | there, or truncated at a torn batch | may be gone | plain topics |
 //! | acknowledged, plain topic | the page cache | there | may be gone, as with Kafka | yes |
 //! | synced | the device | there | there | all |
 //! | acknowledged, strict topic | the device | there | there | yes |
 //!
-//! [`append_task`](crate::storage::append::task) takes batches from the queue, one task at a time, which keeps their order. Writes that
-//! bypass the page cache have a table of their own ([`direct_io`](crate::storage::append::direct_io)).
+//! The [`task`] takes batches from the queue. Only one runs at a time, which keeps their order. Writes that bypass the
+//! page cache have a table of their own ([`direct_io`]).
 
 pub(crate) mod direct_io;
 pub(crate) mod pending;
@@ -40,17 +40,14 @@ use crate::task_sync::Slot;
 
 /// A batch on its way to its partition.
 pub struct AppendItem {
-    /// The partition.
     pub partition: PartitionKey,
-    /// The batch.
     pub batch: Incoming,
     /// The transaction that the batch belongs to.
     pub verification: Option<TransactionVerification>,
-    /// Whom the producer waits for.
     pub acks: Acks,
 }
 
-/// Whom a producer waits for.
+/// The replicas that must have a batch before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
     /// This node alone (`acks=1`, `acks=0`).
@@ -62,7 +59,6 @@ pub enum Acks {
 /// The end of a transaction, on its way to a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MarkerItem {
-    /// The partition.
     pub partition: PartitionKey,
     /// The producer whose transaction ends.
     pub producer: ProducerId,
@@ -70,7 +66,7 @@ pub struct MarkerItem {
     pub epoch: ProducerEpoch,
     /// Commit or abort.
     pub marker: EndMarker,
-    /// The end has raised the producer's epoch (KIP-890).
+    /// Ending the transaction has bumped the producer's epoch (KIP-890).
     pub raises_epoch: bool,
 }
 
@@ -88,12 +84,12 @@ impl MarkerItem {
 pub enum Incoming {
     /// The shard that received it has checked it.
     Valid(ValidBatch),
-    /// Its payload must be opened, which takes longer than a shard may be held. A helper thread does it while the batch
-    /// keeps its place in the queue.
+    /// Its payload must be decompressed, which would block the shard for too long. A helper thread does it while the
+    /// batch keeps its position in the queue.
     Unopened(ProducedRecords, Arc<AppendRules>, Validation),
-    /// The marker that ends a transaction here, and whether the end has raised the producer's epoch.
+    /// A transaction marker, and whether ending the transaction has bumped the producer's epoch.
     Marker(ValidBatch, EndMarker, bool),
-    /// A batch of the leader's log, what it says if it is a marker, and where the batch before it ends.
+    /// A batch of the leader's log, its content if it is a marker, and the end offset of the previous batch.
     Replicated(Batch, Option<EndMarker>, Offset),
 }
 
@@ -147,7 +143,8 @@ impl<S: Sys> PartitionLog<S> {
         (QueuedBatch { batch, since: self.sys.now(), acks, result: Rc::clone(&result) }, result)
     }
 
-    /// Puts a batch into the queue, and starts the task that takes from it unless it runs or the write batcher defers it.
+    /// Puts a batch into the queue, and starts the task that takes from it unless it runs or the write batcher defers
+    /// it.
     pub(in crate::storage) fn enqueue(self: &Rc<Self>, queued: QueuedBatch) {
         self.markers.supersede(|| queued.batch.header().map(|header| header.producer_id()));
         // Order: producers look for the leader after this error, but not after NOT_ENOUGH_REPLICAS.
@@ -171,7 +168,7 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Writes what the write batcher has deferred, unless a later append has started that.
+    /// Writes the appends that the write batcher has deferred, unless a later append has already started that.
     pub(in crate::storage) fn write_deferred(self: &Rc<Self>) {
         if self.queue.start_deferred() {
             self.start_drain();
@@ -186,7 +183,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 
     fn start_drain(self: &Rc<Self>) {
-        // Nearly always everything is written at the first poll. Only what must wait becomes a task.
+        // Nearly always everything is written at the first poll. A task is spawned only if the drain must wait.
         let mut drain = Box::pin(Rc::clone(self).drain());
         if drain.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
             self.sys.spawn("append", drain);

@@ -49,7 +49,8 @@ impl PendingAppends {
         self.0.borrow().is_empty()
     }
 
-    /// Answers every append whose end is acknowledged: by this node, or by all replicas where the producer waits for them.
+    /// Answers every append whose end is acknowledged: by this node, or by all replicas where the producer waits for
+    /// them.
     pub(in crate::storage) fn acknowledge(&self, by_leader: Offset, by_all: Offset) {
         let acknowledged = |append: &mut PendingAppend| match append.acks {
             Acks::Leader => append.end <= by_leader,

@@ -76,7 +76,7 @@ impl AppendQueue {
         self.batches.borrow().front().filter(|queued| matches!(queued.batch, Incoming::Replicated(..)))?.header()
     }
 
-    /// Returns the batch that was popped last to its place.
+    /// Returns the batch that was popped last to the front of the queue.
     pub(in crate::storage) fn put_back(&self, queued: QueuedBatch) {
         self.batches.borrow_mut().push_front(queued);
     }
@@ -85,7 +85,7 @@ impl AppendQueue {
         self.batches.take()
     }
 
-    /// Whether the task runs that takes from the queue.
+    /// Whether the queue's task is running.
     pub(in crate::storage) fn is_running(&self) -> bool {
         self.consumer.get() == Consumer::Running
     }

@@ -1,11 +1,11 @@
-//! What a cluster asks of a partition's log: to follow the leader's, or to be the leader's.
+//! The operations of a partition's log for replication, as a follower and as the leader.
 //!
 //! | a follower | in memory | in the page cache | on the device | the leader knows |
 //! | --- | --- | --- | --- | --- |
-//! | receives batches | the answer | – | – | nothing new |
+//! | receives batches | the response | – | – | nothing new |
 //! | writes them as they are | its log's end | the batches | perhaps | nothing new |
 //! | of a strict topic: syncs | the same | the batches | the batches | nothing new |
-//! | asks for the next ones | | | | that it has them: they may become visible, and be acknowledged |
+//! | fetches the next ones | | | | that it has them: they may become visible, and be acknowledged |
 //!
 //! So the next fetch is the acknowledgement, and it leaves only after the append has been answered here.
 
@@ -23,8 +23,8 @@ use crate::sys::Sys;
 use crate::task_sync::all_of;
 
 impl<S: Sys> PartitionLog<S> {
-    /// Appends batches of the leader's log, as they are. Returns once all of them are acknowledged by this node: in the page
-    /// cache, or on the device if the topic is strict.
+    /// Appends batches of the leader's log, as they are. Returns once all of them are acknowledged by this node: in the
+    /// page cache, or on the device if the topic is strict.
     ///
     /// # Errors
     /// A batch does not continue the log, the log takes no appends, or this node leads the partition now.
@@ -45,8 +45,8 @@ impl<S: Sys> PartitionLog<S> {
         all_of(appended).await.into_iter().try_for_each(|result| result.map(drop))
     }
 
-    /// Takes over who leads the partition. A follower that is elected has its epoch in the checkpoint file before
-    /// it writes a batch. Changes nothing in memory once `is_current` says that newer metadata have come.
+    /// Applies a change of leadership. A follower that is elected writes its epoch to the checkpoint file before it
+    /// writes a batch. Changes nothing in memory once `is_current` reports newer metadata.
     pub(crate) async fn set_leadership(
         self: &Rc<Self>,
         leadership: Leadership,
@@ -54,7 +54,8 @@ impl<S: Sys> PartitionLog<S> {
     ) -> io::Result<()> {
         self.truncations_ended().await;
         self.check_truncation()?;
-        // A log that is led already takes appends during a wait, so the start of its new epoch is known only at the switch.
+        // A log that is led already takes appends during a wait, so the start of its new epoch is known only at the
+        // switch.
         if let (Leadership::Ours(epoch), Err(_)) = (leadership, self.check_leads()) {
             let mut epochs = self.machine.borrow().epochs().clone();
             epochs.assign(epoch, self.machine.borrow().log_end());
@@ -65,7 +66,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         self.switch_to(leadership);
         if let Leadership::Theirs(_) = leadership {
-            // What is being written ends this log as its next leader will find it.
+            // Finish the writes in progress, so that the next fetch starts at the log's final end.
             self.queue.drained().await;
         }
         self.high_watermark_moved();
@@ -83,12 +84,12 @@ impl<S: Sys> PartitionLog<S> {
         self.machine.borrow_mut().set_leadership(leadership);
         self.notify_readers();
         if let Leadership::Theirs(_) = leadership {
-            // The new leader may have them or not: their producers ask it.
+            // The new leader may or may not have these batches, so their producers must retry there.
             self.pending.refuse_all(&self.led_elsewhere());
         }
     }
 
-    /// Notes up to where the records are on as many replicas as the cluster wants.
+    /// Records the offset up to which the log is on enough replicas.
     pub(crate) fn set_replicated(&self, offset: Offset) {
         if self.machine.borrow_mut().set_replicated(offset) {
             self.high_watermark_moved();
@@ -99,7 +100,7 @@ impl<S: Sys> PartitionLog<S> {
         self.has_min_isr.set(has_min_isr);
     }
 
-    /// Refuses what only the leader of the partition may do.
+    /// Fails unless this node leads the partition.
     pub(crate) fn check_leads(&self) -> Result<(), AppendError> {
         match self.machine.borrow().leadership() {
             Leadership::Ours(_) => Ok(()),
@@ -113,7 +114,7 @@ impl<S: Sys> PartitionLog<S> {
     }
 }
 
-/// What a control batch says about a transaction.
+/// The transaction marker in a control batch.
 fn marker_of(batch: &Batch) -> Option<EndMarker> {
     if batch.header().attributes().is_control() { EndMarker::parse(&batch.payload()) } else { None }
 }

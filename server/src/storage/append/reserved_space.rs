@@ -2,7 +2,7 @@
 //!
 //! The metadata log has some: deleting a topic frees space, but only once the deletion is written there.
 //!
-//! | step | in memory | in the page cache | on the device | who was told |
+//! | step | in memory | in the page cache | on the device | visible to |
 //! | --- | --- | --- | --- | --- |
 //! | space is reserved | the end of it | – | blocks behind the end of the file, which keeps its length | nobody |
 //! | a batch is written there | as with any append | the batch | any part of it | nobody before the sync |
@@ -37,7 +37,7 @@ impl<S: Sys> PartitionLog<S> {
     /// cannot reserve.
     ///
     /// # Errors
-    /// The disk does not have that much; what was reserved before stays.
+    /// The disk has too little free space. Earlier reservations stay.
     pub(crate) async fn reserve_ahead(&self, bytes: u64) -> io::Result<()> {
         let end = FilePosition(self.machine.borrow().written_bytes());
         let wanted = FilePosition((end.0 + bytes).next_multiple_of(SPACE_STEP_BYTES));

@@ -31,7 +31,7 @@ struct WriteGroup {
     slices: Vec<Bytes>,
     bytes: usize,
     appends: Vec<PendingAppend>,
-    /// What of it is new here: records and bytes that were not fetched from a leader, without markers.
+    /// Records and bytes from producers. Markers and batches fetched from a leader do not count.
     client_records: u64,
     client_bytes: u64,
 }
@@ -214,8 +214,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(false)
     }
 
-    /// Notes that everything admitted was written, and answers what is acknowledged by that. True if the topic's
-    /// `flush.messages` asks for a sync.
+    /// Notes that all admitted batches were written, and answers the appends that this acknowledges. True if the
+    /// topic's `flush.messages` requires a sync.
     fn note_written(&self, is_durable: bool) -> bool {
         // A write to the device makes the log durable only if all before it is on the device too.
         let was_durable = self.is_all_durable();

@@ -1,12 +1,12 @@
-//! Writes appends to a partition together that arrive right behind each other.
+//! Combines consecutive appends to a partition into one write.
 //!
-//! While a connection has more requests at hand, appends to the partitions of its own shard only enter their queues. The
-//! connection starts the writes once nothing more is at hand, enough bytes have come together, or it must wait for
-//! anything else. Mail from other shards is handled in the same way. So no append waits here for a client, a device or
-//! another shard, and one that nothing follows is written at once.
+//! While a connection has more requests buffered, appends to the partitions of its own shard are only queued. The
+//! connection starts the writes once no request is left, enough bytes have accumulated, or it must wait for anything
+//! else. Mail from other shards is handled in the same way. So no append waits here for a client, a device or another
+//! shard, and a single append is written at once.
 //!
-//! These batches are in the row *queued* of the table in [`append`](crate::storage::append): not acknowledged, visible to nobody,
-//! gone after a crash.
+//! These batches are in the row *queued* of the table in [`append`](crate::storage::append): not acknowledged, visible
+//! to nobody, gone after a crash.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -16,7 +16,7 @@ use corelane_core::limits::GATHERED_BYTES_MAX;
 use crate::storage::PartitionLog;
 use crate::sys::Sys;
 
-/// The partitions of a shard whose queued appends it is to write.
+/// The partitions of a shard that have deferred appends.
 pub(crate) struct WriteBatcher<S: Sys> {
     is_enabled: Cell<bool>,
     /// Bytes of the deferred appends.

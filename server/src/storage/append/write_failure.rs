@@ -1,22 +1,24 @@
 //! Handles a failed write: the partition refuses appends until its log was opened again, and serves reads meanwhile.
 //!
-//! The partition's state remembers batches that were never written, so appends cannot go on from it. It still knows where
-//! the log ends and what is visible, and those bytes are intact. So readers use the old state until the log was opened again from the
-//! files. On a full disk the next write would fail too, or succeed for one batch. So the log is opened only once the disk
-//! has room, which is found out by reserving some.
+//! The partition's state includes batches that were never written, so appends cannot continue from it. It still knows
+//! where the log ends and which records are visible, and those bytes are intact. So readers use the old state until the
+//! log is reopened from its files. On a full disk, the next write would fail too, or succeed for one batch. So the log
+//! is reopened only once a trial reservation shows that the disk has free space.
 //!
 //! Retention goes on meanwhile, because it may be the only thing that frees space on a full disk:
 //!
-//! | step | in memory | in the page cache | on the device | who was told |
+//! | step | in memory | in the page cache | on the device | clients see |
 //! | --- | --- | --- | --- | --- |
 //! | the write fails | the producers' states count the batches that were not written | a part of them behind the good end | any part of that | their producers: an error |
 //! | ended segments are removed ([`retention`](crate::storage::cleanup::retention)) | the log's start is raised | their files are gone | gone, the oldest first | readers: `OFFSET_OUT_OF_RANGE` below the start |
-//! | the active segment has expired too: the log is reopened and the segment ends | the next segment, at the end of what was written | the part is cut off, an empty segment is there | the ended segment, synced before it is removed | nobody |
-//! | there is room: the log is reopened | what the files say | the part is cut off | likewise with the next sync | producers: nothing, they are served again |
+//! | the active segment has expired too: the log is reopened and the segment ends | the next segment, after the last written batch | the part is truncated, an empty segment is there | the ended segment, synced before it is removed | nothing |
+//! | space is free: the log is reopened | the state from the files | the part is truncated | likewise with the next sync | producers: nothing, they are served again |
 //!
-//! A crash at any step leaves a log that begins where it did or later, and ends with the last batch that was written whole.
+//! A crash at any step leaves a log that begins where it did or later, and ends with the last batch that was written
+//! whole.
 //!
-//! A log also waits here after a failed [cut](crate::storage::cleanup::truncation), and while its checkpoints cannot be lowered.
+//! A log also waits here after a failed [truncation](crate::storage::cleanup::truncation), and while its checkpoints
+//! cannot be lowered.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -35,15 +37,15 @@ use crate::task_sync::LocalBoxFuture;
 
 const LOGGER: &str = "corelane_server::storage::write_failure";
 
-/// What is known of the last failed write.
+/// The state of a log after a failed write.
 pub(in crate::storage) struct WriteFailure {
     /// The partition's state remembers records that are not in the files: the log must be opened again before a write.
     needs_reopen: Cell<bool>,
     /// The answer to producers that are refused.
     message: RefCell<String>,
-    /// When the log was last tried to be opened again.
+    /// The time of the last attempt to reopen the log.
     tried_at: Cell<Monotonic>,
-    /// It could not be.
+    /// That attempt failed.
     is_lasting: Cell<bool>,
 }
 
@@ -66,7 +68,7 @@ impl WriteFailure {
         self.needs_reopen.get()
     }
 
-    /// Notes that the partition's state is again what the files say.
+    /// Notes that the partition's state matches the files again.
     pub(in crate::storage) fn note_reopened(&self) {
         self.needs_reopen.set(false);
     }
@@ -98,7 +100,7 @@ impl<S: Sys> PartitionLog<S> {
         let answer =
             AppendError::new(ErrorCode::KAFKA_STORAGE_ERROR, format!("{what} of {} failed: {error}", self.name));
         self.refuse_unwritten(&answer);
-        // The queued batches would meet the same device.
+        // The queued batches would fail on the same device.
         for queued in self.queue.take_all() {
             queued.refuse(answer.clone());
         }
@@ -110,7 +112,8 @@ impl<S: Sys> PartitionLog<S> {
         self.high_watermark_moved();
     }
 
-    /// Lowers the checkpoints of a log that is not served yet. If that fails, the log takes no records until it succeeds.
+    /// Lowers the checkpoints of a log that is not served yet. If that fails, the log takes no records until it
+    /// succeeds.
     pub(crate) async fn lower_checkpoints_or_pause(self: &Rc<Self>) {
         if let Err(error) = self.lower_checkpoints().await {
             self.queue.start();
@@ -133,7 +136,7 @@ impl<S: Sys> PartitionLog<S> {
         });
     }
 
-    /// Opens the log again if the disk has room.
+    /// Reopens the log if the disk has free space.
     #[inline(never)]
     fn try_reopen(self: &Rc<Self>) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
@@ -156,14 +159,14 @@ impl<S: Sys> PartitionLog<S> {
             self.write_failure.is_lasting.set(reopened.is_err());
             reopened?;
             tracing::warn!(target: LOGGER, partition = %self.name, "log opened again after a failed write");
-            // The state is another one if a sync has failed meanwhile, or the log is being closed.
+            // The state is no longer `Paused` if a sync has failed meanwhile, or the log is being closed.
             self.change_state(State::Paused, State::Serving);
             Ok(())
         })
     }
 
-    /// Removes expired segments. The caller holds the maintenance mutex and the append queue, so the active segment can end
-    /// here too.
+    /// Removes expired segments. The caller holds the maintenance mutex and the append queue, so the active segment can
+    /// end here too.
     async fn apply_retention_while_paused(self: &Rc<Self>) -> io::Result<()> {
         let Some(expired) = self.expired().await? else { return Ok(()) };
         self.sync_ended_segments();
@@ -184,7 +187,7 @@ impl<S: Sys> PartitionLog<S> {
         self.remove_segments_below(expired.log_start).await
     }
 
-    /// Cuts off what the failed write left, and checks that the disk has room for more.
+    /// Truncates the remains of the failed write, and checks that the disk has free space.
     async fn check_free_space(&self) -> io::Result<()> {
         let log = self.files.active_log();
         let end = self.truncate_to_written().await?;

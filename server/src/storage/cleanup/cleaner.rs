@@ -1,17 +1,17 @@
-//! Compacts a log, as [`corelane_core::log::compaction`] decides. A first pass over the segments builds a map of keys. A second
-//! one copies groups of segments without the superseded records. Each copy then takes the place of its group.
+//! Compacts a log, as [`corelane_core::log::compaction`] decides. A first pass over the segments builds a map of keys.
+//! A second one copies groups of segments without the superseded records. Each copy then replaces its group.
 //!
 //! | step | on disk | after a crash | readers |
 //! | --- | --- | --- | --- |
 //! | the recovery point is written to its checkpoint ([`housekeeping`](crate::shard::housekeeping)) | as before | no start looks for gaps below it | as before |
 //! | the copy is written and synced | `.cleaned` beside the segments | useless, removed | as before |
-//! | it is complete | `.swap`, the directory synced | takes the place of its group, whatever is left of that | as before |
+//! | it is complete | `.swap`, the directory synced | replaces whatever is left of its group | as before |
 //! | the other segments of the group are renamed | `.deleted`, the directory synced | the same | they wait |
 //! | the copy gets the name of the first segment | in the log | in the log | find the copy; those in progress hold the open file |
 //!
-//! Index lookups wait from the fourth step to the fifth. Appends never wait: they go to the active segment, which is not
-//! cleaned. Chunks that the page cache lacks are read off the shard, and a helper thread processes them. The memory used is the
-//! map of keys, one chunk of the log, and the records that are left of it.
+//! Index lookups wait from the fourth step to the fifth. Appends never wait: they go to the active segment, which is
+//! not cleaned. Chunks that the page cache lacks are read off the shard, and a helper thread processes them. The memory
+//! used is the map of keys, one chunk of the log, and the records that are left of it.
 
 use std::cell::Cell;
 use std::io;
@@ -38,7 +38,7 @@ const LOGGER: &str = "corelane_server::storage::cleaner";
 
 /// Longest that a throttled pass sleeps before it checks whether it may go on.
 const THROTTLE_STEP_MS: u64 = 100;
-/// Wait after a failed pass, so that other logs get their turn.
+/// The backoff after a failed pass, so that other logs get cleaned.
 const RETRY_MS: u64 = 60_000;
 
 /// Limits of one pass.
@@ -62,7 +62,7 @@ pub(crate) struct DirtyLog {
 
 /// The reason why a pass ended early.
 pub(in crate::storage) enum PassError {
-    /// The log no longer serves, is no longer compacted, or has to be cut. A later pass begins anew.
+    /// The log no longer serves, is no longer compacted, or must be truncated. A later pass starts over.
     Interrupted,
     /// The log is damaged, and every pass would fail.
     Damaged(CleaningError),
@@ -106,7 +106,7 @@ impl CleaningState {
         self.cleaned_to.set(None);
     }
 
-    /// Counts the records from `offset` on as not cleaned: after a cut, others will stand there.
+    /// Counts the records from `offset` on as not cleaned, because other records get these offsets after a truncation.
     pub(in crate::storage) fn lower_to(&self, offset: Offset) {
         self.cleaned_to.set(self.cleaned_to.get().map(|cleaned_to| cleaned_to.min(offset)));
     }
@@ -226,8 +226,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(BatchHeader::parse_stored(&header).map_or(Timestamp::NONE, |header| header.max_timestamp()))
     }
 
-    /// Cleans the log below `end`. The caller has written a recovery point of at least that to the checkpoint. False if there
-    /// was nothing to clean.
+    /// Cleans the log below `end`. The caller has written a recovery point of at least that to the checkpoint. False if
+    /// there was nothing to clean.
     ///
     /// # Errors
     /// The disk fails. The log is as before, or partly cleaned.
@@ -299,7 +299,7 @@ impl<S: Sys> PartitionLog<S> {
         Ok(())
     }
 
-    /// Fails if the pass must end because the log no longer serves, is no longer compacted, or has to be cut.
+    /// Fails if the pass must end because the log no longer serves, is no longer compacted, or must be truncated.
     fn check_interrupted(&self) -> Result<(), PassError> {
         let is_compacted = self.machine.borrow().settings().compaction.is_some();
         let may_go_on = is_compacted && self.state.get() == State::Serving && !self.is_being_truncated();
@@ -344,7 +344,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(keys.into_map(cleanable.end))
     }
 
-    /// Reads the next chunk of a segment, at least as large as the batch that it begins with. `None` at the segment's end.
+    /// Reads the next chunk of a segment, at least as large as the batch that it begins with. `None` at the segment's
+    /// end.
     async fn read_chunk(
         &self,
         file: &S::File,
@@ -362,7 +363,7 @@ impl<S: Sys> PartitionLog<S> {
         Ok(Some(chunk))
     }
 
-    /// The second pass over one group: copies it and has the copy take its place. Returns the bytes before and after.
+    /// The second pass over one group: copies it and replaces it with the copy. Returns the bytes before and after.
     async fn clean_group(
         self: &Rc<Self>,
         bases: &[Offset],
@@ -373,7 +374,7 @@ impl<S: Sys> PartitionLog<S> {
         let copied = match self.copy_group(first, bases, copying, throttle).await {
             Ok(copied) => copied,
             Err(error) => {
-                // Useless; a start would remove it too.
+                // The partial copy is useless. A start would remove it too.
                 self.remove_copy(first, FileStage::Cleaned).await?;
                 return Err(error);
             }

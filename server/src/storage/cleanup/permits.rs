@@ -1,7 +1,7 @@
-//! Lets only a few shards clean a log at a time, in the order in which they ask.
+//! Lets only a few shards clean a log at a time, in order of arrival.
 //!
-//! The cleanings share one budget for their key maps. Split between all shards of a large machine, a map would be so small that
-//! a log needs many passes.
+//! The cleanings share one budget for their key maps. Split between all shards of a large machine, a map would be so
+//! small that a log needs many passes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,18 +9,18 @@ use corelane_core::limits::{CLEANINGS_AT_ONCE_MAX, HOUSEKEEPING_INTERVAL_MS};
 
 use crate::sys::Sys;
 
-/// The turns of all shards of a node.
+/// The permits that all shards of a node share.
 #[derive(Debug, Default)]
 pub(crate) struct CleaningPermits {
     requested: AtomicU64,
     ended: AtomicU64,
 }
 
-/// A turn, which lasts while this lives.
+/// A permit, which is returned on drop.
 pub(crate) struct CleaningPermit<'a>(&'a CleaningPermits);
 
 impl CleaningPermits {
-    /// Waits for a turn.
+    /// Waits for a permit.
     pub(crate) async fn take<S: Sys>(&self, sys: &S) -> CleaningPermit<'_> {
         let number = self.requested.fetch_add(1, Ordering::Relaxed);
         let permit = CleaningPermit(self);

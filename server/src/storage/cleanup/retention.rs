@@ -1,4 +1,5 @@
-//! Removes the oldest segments: those that [`corelane_core::log::retention`] finds expired, and those below the log's start.
+//! Removes the oldest segments: those that [`corelane_core::log::retention`] finds expired, and those below the log's
+//! start.
 //!
 //! | step | on disk | after a crash | readers |
 //! | --- | --- | --- | --- |
@@ -6,14 +7,14 @@
 //! | the files are renamed to `.deleted`, the `.log` first | out of the log | removed at the start; without a `.log` there is no segment | those in progress hold the open file |
 //! | the files are removed, after `file.delete.delay.ms` | gone | gone | |
 //!
-//! Segments go one after the other, the oldest first. Each is out of the log on the device before the next one follows, so a
-//! crash leaves a log that begins later, never one with a gap.
+//! Segments go one after the other, the oldest first. Each is out of the log on the device before the next one follows,
+//! so a crash leaves a log that begins later, never one with a gap.
 //!
-//! DeleteRecords, and a follower that takes over its leader's start, only do the first step. A task of the log does the others
-//! once no cleaning holds the segments.
+//! DeleteRecords, and a follower that applies its leader's log start, only do the first step. A task of the log does
+//! the others once no cleaning holds the segments.
 //!
-//! Nothing here needs space, because deleting is a way out when the disk is full. Files are removed without delay then. The
-//! leader epochs are written after the removal, so until then the file may name offsets below the log's start.
+//! Nothing here needs space, because deleting is a way out when the disk is full. Files are removed without delay then.
+//! The leader epochs are written after the removal, so until then the file may name offsets below the log's start.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -37,7 +38,6 @@ const LOGGER: &str = "corelane_server::storage::retention";
 /// Records of a partition to delete.
 #[derive(Clone, Copy, Debug)]
 pub struct DeleteRecordsItem {
-    /// The partition.
     pub partition: PartitionKey,
     /// All records below this offset are deleted; `None` is the high watermark.
     pub before: Option<Offset>,
@@ -45,11 +45,12 @@ pub struct DeleteRecordsItem {
     pub deadline: Monotonic,
 }
 
-/// Raises the start of a log in memory. The caller writes it to the checkpoint before it answers the client. After a crash in
-/// between, the records are there again unless their segments were removed, and no client was told otherwise.
+/// Raises the start of a log in memory. The caller writes it to the checkpoint before it answers the client. After a
+/// crash in between, the records are back unless their segments were removed, but no client has seen the deletion
+/// succeed.
 ///
-/// Segments below the start are removed at once: on a full disk the checkpoint could not be written before. So this also works
-/// on a log that refuses appends, if this node leads it.
+/// Segments below the start are removed at once: on a full disk the checkpoint could not be written before. So this
+/// also works on a log that refuses appends, if this node leads it.
 pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>) -> Result<Offset, ErrorCode> {
     let log = readable(log)?;
     let start = log.machine.borrow_mut().delete_records(before)?;
@@ -59,7 +60,8 @@ pub(crate) fn delete_records<S: Sys>(log: LogOrError<S>, before: Option<Offset>)
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Removes the segments that have expired. Does nothing while the log is cleaned or cut, so that other logs do not wait.
+    /// Removes the segments that have expired. Does nothing while the log is cleaned or truncated, so that other logs
+    /// do not wait.
     ///
     /// # Errors
     /// A file could not be examined, renamed or removed; the next call tries again.
@@ -73,8 +75,8 @@ impl<S: Sys> PartitionLog<S> {
             return Ok(());
         }
         let Some(expired) = self.expired().await? else { return Ok(()) };
-        // A segment can only go once it is on the device. Others wait for the next call, but after the active one nothing may
-        // come that would trigger it.
+        // A segment can be removed only once it is synced. Ended segments can wait for the next call. The active one is
+        // synced now, because no later write may come to trigger that.
         if expired.includes_active {
             let base = self.machine.borrow().active().base;
             self.roll_active_segment().await;
@@ -203,8 +205,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(renamed)
     }
 
-    /// Removes `.deleted` files after `file.delete.delay.ms`, or at once if the disk is full. The next start removes what is
-    /// left of them.
+    /// Removes `.deleted` files after `file.delete.delay.ms`, or at once if the disk is full. The next start removes
+    /// any that are left.
     pub(in crate::storage) async fn remove_after_delay(&self, deleted: Vec<PathBuf>) -> io::Result<()> {
         let delay_ms = self.machine.borrow().settings().file_delete_delay_ms;
         if delay_ms == 0 || self.disk_is_full().await {

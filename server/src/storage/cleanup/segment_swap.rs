@@ -1,4 +1,4 @@
-//! Has a cleaned segment take the place of others, and finishes a swap that a crash interrupted.
+//! Replaces segments with their cleaned copy, and finishes a swap that a crash interrupted.
 //!
 //! [`InterruptedSwap`] explains what the names of the files mean. The log cleaner describes all steps
 //! ([`cleaner`](super::cleaner)).
@@ -40,7 +40,7 @@ impl CleanedSegment {
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Has a cleaned segment take the place of those at `bases`.
+    /// Replaces the segments at `bases` with a cleaned segment.
     pub(in crate::storage) async fn swap_in(
         self: &Rc<Self>,
         bases: &[Offset],
@@ -78,8 +78,8 @@ impl<S: Sys> PartitionLog<S> {
         self.sync_directory().await
     }
 
-    /// Replaces the files, and the segments in the partition's state, while no reader looks anything up. Returns the paths of
-    /// the files that are out of the log.
+    /// Replaces the files, and the segments in the partition's state, while no reader looks anything up. Returns the
+    /// paths of the files that are out of the log.
     async fn replace_segments(
         &self,
         bases: &[Offset],
@@ -107,7 +107,7 @@ impl<S: Sys> PartitionLog<S> {
         }
         self.transaction_indexes.replace(bases, base, cleaned.transaction_index_bytes);
         self.machine.borrow_mut().replace(bases, cleaned.segment);
-        // A plan keeps the old file open.
+        // A reader's cached result would keep the old file open.
         self.interrupt_readers();
         Ok(deleted)
     }
@@ -122,11 +122,11 @@ impl<S: Sys> PartitionLog<S> {
     }
 }
 
-/// Finishes a swap that was interrupted in a partition's directory, by our log cleaner or by Kafka's. Afterwards the directory
-/// has only segment files that are in use.
+/// Finishes a swap that was interrupted in a partition's directory, by our log cleaner or by Kafka's. Afterwards the
+/// directory has only segment files that are in use.
 ///
 /// # Errors
-/// The disk fails, or a new segment is damaged. Nothing that it would replace is removed then.
+/// The disk fails, or a new segment is damaged. The segments that it would replace are kept then.
 pub(in crate::storage) async fn finish_interrupted<S: Sys>(sys: &S, directory: &Path) -> io::Result<()> {
     let files: Vec<SegmentFile> =
         sys.list(directory.to_owned()).await?.iter().filter_map(|entry| SegmentFile::parse(&entry.name)).collect();

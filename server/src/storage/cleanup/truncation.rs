@@ -1,30 +1,30 @@
-//! Cuts a follower's log where its leader's goes another way, and begins one anew whose records the leader no longer has.
+//! Truncates a follower's log where it diverges from the leader's, or fully if the leader no longer has its records.
 //!
 //! | step | in the page cache | on the device | a crash here leaves |
 //! | --- | --- | --- | --- |
-//! | later segments are removed, the newest first | gone | there or gone | a log that ends earlier, or a gap, behind which a start cuts |
-//! | producer snapshots beyond the cut are removed, and the indexes of the cut segment are renamed | gone | there or gone | the same |
-//! | the `.log` is cut | the good part | any length | the cut log, which the next start syncs; or the uncut one, and the next fetch finds the same cut |
-//! | the `.log` and the directory are synced | the good part | the good part | the cut log |
-//! | the indexes get their names back | entries beyond the cut too | there or gone | the same; every recovery drops such entries |
-//! | the state is made anew from the files, from the last producer snapshot on; indexes and leader epochs are shortened | | | the same |
-//! | checkpoints beyond the cut are lowered | | the old or the new entries | the same; the next start lowers them |
+//! | later segments are removed, the newest first | gone | there or gone | a log that ends earlier, or a gap, at which a start truncates |
+//! | producer snapshots beyond the new end are removed, and the indexes of the last segment are renamed | gone | there or gone | the same |
+//! | the `.log` is truncated | the good part | any length | the truncated log, which the next start syncs; or the old one, and the next fetch finds the same divergence |
+//! | the `.log` and the directory are synced | the good part | the good part | the truncated log |
+//! | the indexes get their names back | entries beyond the new end too | there or gone | the same; every recovery drops such entries |
+//! | the state is rebuilt from the files, from the last producer snapshot on; indexes and leader epochs are shortened | | | the same |
+//! | checkpoints beyond the new end are lowered | | the old or the new entries | the same; the next start lowers them |
 //!
-//! Without the sync, a loss of power could bring removed batches back in front of later ones. The leader compares only the
-//! last epoch of a log, so it would not notice them. After a kill between the cut and its sync, the missing indexes tell the
-//! next start that it has to sync the segment.
+//! Without the sync, a loss of power could bring removed batches back in front of later ones. The leader compares only
+//! the last epoch of a log, so it would not notice them. After a kill between the truncation and its sync, the missing
+//! indexes show the next start that it must sync the segment.
 //!
-//! A cut at the log's end removes no record. It only replaces the file of the leader epochs, and reads nothing.
+//! A truncation at the log's end removes no record. It only replaces the file of the leader epochs, and reads nothing.
 //!
-//! A log that begins anew removes all segments, syncs that, empties its leader epochs, and only then creates its new segment. A
-//! crash leaves a shorter log with its epochs, or an empty one without any.
+//! A full truncation removes all segments, syncs that, clears the leader epochs, and only then creates the new segment.
+//! A crash leaves a shorter log with its epochs, or an empty one without any.
 //!
-//! The recovery point in the checkpoint file may lie beyond the cut. Other records will stand there, and a start would take
-//! them for synced. So nothing is appended before the checkpoints are lowered.
+//! The recovery point in the checkpoint file may lie beyond the new end. Other records will get those offsets, and a
+//! start would assume that they are synced. So nothing is appended before the checkpoints are lowered.
 //!
 //! If a sync fails, the log is fenced. If another step fails, as on a full disk, the log takes no records and is
-//! [opened again](crate::storage::append::write_failure) from its files, as after a crash at that step. Until then the state may count records
-//! that are gone, so the replica neither leads nor fetches from another leader.
+//! [opened again](crate::storage::append::write_failure) from its files, as after a crash at that step. Until then the
+//! state may count records that are gone, so the replica neither leads nor fetches from another leader.
 
 use std::cell::Cell;
 use std::io;
@@ -41,23 +41,23 @@ use crate::task_sync::{LocalBoxFuture, MutexGuard, Signal};
 
 const INDEXES: [SegmentFileKind; 2] = [SegmentFileKind::TimeIndex, SegmentFileKind::OffsetIndex];
 
-/// How the last cut of a log ended.
+/// The outcome of a log's last truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::storage) enum TruncationState {
-    /// The state agrees with the files, or there was no cut.
+    /// The state agrees with the files, or there was no truncation.
     Done,
     /// The files may be changed, and the state is not.
     Failed,
 }
 
-/// The cuts of a log that wait for their locks or run.
+/// The truncations of a log that run or wait for their locks.
 #[derive(Default)]
 pub(in crate::storage) struct TruncationsInProgress {
     count: Cell<usize>,
     ended: Signal,
 }
 
-/// Counts a cut while it lives.
+/// Counts a truncation until it is dropped.
 struct TruncationGuard<'a>(&'a TruncationsInProgress);
 
 impl TruncationsInProgress {
@@ -78,7 +78,7 @@ impl<S: Sys> PartitionLog<S> {
     /// Removes the records from `offset` on, and the batch that has it even if it begins before.
     ///
     /// # Errors
-    /// The files could not be changed or read. The log may be cut or not.
+    /// The files could not be changed or read. The log may or may not be truncated.
     #[inline(never)]
     pub(crate) fn truncate_to(self: &Rc<Self>, offset: Offset) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
@@ -115,19 +115,18 @@ impl<S: Sys> PartitionLog<S> {
         })
     }
 
-    /// Whether a cut waits for its locks or runs.
+    /// Whether a truncation runs or waits for its locks.
     pub(crate) fn is_being_truncated(&self) -> bool {
         self.truncations_in_progress.count.get() > 0
     }
 
-    /// Waits until no cut is in progress.
     pub(in crate::storage) async fn truncations_ended(&self) {
         while self.is_being_truncated() {
             self.truncations_in_progress.ended.next().await;
         }
     }
 
-    /// Fails if a cut has failed, so that the partition's state may count records that are gone.
+    /// Fails after a failed truncation, because the partition's state may then count records that are gone.
     pub(in crate::storage) fn check_truncation(&self) -> io::Result<()> {
         match self.truncation.get() {
             TruncationState::Failed => Err(io::Error::other(self.write_failure.message())),
@@ -143,7 +142,7 @@ impl<S: Sys> PartitionLog<S> {
             let _guard = self.lock_maintenance_and_queue().await;
             self.sync_task.hold().await;
             let _readers_wait = self.segment_lock.write().await;
-            // No plan may outlive the records that it names.
+            // No reader's cached result may outlive the records that it refers to.
             self.interrupt_readers();
             let checked = self.check_may_truncate(leadership);
             let changed = if checked.is_ok() { change().await } else { Ok(()) };
@@ -156,13 +155,13 @@ impl<S: Sys> PartitionLog<S> {
             self.write_failed("cut", error).await;
         }
         self.high_watermark_moved();
-        // Handles what was queued meanwhile, and lets go of the queue.
+        // Handles the appends that were queued meanwhile, and releases the queue.
         Rc::clone(self).drain().await;
         checked.and(changed)
     }
 
-    /// Takes both locks, and never waits for one while it holds the other. A failed write holds the queue and waits for the
-    /// mutex. Retention holds the mutex and waits for the queue to end a segment.
+    /// Takes both locks, and never waits for one while it holds the other. A failed write holds the queue and waits for
+    /// the mutex. Retention holds the mutex and waits for the queue to end a segment.
     async fn lock_maintenance_and_queue(&self) -> MutexGuard {
         loop {
             self.queue.drained().await;
@@ -173,7 +172,7 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Checks that nothing has overtaken a cut while it waited for its locks.
+    /// Checks that the log's state and leadership did not change while the truncation waited for its locks.
     fn check_may_truncate(&self, leadership: Leadership) -> io::Result<()> {
         if matches!(self.state.get(), State::Fenced | State::Closed) {
             return Err(io::Error::other(self.unavailable().message));
@@ -184,7 +183,7 @@ impl<S: Sys> PartitionLog<S> {
         self.check_truncation()
     }
 
-    /// Changes files, and makes the state anew from them.
+    /// Changes files, and rebuilds the state from them.
     async fn run_truncation(&self, change: impl Future<Output = io::Result<()>>) -> io::Result<()> {
         let changed = async {
             self.leave_direct_io(true).await?;
@@ -197,7 +196,7 @@ impl<S: Sys> PartitionLog<S> {
         self.write_leader_epochs().await
     }
 
-    /// Syncs the removal of files, and makes the state anew from those that are left.
+    /// Syncs the removal of files, and rebuilds the state from those that are left.
     pub(in crate::storage) async fn finish_truncation(&self) -> io::Result<()> {
         self.sync_directory().await.inspect_err(|error| self.fence("sync", error))?;
         self.reload().await?;
@@ -308,7 +307,7 @@ mod tests {
         open(sys, options).await.unwrap()
     }
 
-    /// The cut is the first to get the maintenance mutex, while the failed write holds the queue.
+    /// The truncation gets the maintenance mutex first, while the failed write holds the queue.
     #[test]
     fn a_truncation_and_a_failed_write_do_not_wait_for_each_other() {
         let ran = run_shards(&[0], ShardOptions::default(), move |sys: TokioSys<()>| async move {

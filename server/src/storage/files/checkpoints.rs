@@ -1,7 +1,7 @@
 //! The checkpoint files in the data directory: offsets of all partitions, in Kafka's format.
 //!
-//! Everything below the recovery point of a partition is on the device. After a reboot, a start checks everything behind it. The
-//! recovery point may lag behind what was synced, but it never runs ahead.
+//! Everything below the recovery point of a partition is on the device. After a reboot, a start checks everything
+//! behind it. The recovery point may lag behind what was synced, but it never runs ahead.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -43,17 +43,14 @@ pub enum Availability {
 /// The offsets of one partition that the checkpoint files have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckpointOffsets {
-    /// Topic.
     pub topic: String,
-    /// Partition of the topic.
     pub index: PartitionIndex,
-    /// Place of its data directory among those of the node.
+    /// Index of its data directory among those of the node.
     pub directory: usize,
     /// Everything below is on the device.
     pub recovery_point: Offset,
     /// First offset of the log.
     pub log_start: Offset,
-    /// The high watermark.
     pub high_watermark: Offset,
     /// Everything below was compacted.
     pub cleaned_to: Option<Offset>,
@@ -208,7 +205,8 @@ pub(crate) async fn write<S: Sys>(sys: &S, root: &Path, checkpoint_offsets: &[Ch
     sys.replace_file(&root.join(CLEANED), Bytes::from(text)).await
 }
 
-/// Lowers the entries that lie beyond the ends of these logs, to what the logs have made of them when they were opened.
+/// Lowers the entries that lie beyond the ends of these logs, to the values that the logs assumed when they were
+/// opened.
 pub(crate) async fn lower<S: Sys>(sys: &S, root: &Path, ends: &[(LogName, Offset)]) -> io::Result<()> {
     for file in [LOG_STARTS, RECOVERY_POINTS, HIGH_WATERMARKS, CLEANED] {
         let mut checkpoint = read(sys, root, file).await?;

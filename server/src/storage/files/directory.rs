@@ -1,4 +1,4 @@
-//! The directory of a partition: claimed for a topic when the log is opened, renamed when the topic is deleted.
+//! The directory of a partition: bound to a topic id when the log is opened, and renamed when the topic is deleted.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,9 +20,9 @@ const LOGGER: &str = "corelane_server::storage::directory";
 
 const PARTITION_METADATA: &str = "partition.metadata";
 
-/// Makes sure that the directory exists and belongs to this topic. A directory of another topic that had the same name is
-/// renamed, never overwritten. `root_syncs` shares the sync of the data directory, `root`, with logs that are opened at the same
-/// time.
+/// Makes sure that the directory exists and belongs to this topic. A directory of another topic that had the same name
+/// is renamed, never overwritten. `root_syncs` shares the sync of the data directory, `root`, with logs that are opened
+/// at the same time.
 pub(in crate::storage) async fn ensure_owned<S: Sys>(
     sys: &S,
     root: &Path,
@@ -72,8 +72,8 @@ async fn rename_as_deleted<S: Sys>(sys: &S, root: &Path, topic: &str, index: Par
     sys.rename(from, to.clone()).await.map(|()| to)
 }
 
-/// Renames the directory of a deleted log that was never opened, and returns its new path. `None` if there is no directory, or if
-/// it belongs to another topic of that name.
+/// Renames the directory of a deleted log that was never opened, and returns its new path. `None` if there is no
+/// directory, or if it belongs to another topic of that name.
 pub(crate) async fn retire_refused<S: Sys>(
     sys: &S,
     root: &Path,
@@ -101,15 +101,15 @@ pub(crate) async fn remove_tree<S: Sys>(sys: &S, directory: PathBuf) -> io::Resu
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Has the log of a deleted topic take no more appends.
+    /// Makes the log of a deleted topic refuse further appends.
     pub(crate) fn close_as_deleted(&self) {
         self.state.set(State::Closed);
         self.notify_readers();
         self.queue.wake_roll_requesters();
     }
 
-    /// Closes the log of a deleted topic and renames its directory, so that a topic of the same name can be created at once.
-    /// Returns the directory to remove; after a crash, the next start removes it.
+    /// Closes the log of a deleted topic and renames its directory, so that a topic of the same name can be created at
+    /// once. Returns the directory to remove; after a crash, the next start removes it.
     pub(crate) async fn retire(&self) -> io::Result<PathBuf> {
         self.close_as_deleted();
         self.queue.drained().await;

@@ -58,10 +58,10 @@ impl LeaderEpochFile {
         Ok(())
     }
 
-    /// Where the first of these epochs begins that the file lacks, if it lacks one.
+    /// The start offset of the first of these epochs that the file lacks.
     fn lacks_from(&self, epochs: &LeaderEpochs) -> Option<Offset> {
         let known = self.contents.borrow();
-        // The first epoch begins later once the log's start has moved. A start moves it there too.
+        // The first epoch begins later once the log's start has moved. Opening the log makes the same adjustment.
         let first = epochs.entries().first();
         let covers = |known: &EpochEntry, entry: &EpochEntry| {
             known == entry
@@ -76,7 +76,7 @@ impl LeaderEpochFile {
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Writes the leader epochs of the log down, if the file has others.
+    /// Writes the log's leader epochs to their file if they have changed.
     pub(in crate::storage) async fn write_leader_epochs(&self) -> io::Result<()> {
         // Order: the epochs are read after the wait, so that older ones never replace newer ones.
         let _writing = self.leader_epoch_file.writing.lock().await;
@@ -98,8 +98,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(())
     }
 
-    /// The recovery point: what is below is on the device, and a start takes it for granted. It learns of an epoch from the file
-    /// or from the batches, and reads only those from here on.
+    /// The recovery point: everything below it is on the device, and a start trusts it. A start reads only the batches
+    /// from here on, so the point must not pass an epoch that the file lacks.
     pub(in crate::storage) fn recovery_point(&self) -> Offset {
         let machine = self.machine.borrow();
         let lacks_from = self.leader_epoch_file.lacks_from(machine.epochs());

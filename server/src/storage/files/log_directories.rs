@@ -20,12 +20,12 @@ use crate::task_sync::GroupCommit;
 #[derive(Clone, Debug)]
 pub(crate) struct LogDirectory {
     pub(crate) path: PathBuf,
-    /// By which the metadata names it (`directory.id`).
+    /// The id that the metadata uses for it (`directory.id`).
     pub(crate) id: Uuid,
     pub(crate) checkpoints: Checkpoints,
     /// Partitions are kept here. Only a directory of `metadata.log.dir` may have none.
     pub(crate) has_partitions: bool,
-    /// Logs there that take no records, of all shards.
+    /// The number of logs in it that refuse appends, across all shards.
     pub(crate) failing_logs: Arc<AtomicUsize>,
 }
 
@@ -35,7 +35,7 @@ impl LogDirectory {
     }
 }
 
-/// The data directories of a node, that of the metadata log first. A place is an index into them.
+/// The data directories of a node. The one with the metadata log comes first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogDirectories(pub(crate) Vec<LogDirectory>);
 
@@ -46,7 +46,7 @@ pub(crate) struct DirectoryUse {
     pub(crate) syncs: GroupCommit,
     /// Logs that this shard has there.
     logs: Cell<usize>,
-    /// Those of them that take no records.
+    /// The number of those logs that refuse appends.
     failing_logs: Cell<usize>,
 }
 
@@ -63,24 +63,24 @@ impl DirectoryUse {
 }
 
 impl LogDirectories {
-    /// That of the metadata log.
+    /// The directory of the metadata log.
     pub(crate) fn metadata(&self) -> &LogDirectory {
         self.0.first().expect("a node that starts has a data directory")
     }
 
-    /// Those that have partitions, with their places.
+    /// The directories that hold partitions, with their indexes.
     pub(crate) fn of_partitions(&self) -> impl Iterator<Item = (usize, &LogDirectory)> {
         self.0.iter().enumerate().filter(|(_, directory)| directory.has_partitions)
     }
 
-    /// Their ids, as a registration lists them.
+    /// The ids of the directories that hold partitions, as a broker registration lists them.
     pub(crate) fn ids(&self) -> Vec<Uuid> {
         let mut ids: Vec<Uuid> = self.of_partitions().map(|(_, directory)| directory.id).collect();
         ids.sort_unstable();
         ids
     }
 
-    /// The place of the directory that a log is in.
+    /// The index of the directory that a log is in.
     pub(crate) fn index_of<S: Sys>(&self, log: &PartitionLog<S>) -> usize {
         match self.0.as_slice() {
             [] | [_] => 0,
@@ -100,7 +100,7 @@ impl LogDirectories {
         }
     }
 
-    /// Those in which a log takes no records.
+    /// The directories in which a log refuses appends.
     pub(crate) fn failing(&self) -> impl Iterator<Item = &LogDirectory> {
         self.0.iter().filter(|directory| directory.is_failing())
     }
@@ -110,11 +110,12 @@ impl LogDirectories {
         self.0.get(self.index_of(log)).is_some_and(LogDirectory::is_failing)
     }
 
-    /// Chooses the directory for the log in a folder called `name`: the one where it is, else the one that is `wanted`, else
-    /// the one in which this shard has the fewest.
+    /// Chooses the directory for the log whose folder is called `name`. Prefers the one that has the folder, then the
+    /// `wanted` one, then the one in which this shard has the fewest logs.
     ///
     /// # Errors
-    /// The directory at the returned place cannot be read. The log may be there, and an empty one elsewhere would take its place.
+    /// The directory at the returned index cannot be read. The log may be there, and an empty one elsewhere would hide
+    /// it.
     pub(crate) async fn choose<S: Sys>(
         &self,
         sys: &S,
@@ -143,10 +144,10 @@ impl LogDirectories {
         Ok(fewest.map_or(0, |(index, _)| index))
     }
 
-    /// Replaces the checkpoint files of each directory by what `checkpoint_offsets` say of its logs.
+    /// Replaces the checkpoint files of each directory with the offsets of its logs.
     ///
     /// # Errors
-    /// One cannot be written; those before it are.
+    /// A directory cannot be written. The directories before it were written.
     pub(crate) async fn write_checkpoints<S: Sys>(
         &self,
         sys: &S,

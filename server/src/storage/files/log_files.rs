@@ -133,8 +133,8 @@ impl<S: Sys> PartitionLog<S> {
         self.open_files.retry(&self.sys, operation).await
     }
 
-    /// Runs a sync that opens files, and waits for descriptors until the log is closed. A failed sync fences the log, and
-    /// clients that hold many connections must not be able to cause that.
+    /// Runs a sync that opens files, and waits for descriptors until the log is closed. A failed sync fences the log,
+    /// and clients that hold many connections must not be able to cause that.
     pub(in crate::storage) async fn retry_sync<F>(&self, sync: impl Fn() -> F) -> io::Result<()>
     where
         F: Future<Output = io::Result<()>>,

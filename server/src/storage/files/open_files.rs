@@ -7,8 +7,9 @@
 //! | files that a roll needs, and those that a sync needs besides the logs | for a moment | [`FILES_AT_ONCE_MAX`] of either kind on a shard |
 //! | files that readers, the cleaner and the indexes need | until others are needed | [`OPENED_SEGMENTS_MAX`] segments, the oldest closed first |
 //!
-//! These bounds do not depend on the limit of the process, so the files of the last row can use up its descriptors. Whoever
-//! then lacks one has them closed: those of its own shard at once, those of the other shards with the next housekeeping.
+//! These bounds do not depend on the limit of the process, so the files of the last row can use up its descriptors. An
+//! operation that runs out of descriptors closes those files: at once on its own shard, and with the next housekeeping
+//! on the others.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -34,11 +35,11 @@ pub(crate) struct OpenFiles<S: Sys> {
     ended_logs: Rc<Semaphore>,
     rolls: Rc<Semaphore>,
     syncs: Rc<Semaphore>,
-    /// The process ran out of descriptors, and the other shards were not told yet.
+    /// The process ran out of descriptors, and the other shards were not notified yet.
     was_short: Cell<bool>,
 }
 
-/// Permits, handed out in the order in which they were asked for.
+/// Hands out permits in order of arrival.
 #[derive(Default)]
 struct Semaphore {
     taken: Cell<usize>,
@@ -80,8 +81,8 @@ impl<S: Sys> Default for OpenFiles<S> {
 }
 
 impl<S: Sys> OpenFiles<S> {
-    /// Waits until one more segment may end. Returns a permit to hold until its log is on the device, and one to hold until
-    /// it has ended.
+    /// Waits until one more segment may end. Returns a permit to hold until its log is on the device, and one to hold
+    /// until it has ended.
     pub(in crate::storage) async fn permit_roll(&self, sys: &S) -> (Permit, Permit) {
         let ended_logs_max = (ENDED_LOGS_MAX / usize::from(sys.shards())).max(ENDED_LOGS_OF_A_SHARD_MIN);
         // Order: a roll returns the second permit, only a sync returns the first.
@@ -130,8 +131,8 @@ impl<S: Sys> OpenFiles<S> {
         self.was_short.take()
     }
 
-    /// Runs an operation that opens files. While the process has no descriptor left, frees some and repeats the operation, for
-    /// at most [`OPEN_WAIT_MS_MAX`].
+    /// Runs an operation that opens files. While the process has no descriptor left, frees some and repeats the
+    /// operation, for at most [`OPEN_WAIT_MS_MAX`].
     pub(crate) async fn retry<T, F>(&self, sys: &S, operation: impl Fn() -> F) -> io::Result<T>
     where
         F: Future<Output = io::Result<T>>,

@@ -1,8 +1,8 @@
 //! A lock over the files of a log's segments: many readers, or one task that replaces or removes files.
 //!
-//! An index lookup reads the index and then the log beside it, with waits in between. If a cleaned segment took the place
-//! of the old one meanwhile, the index would not fit the log. A result stays valid after the lookup, because it holds the
-//! open file.
+//! An index lookup reads the index and then the log beside it, with waits in between. If a cleaned segment replaced the
+//! old one meanwhile, the index would not fit the log. A result stays valid after the lookup, because it holds the open
+//! file.
 //!
 //! A writer holds the lock for a few renames and at most one sync of the directory. Readers that come meanwhile wait.
 

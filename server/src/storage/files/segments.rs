@@ -62,7 +62,8 @@ pub(in crate::storage) async fn remove_segment<S: Sys>(sys: &S, directory: &Path
     remove_all(sys, SEGMENT_FILES.map(|kind| path_of(directory, base, kind))).await
 }
 
-/// Removes the last segments of a log, the newest first. They are gone from the device afterwards: new records get their offsets.
+/// Removes the last segments of a log, the newest first. They are gone from the device afterwards: new records get
+/// their offsets.
 pub(in crate::storage) async fn remove_segments_durably<S: Sys>(
     sys: &S,
     directory: &Path,
@@ -94,8 +95,8 @@ impl<S: Sys> PartitionLog<S> {
         self.machine.borrow().index().unwritten_entries() >= UNWRITTEN_INDEX_ENTRIES_MAX
     }
 
-    /// Writes the index entries that are only in memory. The batches that they point at are written already, so an index
-    /// never runs ahead of its log.
+    /// Writes the index entries that are only in memory. The batches that they point at are written already, so an
+    /// index never runs ahead of its log.
     pub(in crate::storage) async fn flush_index(&self) -> io::Result<()> {
         let UnwrittenEntries { offset_position, offset_entries, time_position, time_entries } =
             self.machine.borrow_mut().index_mut().take_unwritten();
@@ -112,18 +113,19 @@ impl<S: Sys> PartitionLog<S> {
         Ok(())
     }
 
-    /// Ends the active segment and begins the next at the log's end. An empty segment ends only in front of a large gap in the
-    /// leader's offsets, and the next one begins behind that gap.
+    /// Ends the active segment and begins the next at the log's end. An empty segment ends only in front of a large gap
+    /// in the leader's offsets, and the next one begins behind that gap.
     ///
-    /// A crash in between leaves no new file or empty ones. The next start opens them as an empty segment or removes them.
+    /// A crash in between leaves no new file or empty ones. The next start opens them as an empty segment or removes
+    /// them.
     pub(in crate::storage) async fn roll(self: &Rc<Self>) -> io::Result<()> {
         let (log_end, base) = (self.machine.borrow().log_end(), self.next_segment_base());
         if base == self.machine.borrow().active().base {
-            // A failed write has taken back the batches that filled the segment.
+            // A failed write has discarded the batches that filled the segment.
             return Ok(());
         }
         let (ended_log_permit, _roll_permit) = self.open_files.permit_roll(&self.sys).await;
-        // The cut must be on the device: once there is a next segment, a start takes the length of this file as it is.
+        // The truncation must be synced: once there is a next segment, a start trusts the length of this file.
         self.leave_direct_io(true).await?;
         let reserved = self.release_reserved().await?;
         self.machine.borrow_mut().index_mut().finish();
@@ -166,7 +168,8 @@ impl<S: Sys> PartitionLog<S> {
     /// Writes the producer snapshot as of `base`, the end of the log.
     async fn snapshot_before_roll(&self, base: Offset) -> io::Result<()> {
         match self.write_producer_snapshot().await {
-            // A segment must be able to end on a full disk, so that it can be deleted. Recovery uses an older snapshot then.
+            // A segment must be able to end on a full disk, so that it can be deleted. Recovery uses an older snapshot
+            // then.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {
                 tracing::warn!(target: LOGGER, partition = %self.name, %error, "producer snapshot could not be written; a recovery will take longer");
                 remove_all(&self.sys, [path_of(&self.directory, base, SegmentFileKind::ProducerSnapshot)]).await

@@ -1,4 +1,5 @@
-//! Searches the index files of segments that have ended. A binary search takes a few small reads, however large the file is.
+//! Searches the index files of segments that have ended. A binary search takes a few small reads, however large the
+//! file is.
 
 use std::io;
 
@@ -46,7 +47,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(TimeIndex::new(segment, &window).walk_start(time))
     }
 
-    /// Reads the entries around the one place in an index where `lies_before` turns false, with the last entry before it.
+    /// Reads the entries around the point in an index where `lies_before` becomes false, including the last entry
+    /// before it.
     async fn window<const ENTRY_BYTES: usize>(
         &self,
         segment: Offset,
@@ -58,7 +60,7 @@ impl<S: Sys> PartitionLog<S> {
             let bytes = usize::try_from(count).map_err(io::Error::other)? * ENTRY_BYTES;
             self.sys.read_at(&file, FilePosition(first * ENTRY_BYTES as u64), bytes).await
         };
-        // The place is in `low..=high`.
+        // That point is in `low..=high`.
         let (mut low, mut high) = (0, self.sys.len(&file)? / ENTRY_BYTES as u64);
         while (high - low) * ENTRY_BYTES as u64 > INDEX_WINDOW_BYTES {
             let middle = low + (high - low) / 2;

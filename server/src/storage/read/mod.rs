@@ -1,7 +1,8 @@
 //! Reads a log: finds records by offset or by time, and the ends of leader epochs.
 //!
-//! A lookup goes from an index to a scan over the headers of a few batches ([`search`]). The index of the active segment is in
-//! memory, the others are read from their files. Data in the page cache is read at once, other data off the shard.
+//! A lookup goes from an index to a scan over the headers of a few batches ([`search`]). The index of the active
+//! segment is in memory, the others are read from their files. Data in the page cache is read at once, other data off
+//! the shard.
 
 pub(crate) mod index_search;
 mod search;
@@ -25,7 +26,6 @@ use crate::sys::Sys;
 /// A read of one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadItem {
-    /// The partition.
     pub partition: PartitionKey,
     /// Offset, size, and the epochs that the reader knows.
     pub wanted: Wanted,
@@ -35,7 +35,7 @@ pub struct ReadItem {
     pub from_any_replica: bool,
     /// The reader is a follower of the partition. It reads above the high watermark too.
     pub follower: Option<FollowerFetch>,
-    /// It gets no records now: enough was copied to followers that are being moved.
+    /// The follower gets no records now, because the replication throttle is exceeded.
     pub is_held_back: bool,
 }
 
@@ -53,7 +53,6 @@ pub struct Range<File> {
 
 /// The result of a read.
 pub struct ReadResult<File> {
-    /// Error of the partition.
     pub error: ErrorCode,
     /// The high watermark; −1 with an error.
     pub high_watermark: Offset,
@@ -65,9 +64,8 @@ pub struct ReadResult<File> {
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// The leader, with an error that may come from stale metadata of the reader (KIP-951).
     pub leader: Option<(NodeId, LeaderEpoch)>,
-    /// The replica that a consumer had better read from.
+    /// The preferred read replica for a consumer.
     pub preferred: Option<NodeId>,
-    /// Records, if there are any.
     pub range: Option<Range<File>>,
     /// A later segment has more for this reader.
     pub goes_on: bool,
@@ -99,8 +97,8 @@ impl<File> ReadResult<File> {
     }
 }
 
-/// Whether a fetch of so many partitions can be answered without waiting for more records. `results` has at least those with
-/// records or an error.
+/// Whether a fetch of `partitions` partitions can be answered without waiting for more records. `results` includes at
+/// least those with records or an error.
 pub(crate) fn is_enough<'a, File: 'a>(
     results: impl Iterator<Item = &'a ReadResult<File>>,
     partitions: usize,
@@ -114,7 +112,8 @@ pub(crate) fn is_enough<'a, File: 'a>(
             unknown += 1;
             continue;
         }
-        // A fetch reads one segment of a partition. A reader that is catching up must not wait for bytes that this one lacks.
+        // A fetch reads one segment of a partition. A reader that is catching up must not wait for bytes that this one
+        // lacks.
         if result.goes_on || result.preferred.is_some() || result.diverging.is_some() || !result.error.is_none() {
             return true;
         }
@@ -126,7 +125,6 @@ pub(crate) fn is_enough<'a, File: 'a>(
 /// An offset to look up (ListOffsets).
 #[derive(Clone, Copy, Debug)]
 pub struct ListItem {
-    /// The partition.
     pub partition: PartitionKey,
     /// The record whose offset is wanted.
     pub target: ListTarget,
@@ -134,7 +132,7 @@ pub struct ListItem {
     pub current_epoch: LeaderEpoch,
     /// Looks only below the last stable offset.
     pub committed_only: bool,
-    /// The one who asks is a follower: its latest offset is the end of the log.
+    /// The client is a follower, so its latest offset is the end of the log.
     pub is_follower: bool,
 }
 
@@ -156,7 +154,6 @@ pub enum ListTarget {
 /// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListResult {
-    /// Error of the partition.
     pub error: ErrorCode,
     /// Timestamp of the record found, or −1.
     pub timestamp: Timestamp,
@@ -169,9 +166,7 @@ pub struct ListResult {
 /// A leader epoch whose end is wanted.
 #[derive(Clone, Copy, Debug)]
 pub struct EpochEndItem {
-    /// The partition.
     pub partition: PartitionKey,
-    /// The epoch.
     pub epoch: LeaderEpoch,
     /// Leader epoch that the client knows.
     pub current_epoch: LeaderEpoch,
@@ -180,9 +175,8 @@ pub struct EpochEndItem {
 /// The end of a leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEndResult {
-    /// Error of the partition.
     pub error: ErrorCode,
-    /// The largest epoch known that is at most the one asked for; −1 if there is none.
+    /// The largest known epoch that is at most the requested one; −1 if there is none.
     pub epoch: LeaderEpoch,
     /// First offset after it; −1 if there is none.
     pub end: Offset,
@@ -257,7 +251,7 @@ pub(crate) async fn find<S: Sys>(log: LogOrError<S>, item: &ReadItem) -> ReadRes
         Err(error) => return ReadResult::failed(error),
         Ok(None) => return result,
         Ok(Some(extent)) => {
-            // What other replicas lack is in the files, and must not be shown.
+            // The files also hold records that other replicas lack, and consumers must not see those.
             let awaits_replicas = item.follower.is_none() && log.machine.borrow().awaits_replicas();
             let end = if item.committed_only { result.last_stable_offset } else { result.high_watermark };
             let is_all = end == result.high_watermark && !awaits_replicas;

@@ -1,4 +1,5 @@
-//! Finds batches by offset or file position: an index gives a start near them, and a scan over the headers does the rest.
+//! Finds batches by offset or file position: an index gives a start near them, and a scan over the headers does the
+//! rest.
 
 use std::io;
 
@@ -35,8 +36,9 @@ pub(super) struct FoundRange<S: Sys> {
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Finds the whole batches from the requested offset on. Compaction may have removed that offset; then they begin with the
-    /// next one that is there. With `stable`, only batches below that end are found, with the aborted transactions among them.
+    /// Finds the whole batches from the requested offset on. Compaction may have removed that offset; then they begin
+    /// with the next one that is there. With `stable`, only batches below that end are found, with the aborted
+    /// transactions among them.
     pub(super) async fn find_range(
         &self,
         extent: Extent,
@@ -87,7 +89,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(None)
     }
 
-    /// Finds the first batch of a segment that has `offset` or a later one. The places of the log's last batches are in memory.
+    /// Finds the first batch of a segment that has `offset` or a later one. The positions of the log's last batches are
+    /// cached in memory.
     pub(in crate::storage) async fn find_batch(
         &self,
         file: &S::File,
@@ -103,8 +106,8 @@ impl<S: Sys> PartitionLog<S> {
         self.scan_headers(file, from, end, |batch, _| batch.last_offset >= offset).await
     }
 
-    /// Finds the whole batches from `first` on that end at or before `bound`, but at least `first`. Returns their size, and the
-    /// offset of the batch that crosses `bound`, unless that is `first`.
+    /// Finds the whole batches from `first` on that end at or before `bound`, but at least `first`. Returns their size,
+    /// and the offset of the batch that crosses `bound`, unless that is `first`.
     async fn whole_batches(
         &self,
         file: &S::File,

@@ -1,4 +1,4 @@
-//! Answers ListOffsets 0, which asks for the first offsets of segments by the time of their last write.
+//! Answers ListOffsets version 0, which requests the base offsets of segments by the time of their last write.
 
 use std::io;
 
@@ -16,7 +16,6 @@ const LOGGER: &str = "corelane_server::storage::segment_times";
 /// A request for first offsets of segments in one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentsItem {
-    /// The partition.
     pub partition: PartitionKey,
     /// The time that selects the segments.
     pub time: SegmentTime,

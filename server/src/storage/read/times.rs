@@ -1,11 +1,12 @@
 //! Looks up records by time: the first one at or after a timestamp, and the one with the largest timestamp.
 //!
-//! The time index leads to a batch whose header has a late enough maximum timestamp. The batch is opened, because the result is
-//! the offset of a record.
+//! The time index leads to a batch whose header has a late enough maximum timestamp. The batch is opened, because the
+//! result is the offset of a record.
 //!
-//! Sarama before 1.45.1 leaves the maximum timestamp out of the headers of compressed batches ([`hides_its_times`]), and earlier
-//! releases stored these headers as they came. A segment of such batches alone has an empty time index. Their base timestamps
-//! are right, so they are found by those, on the assumption that their records are in order of time.
+//! Sarama before 1.45.1 leaves the maximum timestamp out of the headers of compressed batches ([`hides_its_times`]),
+//! and earlier releases stored these headers as they came. A segment of such batches alone has an empty time index.
+//! Their base timestamps are right, so they are found by those, on the assumption that their records are in order of
+//! time.
 
 use std::cell::Cell;
 use std::io;
@@ -44,8 +45,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(None)
     }
 
-    /// Whether a segment with an empty time index may have a record at or after `time`. That is so if its headers hide their
-    /// times and the next segment does not begin before `time`.
+    /// Whether a segment with an empty time index may have a record at or after `time`. That is so if its headers hide
+    /// their times and the next segment does not begin before `time`.
     async fn may_hide_times(&self, segment: Offset, next: Option<Offset>, time: Timestamp) -> io::Result<bool> {
         if !self.first_header(segment).await?.is_some_and(|header| hides_its_times(&header)) {
             return Ok(false);
@@ -72,7 +73,7 @@ impl<S: Sys> PartitionLog<S> {
         let mut from = self.scan_start(segment, active, first).await?;
         let visible = FilePosition(visible_bytes);
         loop {
-            // The batch before the one that claims a late record. If it hides its times, it may have one too.
+            // The batch before the candidate. If it hides its times, it may also have a matching record.
             let hidden = Cell::new(None);
             let is_candidate = |batch: &BatchAt, header: &BatchHeader| {
                 let hides = hides_its_times(header);
@@ -91,7 +92,7 @@ impl<S: Sys> PartitionLog<S> {
                     return Ok(found);
                 }
             }
-            // The late record that a header claims may lie below the log's start, or not exist.
+            // The record that the header promises may lie below the log's start, or not exist.
             let Some(at) = candidate else { return Ok(None) };
             from = at.end;
         }
@@ -110,8 +111,8 @@ impl<S: Sys> PartitionLog<S> {
                 return Ok(found);
             }
         }
-        // The header was wrong. The result is the largest timestamp that its batch really has, or that of the last batch if no
-        // header has one.
+        // The header was wrong. The result is the largest timestamp that its batch really has, or that of the last
+        // batch if no header has one.
         let extents: Vec<Extent> = {
             let machine = self.machine.borrow();
             machine.segments().iter().filter_map(|segment| machine.extent_of(segment.base)).collect()
@@ -148,7 +149,8 @@ impl<S: Sys> PartitionLog<S> {
         Batch::split_stored(&mut run).map_err(|_| self.damaged(at.position))
     }
 
-    /// Searches a batch. A compressed one is opened on a helper thread, because it may grow to a thousand times its size.
+    /// Searches a batch. A compressed one is opened on a helper thread, because it may grow to a thousand times its
+    /// size.
     async fn search_batch(
         &self,
         batch: Batch,

@@ -21,7 +21,7 @@ pub(crate) struct WatchId {
     pub(crate) row: u32,
 }
 
-/// How far a reader sees.
+/// The offset up to which a reader may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Interest {
     HighWatermark,
@@ -35,7 +35,7 @@ pub(crate) type Notify = Rc<dyn Fn(WatchId)>;
 /// The facts of a log on which the result of a read depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogView {
-    /// Whether it is fenced, whether it is closed, who leads it, and how often its readers were interrupted.
+    /// Whether it is fenced, whether it is closed, its leadership, and how often its readers were interrupted.
     role: (bool, bool, Leadership, u64),
     /// The log's start, the high watermark, and the last stable offset.
     visible: [Offset; 3],
@@ -77,7 +77,7 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Leaves a watch that fires when the log's view is another than now. Gives that view.
+    /// Registers a watch that fires when the log's view changes. Returns the current view.
     pub(crate) fn watch(&self, watch: WatchId, interest: Interest) -> LogView {
         self.watches.watches.borrow_mut()[interest as usize].insert(watch);
         let known = self.watches.known.get().unwrap_or_else(|| self.view(Interest::LogEnd));

@@ -39,7 +39,7 @@ pub(in crate::storage) struct RecoveredLog<S: Sys> {
     /// Producer snapshots, by the offsets that name them.
     pub(in crate::storage) snapshots: BTreeSet<Offset>,
     pub(in crate::storage) transaction_indexes: IndexLengths,
-    /// Leader epochs as their file has them. The batches may have told of more.
+    /// The leader epochs in their file. The batches may have added more.
     pub(in crate::storage) epochs_in_file: LeaderEpochs,
 }
 
@@ -104,8 +104,8 @@ pub(in crate::storage) fn recover<'a, S: Sys>(
     Box::pin(async move {
         loop {
             let log = recover_once(sys, directory, settings, scope).await?;
-            // A producer snapshot beyond the end knows of batches and markers that are gone, as after a cut by hand. It has been
-            // removed now, so the next round begins at an earlier one.
+            // A producer snapshot beyond the end knows of batches and markers that are gone, as after a manual
+            // truncation. It has been removed now, so the next round begins at an earlier one.
             if log.recovered.producers.known_to() <= log.recovered.log_end {
                 return Ok(log);
             }
@@ -200,7 +200,7 @@ struct Recovery<'a, S: Sys> {
 }
 
 impl<S: Sys> Recovery<'_, S> {
-    /// Handles the segment at `place` in the listing.
+    /// Recovers the segment at `segment_index` in the listing.
     async fn segment(&mut self, segment_index: usize, plan: &SegmentPlan) -> io::Result<()> {
         let base = self.listing.segments[segment_index].base_offset;
         match *plan {
@@ -263,7 +263,7 @@ impl<S: Sys> Recovery<'_, S> {
         Ok(())
     }
 
-    /// Whether the segment at `place` has lost whole batches at its end. Only the base offset of the next segment shows that.
+    /// Whether a segment has lost whole batches at its end. Only the base offset of the next segment shows that.
     fn has_gap_behind(&self, segment_index: usize, next_offset: Offset) -> bool {
         let [segment, next, ..] = &self.listing.segments[segment_index..] else { return false };
         self.settings.compaction.is_none()
@@ -307,9 +307,9 @@ impl<S: Sys> Recovery<'_, S> {
 
 /// Writes everything that may be unsynced once more, so that the next sync writes it to the device.
 ///
-/// Where a sync of the last run failed, the page cache has bytes that the device never got and that the kernel counts as clean.
-/// A sync alone would succeed without them. That is also possible after a loss of power: an earlier start on this boot may have
-/// failed before it had recovered everything.
+/// Where a sync of the last run failed, the page cache has bytes that the device never got and that the kernel counts
+/// as clean. A sync alone would succeed without them. That is also possible after a loss of power: an earlier start on
+/// this boot may have failed before it had recovered everything.
 pub(in crate::storage) async fn rewrite_unsynced<S: Sys>(
     sys: &S,
     directory: &Path,
@@ -345,8 +345,8 @@ async fn rewrite<S: Sys>(sys: &S, path: PathBuf, from: FilePosition) -> io::Resu
     }
 }
 
-/// The files of every segment that may not be wholly on the device. The last run may not have synced them, and the recovery may
-/// have repaired their indexes. The next sync covers them before the recovery point passes them.
+/// The files of every segment that may not be wholly on the device. The last run may not have synced them, and the
+/// recovery may have repaired their indexes. The next sync covers them before the recovery point passes them.
 pub(in crate::storage) fn unsynced_files(recovered: &Recovered) -> unsynced::FileSet {
     let mut files = unsynced::FileSet::new();
     if recovered.durable >= recovered.log_end {

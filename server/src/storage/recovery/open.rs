@@ -52,12 +52,11 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) topic: &'a str,
     pub(crate) key: PartitionKey,
     pub(crate) settings: LogSettings,
-    /// Who leads the partition.
     pub(crate) leadership: Leadership,
     /// This broker.
     pub(crate) node: NodeId,
     pub(crate) checkpoints: &'a Checkpoints,
-    /// The log is only a cache of one that other nodes have, so any damage in it is cut off.
+    /// The log is only a cache of one that other nodes have, so it is truncated at any damage.
     pub(crate) is_cache: bool,
     pub(crate) lower_entries: LowerEntries,
     /// Latency histograms of the shard.
@@ -70,7 +69,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
     pub(crate) open_files: Rc<OpenFiles<S>>,
     pub(crate) notify: Notify,
     pub(crate) verify_with_coordinator: VerifyWithCoordinator,
-    /// Told when this node has more of the log, if replicas decide on the high watermark.
+    /// Set if the high watermark depends on other replicas.
     pub(crate) on_progress: Option<OnProgress>,
 }
 
@@ -93,10 +92,12 @@ pub(crate) fn open<'a, S: Sys>(
         let log = recover(sys, &directory, &settings, scope).await?;
         let RecoveredLog { mut recovered, active, active_log, snapshots, transaction_indexes, epochs_in_file } = log;
         recovered.log_start = recovered.log_start.max(checkpoints.log_start(topic, key.index)).min(recovered.log_end);
-        // Retention writes the epochs last. A follower that is told of an epoch below the log's start cannot cut its log there.
+        // Retention writes the epochs last. A follower cannot truncate its log to an epoch that ends below the log's
+        // start.
         recovered.epochs.advance_to(recovered.log_start);
         if is_replica && checkpoints.previous == PreviousRun::Stopped {
-            // Replicas had not acknowledged everything when this broker stopped. The producers repeat that, perhaps to this broker.
+            // Replicas had not acknowledged everything when this broker stopped. The producers repeat that, perhaps to
+            // this broker.
             restore_batches(sys, &directory, &recovered.segments, &mut recovered.producers).await?;
         }
         let mut unsynced = unsynced_files(&recovered);
@@ -175,8 +176,8 @@ async fn sync_recovered<S: Sys>(
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Opens the log again after a failed write: truncates the active segment behind the last good write and recovers the
-    /// state from the files. The caller holds the maintenance mutex and the append queue.
+    /// Opens the log again after a failed write: truncates the active segment behind the last good write and recovers
+    /// the state from the files. The caller holds the maintenance mutex and the append queue.
     #[inline(never)]
     pub(in crate::storage) fn reopen(&self) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
@@ -188,18 +189,18 @@ impl<S: Sys> PartitionLog<S> {
         })
     }
 
-    /// Cuts off what a failed write has left in the active segment, and returns the segment's length.
+    /// Truncates the remains of a failed write in the active segment, and returns the segment's length.
     pub(in crate::storage) async fn truncate_to_written(&self) -> io::Result<u64> {
         let log = self.files.active_log();
-        // After a failed cut, the file may be shorter than the partition's state says.
+        // After a failed truncation, the file may be shorter than the partition's state says.
         let bytes = self.sys.len(&log)?.min(self.machine.borrow().written_bytes());
         self.reserved_space.release(bytes);
         self.sys.truncate(&log, bytes).await?;
         Ok(bytes)
     }
 
-    /// Makes the partition's state anew from the files, in which nothing was changed above the log's end. The caller holds the
-    /// maintenance mutex and the append queue.
+    /// Rebuilds the partition's state from the files, in which nothing was changed above the log's end. The caller
+    /// holds the maintenance mutex and the append queue.
     #[inline(never)]
     pub(in crate::storage) fn reload(&self) -> LocalBoxFuture<'_, io::Result<()>> {
         Box::pin(async move {

@@ -1,7 +1,7 @@
 //! Completes the state of idempotent producers after a crash.
 //!
-//! A producer snapshot lists only the last batch of each producer, but a producer may repeat its last five. Their headers are
-//! read back from the last part of the log.
+//! A producer snapshot lists only the last batch of each producer, but a producer may repeat its last five. Their
+//! headers are read back from the last part of the log.
 
 use std::io;
 use std::path::Path;
@@ -20,8 +20,8 @@ use crate::sys::{OpenMode, Sys};
 
 const LOGGER: &str = "corelane_server::storage::producer_recovery";
 
-/// Adds the batches that the snapshot does not list, as far as they are in the last part of the log. Skips the rest of a damaged
-/// segment: a repeated batch of it is then refused as out of order, as Kafka always does.
+/// Adds the batches that the snapshot does not list, as far as they are in the last part of the log. Skips the rest of
+/// a damaged segment: a repeated batch of it is then refused as out of order, as Kafka always does.
 ///
 /// # Errors
 /// The disk cannot be read.

@@ -1,7 +1,7 @@
 //! Logs that cannot be used because of their content: damage that no crash explains, or records in tiered storage.
 //!
-//! A refused log is left as it is, and only its partition is offline. The device works, so the data directory does not count as
-//! failed. Reading the log again would give the same result, so that is left to the next start.
+//! A refused log is left as it is, and only its partition is offline. The device works, so the data directory does not
+//! count as failed. Reading the log again would give the same result, so that is left to the next start.
 
 use std::io;
 
@@ -25,8 +25,8 @@ pub(crate) fn is_refusal(error: &io::Error) -> bool {
 
 /// The refusal of a partition whose topic has `remote.storage.enable=true`.
 ///
-/// Its local segments are only the end of its log. A leader without tiered storage would announce their first offset as the
-/// log's start, and the next Kafka leader would delete all remote records below it.
+/// Its local segments are only the end of its log. A leader without tiered storage would announce their first offset as
+/// the log's start, and the next Kafka leader would delete all remote records below it.
 pub(crate) fn tiered_storage() -> io::Error {
     refusal(
         "the topic has remote.storage.enable=true, and this version has no tiered storage: as a leader it would make Apache \
@@ -35,7 +35,7 @@ pub(crate) fn tiered_storage() -> io::Error {
     )
 }
 
-/// Tells the operator why a partition is offline.
+/// Logs why a partition is offline.
 pub(crate) fn log_refusal(partition: &str, error: &io::Error) {
     tracing::error!(target: LOGGER, %partition, %error, "log is refused and left as it is; the partition is offline on this broker");
 }

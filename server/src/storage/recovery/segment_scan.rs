@@ -1,4 +1,5 @@
-//! Scans one segment in a recovery: cuts off what a crash has torn, refuses other damage, and repairs its indexes.
+//! Scans one segment in a recovery: truncates a tail that a crash has torn, refuses other damage, and repairs the
+//! indexes.
 
 use std::io;
 use std::path::Path;
@@ -28,7 +29,8 @@ pub(in crate::storage) struct SegmentToScan<'a> {
     pub(in crate::storage) settings: &'a LogSettings,
     /// The scan reports batches from here on.
     pub(in crate::storage) from: Offset,
-    /// Batches from here on must have the right checksum. `None` if the segment is trusted and scanned for its producers only.
+    /// Batches from here on must have the right checksum. `None` if the segment is trusted and scanned for its
+    /// producers only.
     pub(in crate::storage) checksums_from: Option<Offset>,
     /// Both of its index files exist.
     pub(in crate::storage) has_indexes: bool,
@@ -49,7 +51,7 @@ pub(in crate::storage) struct ScannedSegment<S: Sys> {
 }
 
 impl SegmentToScan<'_> {
-    /// Scans the segment, cuts off what a crash has torn, and repairs its index files.
+    /// Scans the segment, truncates a tail that a crash has torn, and repairs the index files.
     pub(in crate::storage) async fn run<S: Sys>(
         &self,
         sys: &S,
@@ -57,7 +59,8 @@ impl SegmentToScan<'_> {
     ) -> io::Result<ScannedSegment<S>> {
         let log = sys.open(path_of(self.directory, self.base, SegmentFileKind::Log), OpenMode::Create).await?;
         let file_bytes = sys.len(&log)?;
-        // Order: missing indexes are created after the scan. The next start would trust a refused segment that has empty ones.
+        // Order: missing indexes are created after the scan. The next start would trust a refused segment that has
+        // empty ones.
         let index_files = if self.has_indexes { Some(self.open_indexes(sys).await?) } else { None };
         let mut entries = match &index_files {
             Some((offsets, times)) => (read_whole(sys, offsets).await?, read_whole(sys, times).await?),
@@ -121,7 +124,7 @@ impl SegmentToScan<'_> {
         Ok((open(SegmentFileKind::OffsetIndex).await?, open(SegmentFileKind::TimeIndex).await?))
     }
 
-    /// Ends the log in front of `damage`.
+    /// Truncates the log in front of `damage`.
     ///
     /// # Errors
     /// A [refusal](super::refusal) if no crash explains the damage. No file is changed then.

@@ -53,7 +53,7 @@ impl SyncTask {
 }
 
 impl<S: Sys> PartitionLog<S> {
-    /// Has everything synced that was written so far. If a sync is in flight, another one follows it.
+    /// Starts a sync of everything that was written so far. If a sync is in flight, another one follows it.
     pub(crate) fn request_sync(self: &Rc<Self>) {
         if self.state.get() == State::Fenced || self.sync_task.is_running.replace(true) {
             return;
@@ -99,8 +99,9 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Waits until this node can promise all of its log, which the fetch from its end does: the records are in the page cache,
-    /// or on the device if the topic is strict. False if the log is fenced or closed, or a cut has failed.
+    /// Waits until this follower may fetch from its log's end, which acknowledges all of the log. The records must be
+    /// in the page cache, or on the device if the topic is strict. False if the log is fenced or closed, or a
+    /// truncation has failed.
     pub(crate) async fn can_be_continued(self: &Rc<Self>) -> bool {
         self.queue.drained().await;
         if self.truncation.get() == TruncationState::Failed {
@@ -118,10 +119,10 @@ impl<S: Sys> PartitionLog<S> {
         false
     }
 
-    /// Refuses all reads and appends until the broker is started again, because it is unknown what the device holds.
+    /// Refuses all reads and appends until the broker is started again, because the contents of the device are unknown.
     ///
-    /// A sync is never retried: the kernel may have dropped the pages that failed, and a later sync would succeed without
-    /// them.
+    /// A sync is never retried: the kernel may have dropped the pages that failed, and a later sync would succeed
+    /// without them.
     pub(in crate::storage) fn fence(&self, what: &str, error: &io::Error) {
         tracing::error!(partition = %self.name, %error, "{what} failed; the log is fenced");
         self.state.set(State::Fenced);
@@ -150,7 +151,8 @@ impl<S: Sys> PartitionLog<S> {
         // Order: recovery trusts indexes and snapshots below the recovery point, so they are synced before it moves.
         self.sync_files().await?;
         self.retry_sync(|| self.unsynced.sync_names(&self.sys, &self.directory)).await?;
-        // A follower learns of new leader epochs by their batches. The recovery point waits for those that are not written down.
+        // A follower learns of new leader epochs by their batches. The recovery point waits for those that are not
+        // written down.
         if let Err(error) = self.write_leader_epochs().await {
             tracing::warn!(partition = %self.name, %error, "leader epochs could not be written down; tried again at the next sync");
         }

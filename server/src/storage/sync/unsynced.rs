@@ -24,7 +24,7 @@ struct EndedLog<S: Sys> {
     _permit: Permit,
 }
 
-/// What the next sync of a log must cover.
+/// The files and bytes that the next sync of a log must cover.
 pub(in crate::storage) struct Unsynced<S: Sys> {
     /// Bytes that were appended since the last sync began.
     bytes: Cell<u64>,
@@ -33,7 +33,7 @@ pub(in crate::storage) struct Unsynced<S: Sys> {
     /// Bytes that were appended since the log was opened, and how many of them are on the device.
     appended_bytes: Cell<u64>,
     durable_bytes: Cell<u64>,
-    /// What the sync in flight covers: those bytes up to here, and since when the first of them waits.
+    /// For the sync in flight: the value of `appended_bytes` that it covers, and when its oldest record was written.
     syncing: Cell<(u64, Option<Monotonic>)>,
     /// Logs of segments that have ended.
     ended_logs: RefCell<BTreeMap<Offset, EndedLog<S>>>,
@@ -63,7 +63,7 @@ impl<S: Sys> Unsynced<S> {
         !self.has_new_names.get() && self.files.borrow().is_empty() && self.ended_logs.borrow().is_empty()
     }
 
-    /// Counts appended bytes. True, and the count begins anew, once there are so many that a recovery would take long.
+    /// Counts appended bytes. Returns true and resets the count once there are so many that a recovery would take long.
     pub(in crate::storage) fn add_bytes(&self, bytes: u64) -> bool {
         self.appended_bytes.set(self.appended_bytes.get() + bytes);
         let bytes = self.bytes.get() + bytes;
@@ -118,7 +118,7 @@ impl<S: Sys> Unsynced<S> {
         ended.map(|(_, ended)| ended.log.clone()).chain(last_log).collect()
     }
 
-    /// The sync that was begun last has ended well.
+    /// Notes that the sync in flight has succeeded.
     pub(in crate::storage) fn end_sync(&self) {
         let (bytes, _) = self.syncing.take();
         // Meanwhile more may have been written past the page cache.
@@ -130,7 +130,7 @@ impl<S: Sys> Unsynced<S> {
         self.durable_bytes.set(self.appended_bytes.get());
     }
 
-    /// What a loss of power would take.
+    /// The amount and age of the data that a loss of power would lose.
     pub(in crate::storage) fn report(&self, now: Monotonic) -> UnsyncedReport {
         let (_, syncing_since) = self.syncing.get();
         let since = syncing_since.or(self.since.get());

@@ -18,7 +18,7 @@ impl Writeback {
         Self(Cell::new(position))
     }
 
-    /// Begins anew with a fresh segment.
+    /// Starts over for a new segment.
     pub(in crate::storage) fn restart(&self) {
         self.0.set(FilePosition(0));
     }

@@ -6,8 +6,8 @@
 //! | the entry is written | the page cache | the page cache | both are there | no |
 //! | the high watermark moves | the page cache, or the device if the topic is strict | the same | both are there | yes |
 //!
-//! After a loss of power, entries are trusted below the producer snapshot that the recovery starts from: they are synced no
-//! later than it is. The recovery makes the others again.
+//! After a loss of power, entries are trusted below the producer snapshot that the recovery starts from: they are
+//! synced no later than it is. The recovery makes the others again.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ impl TransactionIndexes {
         Self(RefCell::new(lengths))
     }
 
-    /// Takes over what a recovery found.
+    /// Applies the result of a recovery.
     pub(in crate::storage) fn reset(&self, lengths: IndexLengths) {
         *self.0.borrow_mut() = lengths;
     }
@@ -45,7 +45,7 @@ impl TransactionIndexes {
         self.0.borrow_mut().remove(&segment);
     }
 
-    /// A cleaned segment at `base` has taken the place of those at `replaced`.
+    /// Notes that a cleaned segment at `base` has replaced those at `replaced`.
     pub(in crate::storage) fn replace(&self, replaced: &[Offset], base: Offset, bytes: u64) {
         let mut lengths = self.0.borrow_mut();
         for old in replaced {
@@ -148,8 +148,8 @@ impl<S: Sys> PartitionLog<S> {
     }
 }
 
-/// Repairs the `.txnindex` of a segment that was scanned: keeps the entries of markers below `trusted_to` and has those of
-/// `scanned` follow. Returns its length, unless it is empty.
+/// Repairs the `.txnindex` of a segment that was scanned. Keeps the entries of markers below `trusted_to`, and appends
+/// those of `scanned`. Returns its length, unless it is empty.
 pub(in crate::storage) async fn repair<S: Sys>(
     sys: &S,
     directory: &Path,

@@ -1,11 +1,12 @@
 //! The transaction markers that other brokers wait for.
 //!
-//! A coordinator sends many markers in one request, and the response has a result for each. So that a slow partition does not
-//! delay the others, its marker soon gets REQUEST_TIMED_OUT and stays on its way. The coordinator sends it again. That repetition
-//! waits for the first marker, so the log gets one marker, however long the replicas take.
+//! A coordinator sends many markers in one request, and the response has a result for each. So that a slow partition
+//! does not delay the others, its marker soon gets REQUEST_TIMED_OUT and stays on its way. The coordinator sends it
+//! again. That repetition waits for the first marker, so the log gets one marker, however long the replicas take.
 //!
-//! A marker of the producer's next transaction may look the same. So a marker is forgotten when a batch of its producer is
-//! queued, and a repetition ends a verification as an appended marker would. A marker that finds nothing here is appended.
+//! A marker of the producer's next transaction may look the same. So a marker is forgotten when a batch of its producer
+//! is queued, and a repetition ends a verification as an appended marker would. A marker that finds nothing here is
+//! appended.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use corelane_core::protocol::ErrorCode;
 use crate::storage::append::MarkerItem;
 use crate::task_sync::Signal;
 
-/// A marker that has its place in the append queue.
+/// A marker that has entered the append queue.
 pub(crate) struct MarkerInProgress {
     item: MarkerItem,
     result: Cell<Option<Result<(), ErrorCode>>>,
@@ -55,7 +56,7 @@ impl MarkerInProgress {
     }
 }
 
-/// Those of one partition, at most one for each producer.
+/// The markers in progress of one partition, at most one for each producer.
 #[derive(Default)]
 pub(crate) struct MarkersInProgress(RefCell<BTreeMap<ProducerId, Rc<MarkerInProgress>>>);
 
@@ -74,7 +75,7 @@ impl MarkersInProgress {
         marker
     }
 
-    /// Forgets a marker, unless a newer one has its place.
+    /// Forgets a marker, unless a newer one has replaced it.
     pub(crate) fn remove(&self, marker: &Rc<MarkerInProgress>) {
         let (mut all, producer) = (self.0.borrow_mut(), marker.item.producer);
         if all.get(&producer).is_some_and(|known| Rc::ptr_eq(known, marker)) {

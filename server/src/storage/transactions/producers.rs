@@ -1,4 +1,4 @@
-//! The idempotent producers of a partition: who they are, and the snapshots from which a recovery knows them.
+//! The idempotent producers of a partition, and the snapshots from which a recovery restores them.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -20,9 +20,7 @@ const SNAPSHOTS_KEPT: usize = 3;
 /// A producer that has written to a partition.
 #[derive(Clone, Debug)]
 pub struct ActiveProducer {
-    /// Its id.
     pub id: ProducerId,
-    /// Its state.
     pub entry: ProducerEntry,
 }
 
@@ -41,7 +39,7 @@ impl ProducerSnapshots {
         Self(RefCell::new(offsets))
     }
 
-    /// Takes over what a recovery found.
+    /// Applies the result of a recovery.
     pub(in crate::storage) fn reset(&self, offsets: BTreeSet<Offset>) {
         *self.0.borrow_mut() = offsets;
     }

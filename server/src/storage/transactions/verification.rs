@@ -1,19 +1,21 @@
-//! Verifies transactions (KIP-890): a batch that would begin one here waits until the coordinator of its transactional id
-//! has confirmed that this partition takes part.
+//! Verifies transactions (KIP-890): a batch that would begin one here waits until the coordinator of its transactional
+//! id has confirmed that this partition takes part.
 //!
-//! The batch waits beside the append queue, so it delays no other producer. Later batches of the same producer wait behind
-//! it. All of them enter the queue together, in the order in which they came. The partition's state checks them once more
-//! when they are admitted, because the transaction may have ended meanwhile.
+//! The batch waits beside the append queue, so it delays no other producer. Later batches of the same producer wait
+//! behind it. All of them enter the queue together, in the order in which they came. The partition's state checks them
+//! once more when they are admitted, because the transaction may have ended meanwhile.
 //!
-//! The answer and the marker that ends the transaction travel apart, so the marker may arrive first. A batch behind that marker
-//! would begin a transaction that no coordinator ends. So a guard is taken before the coordinator is asked, the marker removes
-//! it, and the answer counts only while the guard is in place. Guards live in memory only.
+//! The coordinator's response and the marker that ends the transaction travel separately, so the marker may arrive
+//! first. A batch after that marker would begin a transaction that no coordinator ends. So a guard is taken before the
+//! coordinator is called, and the marker removes it. The response counts only while the guard exists. Guards live in
+//! memory only.
 //!
 //! An offset commit in a transaction is verified before its coordinator hears of it
 //! ([`PartitionLog::verify_transaction`]). The batch that it leads to does not wait here.
 //!
 //! Each waiting batch belongs to a request in progress, which bounds them as it bounds the queue. They are in the row
-//! *queued* of the table in [`append`](crate::storage::append): not acknowledged, visible to nobody, gone after a crash.
+//! *queued* of the table in [`append`](crate::storage::append): not acknowledged, visible to nobody, gone after a
+//! crash.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
@@ -48,7 +50,7 @@ struct Guarded {
 /// The batches of a partition that wait for a coordinator, by transaction.
 pub(in crate::storage) struct PendingVerifications {
     waiting: RefCell<BTreeMap<Guarded, VecDeque<QueuedBatch>>>,
-    /// Counted here because the partition's state is made anew when its log is opened again.
+    /// Counted here because the partition's state is rebuilt when its log is reopened.
     last_guard: Cell<u64>,
     verify_with_coordinator: VerifyWithCoordinator,
 }
@@ -70,8 +72,8 @@ impl PendingVerifications {
         self.waiting.borrow_mut().remove(&guarded).unwrap_or_default()
     }
 
-    /// Asks the coordinator. Producers go on with a newer epoch after INVALID_PRODUCER_EPOCH, but give up after
-    /// PRODUCER_FENCED, so they get the former.
+    /// Maps PRODUCER_FENCED to INVALID_PRODUCER_EPOCH: producers give up after the former, but continue with a newer
+    /// epoch after the latter.
     async fn call_coordinator(
         &self,
         verification: TransactionVerification,
@@ -156,9 +158,9 @@ impl<S: Sys> PartitionLog<S> {
         }
     }
 
-    /// Lets a transaction begin that its coordinator has confirmed, unless it has ended since the question.
+    /// Lets a transaction begin that its coordinator has confirmed, unless it has ended since the request was sent.
     fn accept_answer(&self, Guarded { producer, epoch, guard }: Guarded) -> Result<(), AppendError> {
-        // A log loses its guards when it is cut or a write fails. The producer can try again then.
+        // A log loses its guards when it is truncated or a write fails. The producer can try again then.
         if matches!(self.machine.borrow().leadership(), Leadership::Theirs(_)) {
             return Err(self.led_elsewhere());
         }

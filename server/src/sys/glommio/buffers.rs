@@ -1,7 +1,7 @@
 //! Buffers that a shard lends to the kernel for small receives.
 //!
-//! A connection that waits for bytes holds no buffer: the kernel takes one of these when bytes arrive, they are
-//! copied to the connection's own, and the buffer goes straight back. So thousands of idle connections cost nothing.
+//! A connection that waits for bytes holds no buffer. The kernel picks one of these when bytes arrive. They are copied
+//! to the connection's own buffer, and the provided buffer is returned at once. So idle connections cost no memory.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::io;
@@ -12,11 +12,11 @@ use bytes::BytesMut;
 use io_uring::Submitter;
 use io_uring::types::BufRingEntry;
 
-/// Buffers of a shard; a power of two, as the kernel wants it.
+/// Buffers per shard. The kernel requires a power of two.
 const COUNT: u16 = 128;
 /// Bytes of one buffer: many small requests, or half of the smallest exact receive.
 const BYTES: usize = 16 * 1024;
-/// The kernel wants its ring of buffers on a page of its own.
+/// The kernel requires the buffer ring to be page-aligned.
 const PAGE_BYTES: usize = 4096;
 
 pub(super) struct ProvidedBuffers {
@@ -28,7 +28,7 @@ pub(super) struct ProvidedBuffers {
 }
 
 impl ProvidedBuffers {
-    /// The group under which receives name these buffers.
+    /// The buffer group id that receives select from.
     pub(super) const GROUP: u16 = 0;
 
     /// Makes the buffers and registers them with a ring. They must outlive the ring's last operation.

@@ -1,4 +1,4 @@
-//! What the shard's ring does with files: syncs, writes past the page cache, and others if it is told so.
+//! File operations that go through the shard's ring: syncs and direct writes.
 
 use std::io;
 use std::path::PathBuf;
@@ -37,12 +37,12 @@ pub(super) async fn write_blocks(
     Ok(())
 }
 
-/// Has the data of a file on the device. Many may wait at once, each for the same commit of the file system's journal.
+/// Syncs a file's data (fdatasync). Concurrent syncs can share one commit of the file system's journal.
 pub(super) async fn sync_data(shard: Rc<Shard>, file: File) -> io::Result<()> {
     Operation::start(&shard, IoRequest::Sync { file, is_whole: false }).await.0.map(drop)
 }
 
-/// Has the names of a directory on the device.
+/// Syncs the entries of a directory.
 pub(super) async fn sync_directory(shard: Rc<Shard>, path: PathBuf) -> io::Result<()> {
     let file = file::open(Rc::clone(&shard), path, OpenMode::Read).await?;
     Operation::start(&shard, IoRequest::Sync { file, is_whole: true }).await.0.map(drop)

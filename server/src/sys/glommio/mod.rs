@@ -1,6 +1,6 @@
-//! The real world by io_uring: glommio executors, and a ring of our own for each shard.
+//! [`Sys`] with io_uring: a glommio executor and a ring of our own for each shard.
 //!
-//! A request's bytes come up through [`ring`] and [`net`]; everything on a shard is woken by the driver in [`shard`].
+//! Requests arrive through [`ring`] and [`net`]. The driver in [`shard`] wakes all tasks of a shard.
 
 mod buffers;
 mod file;
@@ -40,7 +40,7 @@ use super::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
 use ring::IoRequest;
 use shard::{Operation, Shard};
 
-/// A shard's handle on the real world; shards send each other messages of type `M`.
+/// A shard's handle on the operating system. Shards send each other messages of type `M`.
 pub struct GlommioSys<M> {
     shard: Rc<Shard>,
     mailbox: Rc<Mailbox<M>>,
@@ -60,7 +60,7 @@ impl<M> Clone for GlommioSys<M> {
 }
 
 impl<M> GlommioSys<M> {
-    /// Resolves when the process is asked to stop, once for each signal. One shard at a time waits for it.
+    /// Resolves at the next SIGTERM or SIGINT. Only one shard at a time may wait for it.
     pub fn stop_requested(&self) -> impl Future<Output = io::Result<StopSignal>> + 'static + use<M> {
         let next = self.next_signal(&self.stop_signals);
         async move { next.await.map(StopSignal::of) }

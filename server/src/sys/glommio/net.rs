@@ -1,8 +1,8 @@
 //! Sockets: listening, accepting, receiving through the ring, sending from the calling task.
 //!
-//! Receives wait in the ring. Sends are tried at once, because a socket nearly always takes them, and wait in the
-//! ring for room only when it does not. Sockets stay in blocking mode: the ring fails an operation on a non-blocking
-//! one instead of waiting.
+//! Receives wait in the ring. Sends are tried at once, because a socket nearly always accepts them. They wait in the
+//! ring only if the send buffer is full. Sockets stay in blocking mode, because the ring fails an operation on a
+//! non-blocking socket instead of waiting.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -31,20 +31,20 @@ pub struct Listener {
 #[derive(Clone)]
 pub struct Connection(pub(super) Rc<Endpoint>);
 
-/// The socket of a connection and what its receives have to remember.
+/// The socket of a connection and the state of its receives.
 pub(super) struct Endpoint {
     descriptor: OwnedFd,
-    /// Bytes that came for a receive that nobody waited for any more.
+    /// Bytes that arrived for an abandoned receive.
     kept: RefCell<BytesMut>,
-    /// A receive is in the kernel's hands.
+    /// A receive is in flight.
     receiving: Cell<bool>,
     /// Waits for an abandoned receive to end.
     next_receive: RefCell<Option<Waker>>,
     /// The last receive left bytes in the socket.
     pub(super) may_hold_more: Cell<bool>,
-    /// So that the above is known, and not only possible.
+    /// A receive has completed, so `may_hold_more` is no longer a guess.
     has_received: Cell<bool>,
-    /// Bytes sent since it gave way to others, or since its client asked for something.
+    /// Bytes sent since the connection last gave way to other tasks or received a request.
     unbroken: Cell<usize>,
     disconnected: Cell<bool>,
 }
@@ -56,8 +56,8 @@ impl AsRawFd for Endpoint {
 }
 
 impl Endpoint {
-    /// An abandoned receive has ended with `count` bytes at the end of `buffer`: the next one shall have them. Gives
-    /// back who waits for it, to be woken.
+    /// Keeps the last `count` bytes of `buffer`, which an abandoned receive delivered, for the next receive. Returns
+    /// the waker of that receive.
     pub(super) fn keep(&self, buffer: &BytesMut, count: usize) -> Option<Waker> {
         self.kept.borrow_mut().extend_from_slice(&buffer[buffer.len() - count..]);
         self.receiving.set(false);
@@ -77,7 +77,7 @@ impl Endpoint {
         .await;
     }
 
-    /// Whether the last receive has left something in the socket, or beside it.
+    /// Whether the last receive left bytes in the socket or in `kept`.
     pub(super) fn holds_more(&self) -> bool {
         self.has_received.get() && (self.may_hold_more.get() || !self.kept.borrow().is_empty())
     }
@@ -97,7 +97,7 @@ impl Listener {
         self.address
     }
 
-    /// The next connection. Started by the call, not by the first poll, so that it does not borrow the listener.
+    /// Accepts the next connection. The future does not borrow the listener.
     pub(super) fn accept(&self, shard: Rc<Shard>) -> impl Future<Output = io::Result<(Socket, SocketAddr)>> + 'static {
         let listener = Rc::clone(&self.descriptor);
         async move {
@@ -107,7 +107,7 @@ impl Listener {
                 unreachable!("an operation gives back its own request")
             };
             let descriptor = result?;
-            // SAFETY: the kernel has just made this descriptor for us, and nobody else knows it.
+            // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
             let descriptor = unsafe { OwnedFd::from_raw_fd(descriptor as RawFd) };
             let peer = peer.get()?;
             Ok((Socket { descriptor }, peer))
@@ -125,7 +125,7 @@ pub(super) async fn connect(shard: Rc<Shard>, address: SocketAddr) -> io::Result
     Ok(connection)
 }
 
-/// `peer_timeout` is the time after which a connection ends whose peer does not take what is sent to it.
+/// The connection fails if its peer accepts no data for `peer_timeout`.
 pub(super) fn adopt(socket: Socket, peer_timeout: Option<Duration>) -> io::Result<Connection> {
     socket::set_up(&socket.descriptor, peer_timeout)?;
     Ok(Connection(Rc::new(Endpoint {
@@ -140,8 +140,7 @@ pub(super) fn adopt(socket: Socket, peer_timeout: Option<Duration>) -> io::Resul
     })))
 }
 
-/// The connection for another shard: a descriptor of its own for the same socket, so that whoever still holds this one
-/// may drop it later.
+/// Duplicates the descriptor for another shard, so that the holders of this endpoint may drop it later.
 pub(super) fn release(endpoint: &Endpoint) -> Option<Socket> {
     let is_quiet = !endpoint.receiving.get() && endpoint.kept.borrow().is_empty() && !endpoint.disconnected.get();
     let descriptor = if is_quiet { endpoint.descriptor.try_clone() } else { return None };
@@ -178,13 +177,13 @@ pub(super) async fn receive(
     let (result, request) = Operation::start(&shard, request).await;
     endpoint.receiving.set(false);
     endpoint.has_received.set(true);
-    // A client that gets little at a time never gives way.
+    // Each request resets the count, so a client with small responses never gives way.
     endpoint.unbroken.set(0);
     let (IoRequest::Receive { buffer, .. } | IoRequest::ReceiveExact { buffer, .. }) = request else {
         unreachable!("an operation gives back its own request")
     };
     let result = match result {
-        // Our own end: the socket says "end of stream" after a shutdown.
+        // After our own shutdown, the socket also reports the end of the stream.
         Ok(0) => endpoint.check_connected().map(|()| 0),
         result => result.map(|count| count as usize),
     };

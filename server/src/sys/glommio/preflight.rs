@@ -1,4 +1,4 @@
-//! Whether io_uring can be used here, looked at before anything is started, each lack with its remedy.
+//! Checks before the start whether io_uring can be used. Each problem comes with its remedy.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -13,10 +13,10 @@ const KERNEL_MIN: (u32, u32) = (6, 1);
 /// Locked memory below which the executor cannot start.
 const MEMLOCK_BYTES_MIN: u64 = 512 * 1024;
 
-/// Looks whether shards can run here, and raises the limit on locked memory as far as it goes.
+/// Checks that shards can run with io_uring, and raises the limit on locked memory to its maximum.
 ///
 /// # Errors
-/// Everything that is wrong, not only the first.
+/// All problems that were found.
 pub fn preflight() -> Result<(), Vec<Problem>> {
     let mut problems = Vec::new();
     match kernel_release() {
@@ -32,7 +32,7 @@ pub fn preflight() -> Result<(), Vec<Problem>> {
     if problems.is_empty() { Ok(()) } else { Err(problems) }
 }
 
-/// What `uname -r` says.
+/// The output of `uname -r`.
 fn kernel_release() -> io::Result<String> {
     let mut names = MaybeUninit::<libc::utsname>::uninit();
     // SAFETY: the kernel writes every field.
@@ -56,7 +56,7 @@ fn kernel_problem(release: &str) -> Option<Problem> {
 }
 
 fn io_uring_problem() -> Option<Problem> {
-    // A filter may forbid any of the three system calls: a whole ring uses them all.
+    // A seccomp filter may forbid any of the three system calls. Creating and entering a ring uses them all.
     let tried = eventfd().and_then(|wake| Ring::new(Arc::new(wake))?.enter());
     let error = tried.err()?;
     let setting = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();

@@ -1,8 +1,8 @@
-//! A shard's own completion ring (io_uring) for sockets, signals, wake-ups and such writes as are told to go through it.
+//! A shard's own io_uring, for sockets, signals, wake-ups, syncs and direct writes.
 //!
-//! The kernel writes into memory that an operation names long after the call that started it. So an operation owns
-//! what the kernel may touch (its [`Cargo`]) in a slab until its completion arrives, whatever became of the future
-//! that waited for it. No code outside this file can hand the kernel a pointer.
+//! The kernel may write to an operation's memory long after the operation was submitted. So a slab owns that memory
+//! (the [`IoRequest`]) until the completion arrives, even if the future was dropped. No code outside this file can hand
+//! the kernel a pointer.
 //!
 //! The ring is made and used by one thread only (SINGLE_ISSUER), and completions run only when that thread enters
 //! the kernel for them (DEFER_TASKRUN).
@@ -24,24 +24,24 @@ use super::net::Endpoint;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::file::File;
 
-/// Submissions that fit before they have to be handed to the kernel.
+/// Size of the submission queue.
 const SUBMISSIONS: u32 = 256;
-/// Completions that fit; the kernel keeps any more aside and loses none (NODROP).
+/// Size of the completion queue. The kernel buffers any overflow and loses no completion (NODROP).
 const COMPLETIONS: u32 = 4096;
-/// Threads of the kernel that wait for devices on a ring's behalf, at most.
+/// Maximum number of kernel worker threads that wait for devices on behalf of one ring.
 const KERNEL_THREADS_MAX: u32 = 32;
-/// How long a ring that is dropped waits for the kernel to let go of its buffers.
+/// How long dropping a ring waits for the kernel to release its buffers.
 const QUIESCE_MAX: Duration = Duration::from_secs(2);
 
-/// Completions of the watch on the shard's own eventfd.
+/// User data of the poll on the shard's own eventfd.
 const WAKE: u64 = u64::MAX;
-/// Completions of cancellations, which say nothing: the cancelled operation has its own.
+/// User data of cancellations. Their completions are ignored, because the cancelled operation has its own.
 const CANCEL: u64 = u64::MAX - 1;
 
 /// `IORING_RECVSEND_POLL_FIRST`: wait for data before trying to receive.
 const POLL_FIRST: u16 = 1;
 
-/// What an operation does and everything that the kernel touches for it.
+/// An operation, with all memory and descriptors that the kernel uses for it.
 pub(super) enum IoRequest {
     /// Receive into a provided buffer, from which the bytes are appended to `buffer`.
     Receive { endpoint: Rc<Endpoint>, buffer: BytesMut },
@@ -55,20 +55,20 @@ pub(super) enum IoRequest {
     Connect { endpoint: Rc<Endpoint>, address: Box<PeerAddress> },
     /// Wait until the descriptor can be read.
     Readable { descriptor: Arc<OwnedFd> },
-    /// Have a file on the device: its data and the length needed to read them, or everything of it.
+    /// Sync a file: fsync if `is_whole`, else fdatasync.
     Sync { file: File, is_whole: bool },
-    /// Write the blocks from the byte `written` on, and have them on the device.
+    /// Write the blocks durably, from the byte `written` on.
     WriteBlocks { file: File, position: u64, blocks: Vec<Block>, written: usize },
 }
 
 impl IoRequest {
-    /// Whether it changes what a file or the device holds: what was begun is not cut short.
+    /// Whether the operation changes a file or the device. Such operations are never cancelled.
     fn is_write(&self) -> bool {
         matches!(self, Self::WriteBlocks { .. } | Self::Sync { .. })
     }
 }
 
-/// Names an operation in flight. Never reused while its holder can still ask for it.
+/// Identifies an operation in flight. It is not reused while its holder can still poll it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Key {
     index: u32,
@@ -77,13 +77,12 @@ pub(super) struct Key {
 
 enum State {
     Free,
-    /// In the kernel's hands.
     InFlight {
         request: IoRequest,
         waker: Option<Waker>,
         abandoned: bool,
     },
-    /// Completed and not yet asked for.
+    /// The result has not been taken yet.
     Completed {
         request: IoRequest,
         result: io::Result<u32>,
@@ -95,14 +94,14 @@ struct Slot {
     state: State,
 }
 
-/// What one completion leaves to do, once nothing of the ring is borrowed any more: a waker or a value that is
-/// dropped may run code that comes back to the ring.
+/// The work that a completion leaves for the caller. It is done after the ring's borrow has ended, because waking or
+/// dropping a value may run code that uses the ring.
 #[derive(Default)]
 pub(super) struct CompletionEffects {
     pub(super) waker: Option<Waker>,
-    /// Not to be woken, only to be dropped.
+    /// A waker to drop without waking it.
     pub(super) unneeded: Option<Waker>,
-    /// Of an operation that nobody waits for, to be dropped.
+    /// The request of an abandoned operation, to be dropped.
     pub(super) abandoned: Option<IoRequest>,
 }
 
@@ -117,7 +116,6 @@ pub(super) struct Ring {
     wake: Arc<OwnedFd>,
     wake_armed: bool,
     no_iowait: EnterFlags,
-    /// Bytes that were received, and what of them was copied out of a provided buffer.
     received: Received,
 }
 
@@ -125,7 +123,7 @@ pub(super) struct Ring {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Received {
     pub(super) bytes: u64,
-    /// What of them was copied out of a provided buffer.
+    /// The part of `bytes` that was copied out of provided buffers.
     pub(super) copied_bytes: u64,
 }
 
@@ -141,7 +139,7 @@ impl Ring {
             .setup_cqsize(COMPLETIONS)
             .dontfork()
             .build(SUBMISSIONS)?;
-        // All syncs that are due begin at once: a file system serves what comes together by one commit of its journal.
+        // Let all due syncs begin at once: a file system serves concurrent syncs with one commit of its journal.
         uring.submitter().register_iowq_max_workers(&mut [KERNEL_THREADS_MAX, 0])?;
         let buffers = ProvidedBuffers::register(&uring.submitter())?;
         let no_iowait = if uring.params().is_feature_no_iowait() { EnterFlags::NO_IOWAIT } else { EnterFlags::empty() };
@@ -171,8 +169,8 @@ impl Ring {
         key
     }
 
-    /// The result of an operation and its cargo once it has completed. Until then `waker` is woken when it does; the
-    /// error is the waker that it takes the place of, to be dropped by the caller.
+    /// Returns the result and the request of a completed operation. Otherwise registers `waker`, and returns the
+    /// previous waker as the error, for the caller to drop.
     pub(super) fn poll(&mut self, key: Key, waker: &Waker) -> Result<(io::Result<u32>, IoRequest), Option<Waker>> {
         let slot = &mut self.slots[key.index as usize];
         assert_eq!(slot.generation, key.generation, "an operation is asked for once");
@@ -189,7 +187,7 @@ impl Ring {
         }
     }
 
-    /// The future that waited is gone: asks the kernel to stop unless it writes, and returns what there is to drop.
+    /// Cancels an operation whose future was dropped, unless it writes. Returns the values to drop.
     pub(super) fn abandon(&mut self, key: Key) -> CompletionEffects {
         let slot = &mut self.slots[key.index as usize];
         assert_eq!(slot.generation, key.generation, "an operation is abandoned once");
@@ -208,7 +206,7 @@ impl Ring {
         }
     }
 
-    /// Takes every waker that waits for an operation, to be dropped by the caller: the shard ends.
+    /// Takes the wakers of all operations when the shard ends. The caller drops them.
     pub(super) fn dismiss(&mut self) -> Vec<Waker> {
         let waiting = |slot: &mut Slot| match &mut slot.state {
             State::InFlight { waker, .. } => waker.take(),
@@ -217,7 +215,6 @@ impl Ring {
         self.slots.iter_mut().filter_map(waiting).collect()
     }
 
-    /// Bytes that were received so far.
     pub(super) fn received(&self) -> Received {
         self.received
     }
@@ -233,7 +230,7 @@ impl Ring {
         !self.uring.submission().is_empty() || !self.again.is_empty()
     }
 
-    /// Hands over what was started and runs the completions that are due, without waiting.
+    /// Submits the started operations and runs the completions that are due, without waiting.
     pub(super) fn enter(&mut self) -> io::Result<()> {
         self.prepare();
         self.enter_kernel(0, None)
@@ -267,7 +264,7 @@ impl Ring {
         for key in std::mem::take(&mut self.again) {
             self.submit(key);
             if let State::InFlight { abandoned: true, .. } = self.slots[key.index as usize].state {
-                // Its cancellation came while the kernel did not have it.
+                // The operation was abandoned while it waited to be resubmitted.
                 self.cancel(key);
             }
         }
@@ -282,12 +279,12 @@ impl Ring {
             args = args.timespec(timespec);
         }
         // SAFETY: (1) with EXT_ARG the argument is a `SubmitArgs`, which outlives the call, as does the time that it
-        // points to; (2) what the submitted entries name is owned by their slots.
+        // points to; (2) the slots own everything that the submitted entries point to.
         let entered = unsafe { self.uring.submitter().enter(pending, want, flags.bits(), Some(&args)) };
         match entered {
             Ok(_) => Ok(()),
             Err(error) => match error.raw_os_error() {
-                // Time is up; a signal; completions to be taken first.
+                // A timeout, a signal, or completions that must be reaped first.
                 Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN) => Ok(()),
                 _ => Err(error),
             },
@@ -339,7 +336,7 @@ impl Ring {
         self.push(&entry);
     }
 
-    /// Asks the kernel to end an operation, unless it writes; its completion says how that went.
+    /// Cancels an operation, unless it writes. Its own completion reports the outcome.
     fn cancel(&mut self, key: Key) {
         if matches!(&self.slots[key.index as usize].state, State::InFlight { request, .. } if request.is_write()) {
             return;
@@ -349,9 +346,9 @@ impl Ring {
 
     fn push(&mut self, entry: &squeue::Entry) {
         loop {
-            // SAFETY: (1) an entry names memory and descriptors of its operation's cargo only, which stays in the slab
-            // until the completion (see `entry`), or the ring's own eventfd, which the ring keeps; (2) cargo may
-            // move inside the slab, but what the entry points to is on the heap behind it.
+            // SAFETY: (1) an entry refers only to memory and descriptors of its request, which stays in the slab until
+            // the completion (see `entry`), or to the ring's own eventfd, which the ring keeps; (2) a request may move
+            // inside the slab, but the entry points to its heap allocations, which do not.
             if unsafe { self.uring.submission().push(entry) }.is_ok() {
                 return;
             }
@@ -361,8 +358,8 @@ impl Ring {
 }
 
 impl Drop for Ring {
-    /// Closing a ring does not wait for its operations, so the kernel could still write into their buffers: they are
-    /// all cancelled and waited for first. If that takes too long, the memory is given up rather than freed.
+    /// Closing a ring does not wait for its operations, so the kernel could still write into their buffers. They are
+    /// all cancelled and awaited first. If that takes too long, their memory is leaked rather than freed.
     fn drop(&mut self) {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
@@ -399,7 +396,7 @@ fn key_of(user_data: u64) -> Key {
     Key { index: user_data as u32, generation: (user_data >> 32) as u32 }
 }
 
-/// What to ask the kernel for. Every pointer in it is to the heap behind `cargo`.
+/// Builds the submission entry. Every pointer in it refers to a heap allocation that `request` owns.
 fn entry(request: &mut IoRequest) -> squeue::Entry {
     match request {
         IoRequest::Receive { endpoint, .. } => opcode::Recv::new(Fd(endpoint.as_raw_fd()), std::ptr::null_mut(), 0)
@@ -448,7 +445,7 @@ fn poll_first(endpoint: &Endpoint) -> u16 {
     if endpoint.may_hold_more.get() { 0 } else { POLL_FIRST }
 }
 
-/// Puts what a receive brought where it belongs and returns the provided buffer.
+/// Adds the received bytes to the request's buffer, and returns the provided buffer to the kernel.
 fn take_bytes(
     request: &mut IoRequest,
     result: &io::Result<u32>,
@@ -483,8 +480,8 @@ fn take_bytes(
     }
 }
 
-/// Puts away what an operation brought that nobody waits for: bytes are kept for the next receive of the connection,
-/// which may go on now, and an accepted connection is closed.
+/// Disposes of the result of an abandoned operation. Received bytes are kept for the connection's next receive, which
+/// may now proceed. An accepted connection is closed.
 fn settle(mut request: IoRequest, result: &io::Result<u32>) -> CompletionEffects {
     let mut waker = None;
     match (&mut request, result) {
@@ -492,7 +489,7 @@ fn settle(mut request: IoRequest, result: &io::Result<u32>) -> CompletionEffects
             waker = endpoint.keep(buffer, result.as_ref().map_or(0, |&count| count as usize));
         }
         (IoRequest::Accept { .. }, Ok(descriptor)) => {
-            // SAFETY: the kernel has just made this descriptor for us, and nobody else knows it.
+            // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
             drop(unsafe { OwnedFd::from_raw_fd(*descriptor as i32) });
         }
         _ => {}

@@ -15,27 +15,27 @@ use crate::sys::linux::mailbox::Mailbox;
 use crate::sys::linux::threads::{self, Beginning};
 use crate::sys::linux::{Resources, ShardOptions, block_signals};
 
-/// What the executor registers with the kernel for direct reads, which we do not use; its least.
+/// Memory that the executor registers for direct reads. We do not use it, so this is the minimum.
 const EXECUTOR_IO_BYTES: usize = 64 * 1024;
-/// Helper threads of a shard that cut and close files; the ring does all else that waits for the device.
+/// Helper threads per shard that truncate and close files. The ring does everything else that waits for the device.
 const DEVICE_THREADS: usize = 3;
 
 /// Runs one shard on each of `cores` until the task that `make` gives for each has returned.
 ///
-/// Each shard is a thread named `corelane-shard-N`, pinned to its core. Tasks that still run when all those have
-/// returned are dropped at the place where they wait. SIGTERM, SIGINT and SIGUSR1 are blocked in the calling thread and all
-/// that it starts, and delivered to [`GlommioSys::stop_requested`] and [`Sys::stats_signal`](crate::sys::Sys::stats_signal). A panic on any
-/// shard ends the process with its message.
+/// Each shard is a thread named `corelane-shard-N`, pinned to its core. Once all main tasks have returned, the
+/// remaining tasks are dropped. SIGTERM, SIGINT and SIGUSR1 are blocked in the calling thread and the threads that it
+/// starts. They are delivered to [`GlommioSys::stop_requested`] and
+/// [`Sys::stats_signal`](crate::sys::Sys::stats_signal). A panic on any shard ends the process with its message.
 ///
 /// # Errors
-/// What kept a shard from starting; [`preflight`](super::preflight()) says more about it. No task has run then.
+/// A shard could not start, and no task has run. [`preflight`](super::preflight()) gives more detail.
 pub fn run_shards<M, Make, Task>(cores: &[usize], options: ShardOptions, make: Make) -> io::Result<()>
 where
     M: Send + 'static,
     Make: Fn(GlommioSys<M>) -> Task + Send + Clone + 'static,
     Task: Future<Output = ()> + 'static,
 {
-    // Before the watchdog starts: one thread that does not block them is enough to end the process.
+    // Block them before the watchdog starts: a signal ends the process if any thread does not block it.
     block_signals()?;
     let pulses: Vec<_> = (0..cores.len()).map(|shard| Arc::new(Pulse::new(ShardId(shard as u16)))).collect();
     let _watchdog = Watchdog::start(pulses.clone())?;
@@ -45,7 +45,7 @@ where
     })
 }
 
-/// The life of a shard's thread.
+/// The body of a shard's thread.
 fn run_shard<M, Make, Task>(beginning: Beginning<M>, options: ShardOptions, pulse: Arc<Pulse>, make: &Make)
 where
     M: Send + 'static,
@@ -54,13 +54,13 @@ where
 {
     let id = beginning.id;
     let eventfd = &beginning.node.doorbells[usize::from(id.0)].eventfd;
-    // An executor that pins itself first reads the topology of all cores, so the start would grow with their square.
+    // An executor that pins itself reads the topology of all cores, which makes the start quadratic in their number.
     let builder = LocalExecutorBuilder::new(Placement::Unbound)
         .name(&format!("corelane-shard-{id}"))
         .io_memory(EXECUTOR_IO_BYTES)
         // Never used, but it cannot be left out.
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1));
-    // Order: the memory of the rings is to be near the shard's core.
+    // Order: pin first, so that the memory of the rings is local to the shard's core.
     let made = beginning.pin().and_then(|()| {
         let executor =
             builder.make().map_err(|error| io::Error::other(format!("the executor of shard {id}: {error}")))?;

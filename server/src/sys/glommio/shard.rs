@@ -1,12 +1,12 @@
-//! One shard's state and its driver, the task that everything else on the shard is woken by.
+//! One shard's state and its driver, the task that wakes all other tasks of the shard.
 //!
-//! The driver takes a turn whenever the tasks that it woke have run: completions, timers, mail, finished jobs. When a
-//! turn woke nobody and no task ran since the last one, nothing on this shard can go on, and the driver sleeps in the
+//! The driver ticks whenever the tasks that it woke have run. A tick polls completions, timers, mail and finished jobs.
+//! If a tick woke no task and none ran since the previous tick, the shard is idle. The driver then sleeps in the
 //! shard's own ring until a completion, a doorbell or the next timer. So the executor never parks while tasks are
-//! runnable, and nothing waits for it to look at its own rings, which it does only between batches of up to 100 ms.
+//! runnable. Nothing depends on the executor's own rings, which it polls only between batches of up to 100 ms.
 //!
-//! One rule follows: wakers of these tasks are woken on their own shard. Other threads reach a shard by mail; only the
-//! watchdog wakes the driver itself, of a shard that stands still.
+//! Therefore a task must be woken on its own shard. Other threads reach a shard by mail. The only exception is the
+//! watchdog, which wakes the driver of a stalled shard.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -28,14 +28,14 @@ use crate::sys::linux::mailbox::Inbox;
 use crate::sys::linux::slow_tasks::SlowTasks;
 use crate::sys::linux::{Host, Resources, ShardOptions, clock, panics};
 
-/// Longest sleep of a shard. It only bounds what a mistake costs: no wake-up relies on it.
+/// Longest sleep of a shard. No wake-up relies on it; it only bounds the cost of a bug.
 const SLEEP_MAX: Duration = Duration::from_millis(250);
-/// Longest that a task which gives way does so while others always have something to do.
+/// Longest time that a task gives way while other tasks stay busy.
 const GIVE_WAY_NS_MAX: u64 = 250_000;
-/// Times that what the tasks of an ending shard wait for is taken away; one may wait for another.
+/// How often an ending shard drops its wakers. It takes several rounds, because one task may wait for another.
 const DISMISSAL_ROUNDS: u32 = 16;
 
-/// What the tasks of one shard share.
+/// The state that the tasks of one shard share.
 pub(super) struct Shard {
     pub(super) id: ShardId,
     mailbox: Rc<dyn Inbox>,
@@ -43,21 +43,21 @@ pub(super) struct Shard {
     pub(super) pulse: Arc<Pulse>,
     names: Names,
     ring: RefCell<Ring>,
-    /// Deadlines, in order; the number tells two at the same instant apart.
+    /// Deadlines in order. The number distinguishes timers with the same deadline.
     timers: RefCell<BTreeMap<(Monotonic, u64), Waker>>,
-    /// Tasks that let others go first.
+    /// Tasks that resume at the next tick.
     yielded: RefCell<Vec<Waker>>,
-    /// Tasks that go on when there is nothing else to do, and since when the first of them waits for that.
+    /// Tasks that resume when the shard is idle. `gave_way_at` is when the first of them began to wait.
     giving_way: RefCell<Vec<Waker>>,
     gave_way_at: Cell<Monotonic>,
-    /// Numbers timers.
+    /// The number of the next timer.
     next_number: Cell<u64>,
-    /// Submissions were left to this turn by the last.
+    /// The previous tick left submissions to this one.
     deferred: Cell<bool>,
     spin: Spin,
     /// How often a task was polled.
     polls: Cell<u64>,
-    /// When the last poll, or the last turn, ended.
+    /// When the last poll or tick ended.
     left_at: Cell<Monotonic>,
     slow_tasks: SlowTasks,
 }
@@ -110,14 +110,13 @@ impl Shard {
         glommio::spawn_local(watched).detach();
     }
 
-    /// A poll of a task has ended. It began when the one before it, or the driver's turn, had ended: between them the
-    /// executor does next to nothing, so that one look at the clock is enough.
+    /// Records the duration of a poll that has just ended. It counts from the end of the previous poll or tick: the
+    /// executor does almost nothing in between, so one clock read is enough.
     fn left(&self, name: &'static str) {
         let now = clock::now();
         self.slow_tasks.record(name, now.since_ns(self.left_at.replace(now)));
     }
 
-    /// What the shard did with its time so far.
     pub(super) fn activity(&self) -> Activity {
         let received = self.ring.borrow().received();
         Activity {
@@ -149,8 +148,8 @@ impl Shard {
             let ran = std::mem::replace(&mut polls_seen, self.polls.get()) != self.polls.get();
             let woken = self.tick(ran);
             if slept && ran {
-                // Nothing wakes a task between the sleep and here, so one was runnable all the while: a waker was
-                // woken on another thread, or the driver missed that it woke somebody.
+                // Nothing wakes a task between the sleep and here, so a task was runnable during the sleep. Either
+                // another thread woke it, or the driver overlooked one of its own wake-ups.
                 tracing::error!(shard = self.id.0, "a shard slept although a task could run");
                 debug_assert!(false, "a shard slept although a task could run");
             }
@@ -167,8 +166,8 @@ impl Shard {
         .await;
     }
 
-    /// Lets go of the tasks that are left. One that waits is kept by its waker and keeps the shard: without this
-    /// neither would ever end.
+    /// Drops the remaining tasks. A waiting task keeps the shard alive, and the shard keeps the task's waker, so
+    /// neither would be freed otherwise.
     pub(super) async fn dismiss(&self) {
         let mut rounds = DISMISSAL_ROUNDS;
         poll_fn(|context| {
@@ -194,11 +193,10 @@ impl Shard {
         self.mailbox.dismiss();
     }
 
-    /// Looks at everything once; whether any task was woken.
+    /// Polls every source of events once. Returns whether any task was woken.
     ///
-    /// What only waits to be submitted is left for one turn: mostly the shard has nothing else to do then, and going to
-    /// sleep submits it in the same call. To hand writes to a device over at once was tried with strict
-    /// topics and was no better.
+    /// Submissions are deferred for one tick. Usually the shard is idle by then, and the call that sleeps submits them
+    /// too. Submitting writes at once was no faster with strict topics.
     fn tick(&self, ran: bool) -> bool {
         let mut ring = self.ring.borrow_mut();
         let waiting = ring.has_submissions();
@@ -219,7 +217,7 @@ impl Shard {
         woken
     }
 
-    /// Lets those who gave way go on if there is nothing else to do, or if they have done so for long enough; whether they do.
+    /// Wakes the tasks that gave way, if the shard is idle or they have waited long enough. Returns whether it did.
     fn end_giving_way(&self, is_idle: bool) -> bool {
         if self.giving_way.borrow().is_empty() {
             return false;
@@ -231,7 +229,7 @@ impl Shard {
         ends
     }
 
-    /// Takes the completions; whether there were any, since each may have woken a task.
+    /// Returns whether there were any completions, since each may have woken a task.
     fn reap_completions(&self) -> bool {
         let mut any = false;
         loop {
@@ -261,7 +259,7 @@ impl Shard {
         }
     }
 
-    /// Whether to look around once more instead of going to sleep.
+    /// Whether to poll once more instead of sleeping.
     fn spins(&self) -> bool {
         if !self.spin.is_on() || !self.spin.goes_on(clock::now()) {
             return false;
@@ -275,11 +273,11 @@ impl Shard {
         true
     }
 
-    /// Sleeps in the ring until there is something to look at; whether it did.
+    /// Sleeps in the ring until the next event. Returns whether it slept.
     fn sleep(&self) -> bool {
         let doorbell = self.mailbox.doorbell(self.id);
         doorbell.bell.arm();
-        // What was published before the bell was armed rang nobody.
+        // Mail and results that were published before the bell was armed did not ring it.
         let idle = !self.mailbox.deliver() && !self.resources.jobs.wake_finished();
         if idle {
             let next = self.timers.borrow().first_key_value().map(|((due, _), _)| due.since_ns(clock::now()));
@@ -307,7 +305,7 @@ impl Host for Shard {
         &self.resources
     }
 
-    /// Resolves in the shard's next turn, when completions, timers and mail have been looked at.
+    /// Resolves at the shard's next tick, after completions, timers and mail were polled.
     fn yield_now(self: &Rc<Self>) -> impl Future<Output = ()> + 'static {
         let shard = Rc::clone(self);
         let mut ticks = None;
@@ -321,9 +319,9 @@ impl Host for Shard {
         })
     }
 
-    /// Resolves when no other task of the shard has anything to do, or has had for [`GIVE_WAY_NS_MAX`]. For work that takes
-    /// long and that somebody waits for who takes long as well: what a few records have to go through are several tasks, and
-    /// a piece of such work would stand before each of them.
+    /// Resolves when the shard is idle, or after [`GIVE_WAY_NS_MAX`]. This is for bulk work whose client is not
+    /// sensitive to latency. A small request passes through several tasks, and with a plain yield a piece of the bulk
+    /// work would run before each of them.
     fn give_way(self: &Rc<Self>) -> impl Future<Output = ()> + 'static {
         let shard = Rc::clone(self);
         let mut has_given_way = false;
@@ -341,7 +339,7 @@ impl Host for Shard {
     }
 }
 
-/// Wakes and drops what a completion left; nothing of the shard is borrowed here, since both may run code of tasks.
+/// Applies the effects of a completion. The shard must not be borrowed, because waking and dropping may run task code.
 fn finish(effects: CompletionEffects) {
     if let Some(waker) = effects.waker {
         waker.wake();
@@ -350,7 +348,7 @@ fn finish(effects: CompletionEffects) {
     drop(effects.abandoned);
 }
 
-/// An operation of the ring, awaited. Dropped early it goes on by itself until the kernel lets go of it.
+/// The future of a ring operation. If it is dropped early, the ring keeps the request until it completes.
 pub(super) struct Operation {
     shard: Rc<Shard>,
     key: Option<Key>,

@@ -1,32 +1,31 @@
-//! Whether a shard that has nothing to do waits awake.
+//! Decides whether an idle shard spins instead of sleeping.
 //!
-//! To sleep and to be woken costs tens of microseconds, which a shard that is asked often saves by looking around for a
-//! while. It does so only while pauses have lately been shorter than that while: one that is asked rarely sleeps at once,
-//! and so does every shard whose node has not been told to spin.
+//! Sleeping and waking cost tens of microseconds, which a busy shard saves by polling for a while. It spins only while
+//! recent pauses were shorter than the spin limit. A shard with rare requests sleeps at once, and so does every shard
+//! if spinning is off.
 
 use std::cell::Cell;
 use std::time::Duration;
 
 use corelane_core::base::Monotonic;
 
-/// A pause counts this part of what is expected of the next.
+/// Each pause contributes 1/`WEIGHT` to the moving average.
 const WEIGHT: u64 = 8;
 
-/// A look that comes later than this after the one before says that the thread was not running in between.
+/// A longer gap between two polls means that the thread was descheduled.
 const LOOK_NS_MAX: u64 = 20_000;
 
 /// One shard's pauses.
 pub(super) struct Spin {
-    /// Longest time to look around; 0 is never.
+    /// Longest time to spin; 0 turns spinning off.
     max_ns: u64,
-    /// Since when there has been nothing to do.
     idle_since: Cell<Option<Monotonic>>,
     /// How long the next pause is expected to be.
     expected_ns: Cell<u64>,
     spun_ns: Cell<u64>,
-    /// When it was last looked whether there is something to do.
+    /// When the shard last polled for work.
     looked_at: Cell<Option<Monotonic>>,
-    /// It has gone to sleep in this pause.
+    /// The shard has gone to sleep during this pause.
     gave_up: Cell<bool>,
 }
 
@@ -43,12 +42,11 @@ impl Spin {
         }
     }
 
-    /// Whether the node was told to spin at all.
     pub(super) fn is_on(&self) -> bool {
         self.max_ns > 0
     }
 
-    /// There is nothing to do now: whether to look again, or to sleep.
+    /// Whether the idle shard should keep spinning.
     pub(super) fn goes_on(&self, now: Monotonic) -> bool {
         if !self.is_on() || self.gave_up.get() {
             return false;
@@ -65,7 +63,7 @@ impl Spin {
         goes_on
     }
 
-    /// There was something to do: the pause, if there was one, is over.
+    /// Ends the current pause, if there is one.
     pub(super) fn busy(&self, now: Monotonic) {
         let Some(since) = self.idle_since.take() else { return };
         let pause_ns = now.since_ns(since);
@@ -73,12 +71,12 @@ impl Spin {
             self.count(now);
         }
         self.looked_at.set(None);
-        // A long one counts as twice the longest that is waited for, so that a few short ones make up for it.
+        // A pause counts as at most twice the spin limit, so that a few short pauses outweigh a long one.
         let pause_ns = pause_ns.min(self.max_ns.saturating_mul(2));
         self.expected_ns.set((self.expected_ns.get() * (WEIGHT - 1) + pause_ns) / WEIGHT);
     }
 
-    /// Adds the time since the last look.
+    /// Adds the time since the last poll to the time spun.
     fn count(&self, now: Monotonic) {
         if let Some(before) = self.looked_at.replace(Some(now)) {
             self.spun_ns.set(self.spun_ns.get() + now.since_ns(before).min(LOOK_NS_MAX));
@@ -95,7 +93,7 @@ impl Spin {
 mod tests {
     use super::*;
 
-    /// Goes through a pause of so many microseconds, looking every microsecond; how many of them were spent awake.
+    /// Simulates a pause of `us` microseconds with a poll in each. Returns the microseconds spent spinning.
     fn pause(spin: &Spin, clock: &mut u64, us: u64) -> u64 {
         let begun = *clock;
         let mut awake = 0;

@@ -1,8 +1,8 @@
-//! Sees shards that do not turn, says which task holds them, and kicks them.
+//! Detects stalled shards, reports the task that holds them, and wakes them.
 //!
-//! A thread of its own looks at a count that each shard moves on with every turn. On a virtual machine a shard may
-//! also stand still because somebody else has the CPU; so one is only reported when it has used CPU time since, or is
-//! blocked in the kernel, neither of which is true of a thread that merely waits for its turn to run.
+//! A separate thread watches a counter that each shard increments on every tick. On a virtual machine, a shard may also
+//! stall because it has lost the CPU. So a shard is reported only if it has used CPU time meanwhile or is blocked in
+//! the kernel. Neither is true of a thread that just waits to be scheduled.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -16,19 +16,19 @@ use corelane_core::base::ShardId;
 
 use crate::sys::linux::workers::lock;
 
-/// How long a shard may take for a turn.
+/// A longer tick counts as a stall.
 const TICK_MAX: Duration = Duration::from_millis(10);
-/// How often shards are looked at while any of them is awake.
+/// Time between checks while any shard is awake.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// How often they are looked at while all sleep.
+/// Time between checks while all shards sleep.
 const IDLE_LOOK_INTERVAL: Duration = Duration::from_millis(50);
-/// At most one report of a shard in this time; the count goes on.
+/// Minimum time between two reports about a shard. Stalls are still counted in between.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Names of tasks, shared so that the watchdog's thread can read them by number.
 static NAMES: Mutex<Vec<&'static str>> = Mutex::new(Vec::new());
 
-/// States of a shard besides "in the task with this number less `FIRST_TASK`".
+/// States of a shard. From `FIRST_TASK` on, the state is `FIRST_TASK` plus the index of the running task's name.
 const ASLEEP: u32 = 0;
 const BETWEEN_TASKS: u32 = 1;
 const FIRST_TASK: u32 = 2;
@@ -51,18 +51,18 @@ impl Names {
     }
 }
 
-/// What a shard shows of itself to the watchdog. Each turn writes it, so it shares no cache line.
+/// The state that a shard publishes for the watchdog. Each tick writes it, so it has its own cache line.
 #[repr(align(128))]
 pub(super) struct Pulse {
     shard: ShardId,
     ticks: AtomicU64,
     state: AtomicU32,
-    /// The kernel's number of the thread and its CPU clock; 0 until it has started.
+    /// The thread id and its CPU clock; 0 until the thread has started.
     thread: AtomicI32,
     cpu_clock: AtomicI32,
     stalls: AtomicU64,
     kicks: AtomicU64,
-    /// The driver's, from its first turn to its last.
+    /// The driver's waker, from its first tick to its last.
     driver: Mutex<Option<Waker>>,
 }
 
@@ -80,10 +80,10 @@ impl Pulse {
         }
     }
 
-    /// Called on the shard's thread before its first turn.
+    /// Called on the shard's thread before its first tick.
     pub(super) fn start(&self) {
         let mut clock = 0;
-        // SAFETY: both ask about the calling thread, which exists; `clock` lives through the call.
+        // SAFETY: both calls refer to the calling thread, which exists; `clock` lives through the call.
         unsafe {
             if libc::pthread_getcpuclockid(libc::pthread_self(), &raw mut clock) == 0 {
                 self.cpu_clock.store(clock, Ordering::Relaxed);
@@ -92,13 +92,12 @@ impl Pulse {
         }
     }
 
-    /// The shard looks at its completions, timers and mail.
+    /// Records that the shard polls its completions, timers and mail.
     pub(super) fn tick(&self) {
         self.ticks.store(self.ticks.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
         self.state.store(BETWEEN_TASKS, Ordering::Relaxed);
     }
 
-    /// Turns that the shard has made.
     pub(super) fn ticks(&self) -> u64 {
         self.ticks.load(Ordering::Relaxed)
     }
@@ -116,7 +115,7 @@ impl Pulse {
         self.state.store(ASLEEP, Ordering::Relaxed);
     }
 
-    /// How often the shard took longer than [`TURN_MAX`] for a turn.
+    /// How often a tick took longer than [`TICK_MAX`].
     pub(super) fn stalls(&self) -> u64 {
         self.stalls.load(Ordering::Relaxed)
     }
@@ -133,9 +132,9 @@ impl Pulse {
         drop(old);
     }
 
-    /// Wakes the driver from outside, in case its wake-up was lost, or the executor parked although it was runnable, as it
-    /// may when its preemption timer fires at the wrong moment. The runtime itself watches for such wake-ups whenever it
-    /// parks; a task of ours that did would first have to run.
+    /// Wakes the driver from outside. Its wake-up may have been lost, or the executor may have parked although the
+    /// driver was runnable, which happens if the preemption timer fires at the wrong moment. The runtime watches for
+    /// foreign wake-ups whenever it parks. A task of ours could not do that, because it would have to run first.
     fn kick(&self) {
         self.kicks.fetch_add(1, Ordering::Relaxed);
         if let Some(waker) = &*lock(&self.driver) {
@@ -151,7 +150,7 @@ impl Pulse {
         }
     }
 
-    /// CPU time of the shard's thread; `None` if it cannot be told.
+    /// CPU time of the shard's thread; `None` if it is unavailable.
     fn cpu_time(&self) -> Option<Duration> {
         let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
         // SAFETY: `time` lives through the call, which fails if the thread is gone.
@@ -194,12 +193,12 @@ impl Drop for Watchdog {
     }
 }
 
-/// When a shard was last seen to move, and what it had used by then.
+/// When a shard was last seen to tick, and its CPU time at that moment.
 struct Sighting {
     ticks: u64,
     at: Instant,
     cpu_time: Option<Duration>,
-    /// Seen blocked the last time.
+    /// The thread was blocked at the previous check.
     blocked: bool,
     counted: bool,
     reported_at: Option<Instant>,
@@ -216,7 +215,7 @@ fn watch(pulses: &[Arc<Pulse>], stop: &AtomicBool) {
     }
 }
 
-/// Looks at one shard; whether it is awake.
+/// Checks one shard. Returns whether it is awake.
 fn look(pulse: &Pulse, sighting: &mut Option<Sighting>) -> bool {
     let asleep = pulse.state.load(Ordering::Relaxed) == ASLEEP;
     let ticks = pulse.ticks();

@@ -4,7 +4,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
-/// The address of a peer: where the kernel writes it for an accepted connection, and reads it to make one.
+/// The address of a peer in the kernel's format, for accept and connect.
 pub(crate) struct PeerAddress {
     storage: libc::sockaddr_storage,
     len: libc::socklen_t,

@@ -9,7 +9,7 @@ use corelane_core::base::{Monotonic, Timestamp};
 
 use super::check;
 
-/// Where monotonic time begins; one for all shards, so that it can be compared between them.
+/// The origin of monotonic time. All shards share it, so their times are comparable.
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Nanoseconds since the first call in this process, from 1 on.
@@ -17,7 +17,7 @@ pub(crate) fn now() -> Monotonic {
     Monotonic(u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(1))
 }
 
-/// CPU time of the calling thread in nanoseconds; 0 if it cannot be told.
+/// CPU time of the calling thread in nanoseconds; 0 if it is unavailable.
 pub(crate) fn thread_cpu_ns() -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: `time` lives through the call.
@@ -25,7 +25,7 @@ pub(crate) fn thread_cpu_ns() -> u64 {
     if answer == 0 { time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs() } else { 0 }
 }
 
-/// Milliseconds since 1970; 0 for a clock that stands before.
+/// Milliseconds since 1970; 0 if the clock is set to an earlier time.
 pub(crate) fn wall() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))
@@ -34,7 +34,7 @@ pub(crate) fn wall() -> Timestamp {
 /// Whether a time service keeps the wall clock right.
 ///
 /// # Errors
-/// That of the system call.
+/// The system call fails.
 pub fn is_synchronized() -> io::Result<bool> {
     // SAFETY: all zeroes is a request that changes nothing.
     let mut state: libc::timex = unsafe { std::mem::zeroed() };
@@ -43,7 +43,7 @@ pub fn is_synchronized() -> io::Result<bool> {
     Ok(state.status & libc::STA_UNSYNC == 0)
 }
 
-/// Random bits of the kernel, fetched some at a time.
+/// Random bits from the kernel, fetched in batches.
 #[derive(Default)]
 pub(crate) struct Random {
     ready: RefCell<Vec<u64>>,

@@ -5,11 +5,10 @@ use std::mem::MaybeUninit;
 
 use super::check;
 
-/// Numbers of the cores that the calling thread may run on, in order: those of the machine less what taskset, a service
-/// manager or a container takes away.
+/// The cores that the calling thread may run on, in order. taskset, a service manager or a container may restrict them.
 ///
 /// # Errors
-/// That of the system call.
+/// The system call fails.
 pub fn allowed_cores() -> io::Result<Vec<usize>> {
     let mut set = no_cores();
     // SAFETY: the kernel writes at most as many bytes as the set has.
@@ -25,7 +24,7 @@ pub(crate) fn pin_to_core(core: usize) -> io::Result<()> {
         // SAFETY: the number is below the size of the set.
         unsafe { libc::CPU_SET(core, &mut set) };
     }
-    // SAFETY: the kernel reads as many bytes as the set has. It refuses a set without a core that it has.
+    // SAFETY: the kernel reads as many bytes as the set has. It rejects a set without any existing core.
     check(unsafe { libc::sched_setaffinity(0, size_of::<libc::cpu_set_t>(), &raw const set) }).map(drop)
 }
 

@@ -34,13 +34,13 @@ pub(crate) fn writeback_now(file: &File, position: FilePosition, len: u64) -> io
     check(unsafe { libc::sync_file_range(file.as_raw_fd(), position, len, flags) }).map(drop)
 }
 
-/// Has the data of a file on the device, and the length needed to read them.
+/// Syncs the data of a file, and the length needed to read it.
 pub(crate) fn sync_data_now(file: &File) -> io::Result<()> {
     // SAFETY: a plain call on an open descriptor.
     uninterrupted(|| check(unsafe { libc::fdatasync(file.as_raw_fd()) })).map(drop)
 }
 
-/// Has everything of a file, or of a directory, on the device.
+/// Syncs the data and metadata of a file or directory.
 pub(crate) fn sync_now(file: &File) -> io::Result<()> {
     // SAFETY: a plain call on an open descriptor.
     uninterrupted(|| check(unsafe { libc::fsync(file.as_raw_fd()) })).map(drop)
@@ -66,7 +66,7 @@ pub(crate) fn write_blocks_now(file: &File, position: FilePosition, blocks: &[Bl
     Ok(())
 }
 
-/// Makes a call again that a signal interrupted.
+/// Retries a call after EINTR.
 fn uninterrupted<T>(mut call: impl FnMut() -> io::Result<T>) -> io::Result<T> {
     loop {
         match call() {

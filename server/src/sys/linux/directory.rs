@@ -1,4 +1,4 @@
-//! Directories and file systems, by calls that a helper thread makes.
+//! Blocking calls on directories and file systems, for helper threads.
 
 use std::io;
 use std::os::unix::ffi::OsStrExt;
@@ -20,7 +20,7 @@ pub(crate) fn list_now(path: &Path) -> io::Result<Vec<DirectoryEntry>> {
         let entry = entry?;
         let Ok(name) = entry.file_name().into_string() else { continue };
         let metadata = match entry.metadata() {
-            // Removed while we looked.
+            // The entry was removed during the listing.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             metadata => metadata?,
         };

@@ -1,4 +1,4 @@
-//! Files: what the page cache can answer is done at once, all else by the shard's helper threads.
+//! File operations. Those that the page cache can serve run inline, and all others run on the shard's helper threads.
 
 use std::io;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
@@ -17,7 +17,7 @@ use super::workers::{Lane, Workers};
 use super::{Host, check};
 use crate::sys::OpenMode;
 
-/// Bytes that one read from the page cache copies, before other tasks have their turn.
+/// Bytes that a read copies from the page cache before it yields.
 const READ_BYTES_MAX: usize = 256 * 1024;
 /// Bytes after which a large write lets other tasks run.
 const WRITE_YIELD_BYTES: usize = 16 * APPEND_BYTES_MAX;
@@ -39,7 +39,7 @@ impl AsRawFd for File {
 }
 
 impl Drop for Opened {
-    /// The last close of a file without a name frees its blocks, which may take long.
+    /// Closes on a helper thread: the last close of an unlinked file frees its blocks, which may take long.
     fn drop(&mut self) {
         let descriptor = self.descriptor.take();
         self.workers.run_detached(Lane::Device, move || drop(descriptor));
@@ -112,7 +112,7 @@ pub(crate) async fn read_at(shard: Rc<impl Host>, file: File, position: FilePosi
     let mut position = position.0;
     let mut len = len;
     if len > READ_BYTES_MAX {
-        // A caller may ask for more than there is; memory is taken for what is there.
+        // The caller may request more than the file has, so allocate only for the bytes that exist.
         let left = self::len(&file)?.saturating_sub(position);
         len = usize::try_from(left).unwrap_or(usize::MAX).min(len);
     }
@@ -141,8 +141,8 @@ pub(crate) async fn read_at(shard: Rc<impl Host>, file: File, position: FilePosi
     Ok(buffer.freeze())
 }
 
-/// Appends up to `want` bytes of the file to `buffer`, which has room for them; `None` if the page cache does not have
-/// them, or the file system cannot tell.
+/// Appends up to `want` bytes of the file to `buffer`, which has the capacity. Returns `None` if they are not in the
+/// page cache, or the file system does not support RWF_NOWAIT.
 fn read_cached(file: &File, position: u64, want: usize, buffer: &mut BytesMut) -> io::Result<Option<usize>> {
     match read_some(file, position, want, buffer, libc::RWF_NOWAIT) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EOPNOTSUPP)) => Ok(None),
@@ -164,7 +164,7 @@ fn read_rest(file: &File, mut position: u64, rest: usize, mut buffer: BytesMut) 
     Ok(buffer)
 }
 
-/// Appends up to `want` bytes of the file to `buffer`, which has room for them.
+/// Appends up to `want` bytes of the file to `buffer`, which has the capacity.
 fn read_some(file: &File, position: u64, want: usize, buffer: &mut BytesMut, flags: i32) -> io::Result<usize> {
     let position = libc::off64_t::try_from(position).map_err(io::Error::other)?;
     let spare = buffer.spare_capacity_mut();
@@ -177,7 +177,7 @@ fn read_some(file: &File, position: u64, want: usize, buffer: &mut BytesMut, fla
     Ok(count)
 }
 
-/// Sees to it that a range is in the page cache, so that sending from it does not wait for the device.
+/// Loads a range into the page cache, so that sending it does not wait for the device.
 pub(crate) async fn make_resident(shard: &Rc<impl Host>, file: &File, position: u64, len: usize) -> io::Result<()> {
     if is_resident(file, position, len) {
         return Ok(());
@@ -186,7 +186,7 @@ pub(crate) async fn make_resident(shard: &Rc<impl Host>, file: &File, position: 
     shard.work(Lane::Quick, move || read_rest(&file, position, len, BytesMut::with_capacity(len)).map(drop)).await
 }
 
-/// Whether the page cache holds the whole range; no when the kernel cannot tell.
+/// Whether the page cache holds the whole range. False if the kernel lacks cachestat(2).
 fn is_resident(file: &File, position: u64, len: usize) -> bool {
     /// Since Linux 6.5; the same number on every architecture.
     const SYS_CACHESTAT: libc::c_long = 451;
@@ -237,11 +237,11 @@ pub(crate) async fn write_at(
     Ok(())
 }
 
-/// What is left of a write. Dropped early, because nobody waits for it any more, it is written by a helper thread.
+/// The remainder of a write. If it is dropped early, a helper thread writes it.
 struct Rest {
     file: File,
     position: u64,
-    /// The first slice is the last of the list, where it is cheap to take off.
+    /// In reverse order, so that the next slice is cheap to remove.
     slices: Vec<Bytes>,
 }
 
@@ -273,14 +273,14 @@ impl Drop for Rest {
         if !self.slices.is_empty() {
             let (file, slices) = (self.file.clone(), std::mem::take(&mut self.slices));
             let mut rest = Self { file, position: self.position, slices };
-            // An error has nobody to hear it, as when the write had ended before it was dropped.
+            // The caller is gone, so an error is ignored, as if the write had failed before the drop.
             self.file.0.workers.run_detached(Lane::Quick, move || drop(rest.write_all()));
         }
     }
 }
 
-/// One write call, to the next multiple of [`APPEND_BYTES_MAX`] at most; takes what was written off `slices`, whose first is
-/// last.
+/// One write call, to the next multiple of [`APPEND_BYTES_MAX`] at most. Removes the written bytes from `slices`, which
+/// is in reverse order.
 fn write_some(file: &File, position: u64, slices: &mut Vec<Bytes>) -> io::Result<usize> {
     let offset = libc::off64_t::try_from(position).map_err(io::Error::other)?;
     let bytes_max = APPEND_BYTES_MAX - (position % APPEND_BYTES_MAX as u64) as usize;

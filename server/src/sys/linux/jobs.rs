@@ -39,7 +39,7 @@ impl Jobs {
         work
     }
 
-    /// A result that is still to come, and the function by which any thread hands it in.
+    /// Returns a future, and the function by which any thread completes it.
     pub(crate) fn await_result<T: Send + 'static>(self: &Rc<Self>) -> (Work<T>, impl FnOnce(T) + Send + use<T>) {
         let number = self.next_number.replace(self.next_number.get() + 1);
         let outcome = Outcome::default();
@@ -48,8 +48,8 @@ impl Jobs {
         (Work { jobs: Rc::clone(self), number, outcome }, finish)
     }
 
-    /// Wakes the tasks whose jobs have ended since the last call; whether there were any. The shard's doorbell rings when a
-    /// job ends.
+    /// Wakes the tasks whose jobs have ended since the last call, and returns whether there were any. The shard's
+    /// doorbell rings when a job ends.
     pub(crate) fn wake_finished(&self) -> bool {
         let mut finished = self.finished.take();
         self.workers.finished(&mut finished);
@@ -72,7 +72,7 @@ impl Jobs {
     }
 }
 
-/// A job, awaited.
+/// The future of a job.
 pub(crate) struct Work<T> {
     jobs: Rc<Jobs>,
     number: u64,
@@ -83,7 +83,7 @@ impl<T> Future for Work<T> {
     type Output = T;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        // Registered first: a result that comes after the look below is announced to this waker.
+        // Register the waker first, so that a result that arrives after the check below wakes it.
         let old = self.jobs.waiting.borrow_mut().insert(self.number, Some(context.waker().clone()));
         drop(old);
         match lock(&self.outcome).take() {

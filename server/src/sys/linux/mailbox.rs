@@ -1,6 +1,6 @@
 //! Mail between shards: a ring for each ordered pair, and a doorbell for each shard.
 //!
-//! No operation looks at all rings. Flags say which ones have mail, and a list says which ones are full.
+//! No operation scans all rings. Flags mark the rings that have mail, and a list holds those that are full.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -28,7 +28,7 @@ impl Doorbell {
         Ok(Self { bell: Bell::new(), eventfd: Arc::new(eventfd()?) })
     }
 
-    /// Something was published for the shard.
+    /// Signals that something was published for the shard.
     pub(crate) fn ring(&self) {
         if self.bell.strike() {
             signal(&self.eventfd);
@@ -42,16 +42,16 @@ pub(crate) fn eventfd() -> io::Result<OwnedFd> {
     unsafe { Ok(OwnedFd::from_raw_fd(check(libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK))?)) }
 }
 
-/// Adds one to an eventfd, which wakes who watches it.
+/// Adds one to an eventfd, which wakes its watcher.
 pub(crate) fn signal(eventfd: &OwnedFd) {
     let one = 1u64;
-    // SAFETY: reads eight bytes from `one`. It can fail only when the count is at its end, and then it is signalled.
+    // SAFETY: reads eight bytes from `one`. It fails only if the counter is at its maximum, and so already signalled.
     unsafe { libc::write(eventfd.as_raw_fd(), (&raw const one).cast(), size_of::<u64>()) };
 }
 
 struct Inbound<M> {
     messages: Consumer<M>,
-    /// Struck when messages were taken out; the sender arms it while it waits for room.
+    /// Struck when messages were taken out. The sender arms it while it waits for capacity.
     capacity_freed: Arc<Bell>,
     is_ready: bool,
 }
@@ -61,13 +61,13 @@ struct Outbound<M> {
     capacity_freed: Arc<Bell>,
 }
 
-/// A mailbox as its shard's loop sees it, which knows nothing of what the messages are.
+/// The part of a mailbox that the shard's driver uses, independent of the message type.
 pub(crate) trait Inbox {
     /// The bell that wakes a shard.
     fn doorbell(&self, shard: ShardId) -> &Doorbell;
     /// Drops the wakers of all tasks that wait.
     fn dismiss(&self);
-    /// Wakes the tasks that can go on; whether there were any.
+    /// Wakes the tasks that can proceed, and returns whether there were any.
     fn deliver(&self) -> bool;
 }
 
@@ -79,17 +79,17 @@ pub(crate) struct Mailbox<M> {
     senders: Arc<[Flags]>,
     inbound: RefCell<Vec<Inbound<M>>>,
     outbound: RefCell<Vec<Outbound<M>>>,
-    /// The inbound rings that may have mail. They take turns, so that nobody is starved.
+    /// The inbound rings that may have mail. They are served round-robin, so that no sender starves.
     ready: RefCell<VecDeque<usize>>,
-    /// The outbound rings that were full when they were last looked at.
+    /// The outbound rings that were full at the last check.
     full: RefCell<Vec<ShardId>>,
     /// The task that waits for mail.
     reader: RefCell<Option<Waker>>,
-    /// Tasks that wait for room in a ring.
+    /// Tasks that wait for capacity in a ring.
     writers: RefCell<Vec<(ShardId, Waker)>>,
 }
 
-/// What a mailbox is made of, on its way to its shard's thread.
+/// The parts of a mailbox, in a form that can be sent to its shard's thread.
 pub(crate) struct MailboxParts<M> {
     shard: usize,
     doorbells: Arc<[Doorbell]>,
@@ -99,7 +99,7 @@ pub(crate) struct MailboxParts<M> {
     outbound: Vec<Outbound<M>>,
 }
 
-/// Makes the mailboxes of all shards, joined by rings; the rings to oneself included.
+/// Creates the mailboxes of all shards and the rings between them, including each shard's ring to itself.
 pub(crate) fn mailboxes<M: Send>(doorbells: &Arc<[Doorbell]>) -> Vec<MailboxParts<M>> {
     let shards = doorbells.len();
     let senders: Arc<[Flags]> = (0..shards).map(|_| Flags::new(shards)).collect();
@@ -165,7 +165,7 @@ impl<M: Send> Mailbox<M> {
         self.outbound.borrow_mut()[usize::from(to.0)].messages.room()
     }
 
-    /// Whether there is room; if not, `waker` is woken when there is.
+    /// Whether the ring has capacity. If not, `waker` is woken when it has.
     pub(crate) fn poll_capacity(&self, to: ShardId, waker: &Waker) -> bool {
         if self.capacity(to) > 0 {
             return true;
@@ -181,7 +181,7 @@ impl<M: Send> Mailbox<M> {
         false
     }
 
-    /// The next message in turn; if there is none, `waker` is woken when there is.
+    /// Takes the next message. If there is none, `waker` is woken when one arrives.
     pub(crate) fn poll_mail(&self, waker: &Waker) -> Option<(ShardId, M)> {
         let taken = self.take();
         let old = if taken.is_some() { None } else { self.reader.replace(Some(waker.clone())) };

@@ -1,7 +1,6 @@
-//! What the implementations on Linux share: files, calls on sockets, mail between shards, helper threads, clocks, signals.
+//! The code that both Linux runtimes share: files, sockets, mail between shards, helper threads, clocks and signals.
 //!
-//! Nothing here knows of io_uring or of an executor. An operation that has to wait for something asks the shard that it runs
-//! on, through [`Host`].
+//! Nothing here depends on io_uring or on an executor. An operation that has to wait uses its shard through [`Host`].
 
 pub(super) mod address;
 pub(super) mod clock;
@@ -46,13 +45,13 @@ use workers::{Lane, Workers};
 /// How shards behave.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ShardOptions {
-    /// For how long a shard that expects something to do soon looks around before it sleeps. Only with io_uring.
+    /// How long an idle shard that expects work soon polls before it sleeps. Only with io_uring.
     pub spin: Duration,
-    /// Time after which a connection ends whose peer does not take what is sent to it; none is as long as the system allows.
+    /// A connection fails if its peer accepts no data for this long. `None` is the system's default.
     pub peer_timeout: Option<Duration>,
 }
 
-/// What shared operations use of a shard.
+/// The state of a shard that the shared operations use.
 pub(super) struct Resources {
     pub(super) jobs: Rc<Jobs>,
     resolver: Resolver,
@@ -78,10 +77,10 @@ impl Resources {
 pub(super) trait Host: 'static {
     fn resources(&self) -> &Resources;
 
-    /// Resolves when completions, timers and mail have been looked at.
+    /// Resolves after completions, timers and mail were polled.
     fn yield_now(self: &Rc<Self>) -> impl Future<Output = ()> + 'static;
 
-    /// Lets other tasks go first, for work that takes long and that somebody waits for who takes long as well.
+    /// Lets other tasks go first. This is for bulk work whose client is not sensitive to latency.
     fn give_way(self: &Rc<Self>) -> impl Future<Output = ()> + 'static;
 
     /// Runs `job` on a helper thread. It runs even if the future is dropped.
@@ -97,7 +96,7 @@ pub(super) trait Host: 'static {
     }
 }
 
-/// The error of a system call that answered −1.
+/// Converts a return value of −1 into the error of the system call.
 pub(super) fn check(answer: libc::c_int) -> io::Result<libc::c_int> {
     if answer == -1 { Err(io::Error::last_os_error()) } else { Ok(answer) }
 }

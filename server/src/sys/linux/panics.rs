@@ -1,4 +1,4 @@
-//! A panic anywhere ends the process: what a shard owned is in an unknown state, and nobody else can serve it.
+//! A panic on a shard ends the process: the shard's state is unknown, and no other shard can serve its partitions.
 
 use std::any::Any;
 use std::io::Write;
@@ -10,7 +10,7 @@ pub(crate) fn abort(location: &str, panic: &(dyn Any + Send)) -> ! {
         .map(|text| (*text).to_owned())
         .or_else(|| panic.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| "no message".to_owned());
-    // Straight to the descriptor: the test harness would swallow it together with the process.
+    // Write directly to stderr: output that the test harness captures would be lost with the process.
     let _ = writeln!(std::io::stderr(), "corelane: panic in {location}: {message}");
     std::process::abort();
 }

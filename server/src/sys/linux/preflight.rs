@@ -1,4 +1,4 @@
-//! What every node needs of the machine, looked at before anything is started.
+//! Checks before the start that the machine meets the needs of every node.
 
 use std::io;
 use std::mem::MaybeUninit;
@@ -12,16 +12,16 @@ const OPEN_FILES_MIN: u64 = 1024;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}: {remedy}")]
 pub struct Problem {
-    /// What is wrong, as a sentence without its full stop.
+    /// The fault, as a sentence without its full stop.
     pub what: String,
-    /// What the operator can do about it.
+    /// The action that the operator can take.
     pub remedy: String,
 }
 
-/// Raises the limit on open files as far as it goes.
+/// Raises the limit on open files to its maximum.
 ///
 /// # Errors
-/// It is too low all the same.
+/// The maximum is still too low.
 pub fn raise_open_files() -> Result<(), Problem> {
     // Every connection and every segment is an open file.
     match raise(libc::RLIMIT_NOFILE) {

@@ -1,8 +1,8 @@
-//! Looks up host names, on threads that do nothing else: a name server and a device may each take long, and must not wait for
-//! each other.
+//! Looks up host names on dedicated threads. A name server and a device may each be slow, and must not wait for each
+//! other.
 //!
-//! Callers give up sooner than the system's resolver does, and ask again. They then share the lookup that is in progress, so one
-//! name takes one thread however often it is asked for.
+//! Callers time out sooner than the system's resolver, and retry. They then share the lookup in progress, so one name
+//! takes only one thread.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -41,7 +41,7 @@ impl Default for Resolver {
 }
 
 impl Resolver {
-    /// Has `deliver` called with the addresses of a host: at once if it is an IP address.
+    /// Calls `deliver` with the addresses of a host. For an IP address, it does so at once.
     pub(crate) fn resolve(
         &self,
         host: String,

@@ -1,4 +1,4 @@
-//! Sends on a connection: tried at once, because a socket nearly always takes them.
+//! Sends on a connection. Each send is tried at once, because a socket nearly always accepts it.
 
 use std::cell::Cell;
 use std::io;
@@ -18,16 +18,16 @@ const SEND_UNBROKEN_BYTES: usize = 256 * 1024;
 /// A connection to send on, and its shard.
 pub(crate) trait Outlet {
     type Host: Host;
-    /// Whether calls on the socket wait for it, unless they are told not to.
+    /// Whether the socket is in blocking mode.
     const IS_BLOCKING: bool;
 
     fn shard(&self) -> &Rc<Self::Host>;
     fn socket(&self) -> &impl AsRawFd;
-    /// Bytes sent since the connection gave way to others, or since its client asked for something.
+    /// Bytes sent since the connection last gave way to other tasks or received a request.
     fn unbroken(&self) -> &Cell<usize>;
-    /// Makes a call that fails with [`io::ErrorKind::WouldBlock`] if the socket has no room.
+    /// Makes a call that fails with [`io::ErrorKind::WouldBlock`] if the send buffer is full.
     fn attempt(&self, call: impl FnOnce() -> io::Result<usize>) -> io::Result<usize>;
-    /// Resolves when the socket has room, or is broken, which the next attempt then says.
+    /// Resolves when the socket is writable or broken. The next attempt reports which.
     fn writable(&self) -> impl Future<Output = io::Result<()>>;
 }
 
@@ -77,7 +77,7 @@ pub(crate) async fn send_file<O: Outlet>(outlet: O, file: File, position: FilePo
     Ok(())
 }
 
-/// After an attempt that failed: returns when the next one may succeed.
+/// Handles a failed attempt. Returns `Ok` once the next one may succeed.
 async fn wait_or_fail(outlet: &impl Outlet, error: io::Error) -> io::Result<()> {
     match error.kind() {
         io::ErrorKind::WouldBlock => outlet.writable().await,
@@ -86,7 +86,7 @@ async fn wait_or_fail(outlet: &impl Outlet, error: io::Error) -> io::Result<()> 
     }
 }
 
-/// Before a piece of what may be much: others first, if this connection has had its share.
+/// Lets other tasks go first if this connection has sent its share.
 async fn give_way(outlet: &impl Outlet) {
     if outlet.unbroken().get() >= SEND_UNBROKEN_BYTES {
         outlet.shard().give_way().await;

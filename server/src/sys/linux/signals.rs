@@ -6,7 +6,7 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 
 use super::check;
 
-/// What asks the process to stop.
+/// A signal that stops the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopSignal {
     /// SIGTERM, from a service manager.
@@ -16,18 +16,18 @@ pub enum StopSignal {
 }
 
 impl StopSignal {
-    /// The one with a number of [`STOP`].
+    /// Converts one of the signal numbers in [`STOP`].
     pub(crate) fn of(signal: libc::c_int) -> Self {
         if signal == libc::SIGINT { Self::Interrupt } else { Self::Terminate }
     }
 }
 
-/// Blocks SIGTERM, SIGINT and SIGUSR1 in the calling thread and those that it starts from now on, so that they are only
-/// delivered to the `stop_requested` of a shard and to [`Sys::stats_signal`](crate::sys::Sys::stats_signal). Call it before any thread is started: one that does not block them is ended by
-/// them, and the process with it.
+/// Blocks SIGTERM, SIGINT and SIGUSR1 in the calling thread and the threads that it starts later. They are then
+/// delivered only to a shard's `stop_requested` and to [`Sys::stats_signal`](crate::sys::Sys::stats_signal). Call this
+/// before any thread is started: these signals end the process if any thread does not block them.
 ///
 /// # Errors
-/// That of the system call, which does not fail on any Linux.
+/// The system call fails, which it does not on Linux.
 pub fn block_signals() -> io::Result<()> {
     let set = set_of(&[libc::SIGTERM, libc::SIGINT, libc::SIGUSR1]);
     // SAFETY: the set lives through the call.
@@ -37,12 +37,11 @@ pub fn block_signals() -> io::Result<()> {
     }
 }
 
-/// Gives SIGTERM and SIGINT back what they do by default, which is to end the process at once, whatever its shards do.
-/// One that came before this call and was not received ends it now. A shell that starts a command in the background may
-/// have it ignore SIGINT; from here on it does not.
+/// Restores the default action of SIGTERM and SIGINT, which ends the process at once. A signal that is still pending
+/// ends it now. This also applies if a shell started the process in the background with SIGINT ignored.
 ///
 /// # Errors
-/// That of the system call, which does not fail on any Linux.
+/// The system call fails, which it does not on Linux.
 pub fn let_stop_signals_end_the_process() -> io::Result<()> {
     for signal in STOP {
         // SAFETY: no handler of ours is replaced.
@@ -61,7 +60,7 @@ pub fn let_stop_signals_end_the_process() -> io::Result<()> {
 
 /// The signals that stop the process.
 pub(crate) const STOP: &[libc::c_int] = &[libc::SIGTERM, libc::SIGINT];
-/// The signal that asks what it does.
+/// The signal that requests statistics.
 pub(crate) const STATS: &[libc::c_int] = &[libc::SIGUSR1];
 
 /// A descriptor that can be read when one of these signals has come.
@@ -73,7 +72,7 @@ pub(crate) fn descriptor(signals: &[libc::c_int]) -> io::Result<OwnedFd> {
     }
 }
 
-/// The next signal of a descriptor, after as many calls of `readable` as it takes, which resolve when it can be read.
+/// Reads the next signal from a signalfd. `readable` must resolve when the descriptor can be read.
 pub(crate) async fn next(descriptor: &OwnedFd, readable: impl AsyncFn() -> io::Result<()>) -> io::Result<libc::c_int> {
     loop {
         let mut information = MaybeUninit::<libc::signalfd_siginfo>::uninit();

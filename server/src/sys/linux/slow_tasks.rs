@@ -13,7 +13,7 @@ const POLL_NS_MAX: u64 = 1_000_000;
 pub(crate) struct SlowTasks(RefCell<BTreeMap<&'static str, (u64, u64)>>);
 
 impl SlowTasks {
-    /// A poll of a task took so long.
+    /// Records the duration of one poll of a task.
     pub(crate) fn record(&self, task: &'static str, held_ns: u64) {
         if held_ns > POLL_NS_MAX {
             let mut slow_tasks = self.0.borrow_mut();

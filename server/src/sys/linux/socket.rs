@@ -32,7 +32,7 @@ pub(crate) fn new_socket(address: SocketAddr) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(check(libc::socket(family, libc::SOCK_STREAM | libc::SOCK_CLOEXEC, 0))?) })
 }
 
-/// A socket that listens on `address`, and where it really does.
+/// Returns a socket that listens on `address`, and the address that it is bound to.
 pub(crate) fn listen(address: SocketAddr) -> io::Result<(OwnedFd, SocketAddr)> {
     let descriptor = new_socket(address)?;
     set_option(&descriptor, libc::SOL_SOCKET, libc::SO_REUSEADDR, 1)?;
@@ -82,7 +82,7 @@ pub(crate) fn send_some(socket: &impl AsRawFd, slices: &[Bytes]) -> io::Result<u
     usize::try_from(sent).map_err(|_| io::Error::last_os_error())
 }
 
-/// One attempt to send from a file, without waiting for the socket; `is_blocking` says whether it would by itself.
+/// One attempt to send from a file, without waiting for the socket. `is_blocking` is the socket's mode.
 pub(crate) fn send_file_some(
     socket: &impl AsRawFd,
     is_blocking: bool,
@@ -104,7 +104,7 @@ pub(crate) fn send_file_some(
     result
 }
 
-/// How many bytes have come that nobody has received.
+/// The number of bytes in the socket's receive buffer.
 pub(crate) fn unread_bytes(socket: &impl AsRawFd) -> io::Result<usize> {
     let mut count: libc::c_int = 0;
     // SAFETY: FIONREAD writes one integer.
@@ -112,20 +112,20 @@ pub(crate) fn unread_bytes(socket: &impl AsRawFd) -> io::Result<usize> {
     Ok(usize::try_from(count).unwrap_or_default())
 }
 
-/// Ends both directions; calls that wait come back.
+/// Shuts down both directions, which ends pending calls.
 pub(crate) fn shut_down(socket: &impl AsRawFd) {
     // SAFETY: a plain call on an open descriptor. It fails only if the peer has gone already.
     unsafe { libc::shutdown(socket.as_raw_fd(), libc::SHUT_RDWR) };
 }
 
-/// Sets the options of a connection. `peer_timeout` is the time after which it ends if its peer does not take what is sent.
+/// Sets the options of a connection. It fails if its peer accepts no data for `peer_timeout`.
 pub(crate) fn set_up(socket: &impl AsRawFd, peer_timeout: Option<Duration>) -> io::Result<()> {
-    // Answers are whole when they are sent; waiting for more would only delay them.
+    // Responses are complete when they are sent, so waiting for more would only delay them.
     set_option(socket, libc::IPPROTO_TCP, libc::TCP_NODELAY, 1)?;
-    // So that the connection of a machine that went away ends some day, as with Kafka.
+    // As in Kafka, the connection to a machine that has vanished eventually ends.
     set_option(socket, libc::SOL_SOCKET, libc::SO_KEEPALIVE, 1)?;
     if let Some(timeout) = peer_timeout {
-        // While an answer is being sent, only the kernel sees whether any of it arrives.
+        // While a response is being sent, only the kernel sees whether any of it arrives.
         let timeout_ms = libc::c_int::try_from(timeout.as_millis()).unwrap_or(libc::c_int::MAX);
         set_option(socket, libc::IPPROTO_TCP, libc::TCP_USER_TIMEOUT, timeout_ms)?;
     }

@@ -8,12 +8,12 @@ const STALL_MIN: Duration = Duration::from_millis(5);
 /// Writes in a row that the helper must do quickly before the shard writes by itself again.
 const CALM_WRITES: u32 = 8;
 
-/// Whether one shard's own writes are to be trusted not to hold it.
+/// Decides whether a shard may write to the page cache inline, or must use a helper thread.
 #[derive(Default)]
 pub(crate) struct StallGuard {
-    /// Quick writes that are still missing before the shard writes by itself again; 0 is calm.
+    /// The number of quick writes still needed before the shard writes inline again.
     distrust: Cell<u32>,
-    /// For tests: what every write is taken to have lasted at least.
+    /// For tests: the minimum duration that is recorded for a write.
     #[cfg(test)]
     pub(crate) slowness: Cell<Duration>,
     /// For tests: writes that went to a helper.

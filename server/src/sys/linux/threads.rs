@@ -18,7 +18,7 @@ use super::{panics, signals};
 /// Stack of a shard's thread. Futures pass through it when they are made, and are large in builds without optimisation.
 const STACK_BYTES: usize = 16 << 20;
 
-/// What all shards of a node share.
+/// The state that all shards of a node share.
 pub(crate) struct Node {
     pub(crate) doorbells: Arc<[Doorbell]>,
     /// Shards whose main task has returned.
@@ -40,7 +40,7 @@ impl Node {
     }
 }
 
-/// What a shard's thread begins with.
+/// The inputs of a shard's thread.
 pub(crate) struct Beginning<M> {
     pub(crate) node: Arc<Node>,
     pub(crate) id: ShardId,
@@ -60,7 +60,7 @@ impl<M> Beginning<M> {
         pin_to_core(*core).map_err(explained)
     }
 
-    /// Reports whether this shard can run, and waits for the others; `None` if one of them, or this one, cannot.
+    /// Reports whether this shard can run, and waits for the others. Returns `None` if any shard cannot run.
     pub(crate) fn report<T>(&self, made: io::Result<T>) -> Option<T> {
         let (made, report) = match made {
             Ok(made) => (Some(made), Ok(())),
@@ -71,11 +71,11 @@ impl<M> Beginning<M> {
     }
 }
 
-/// Runs `run` for each of `cores` in a thread named `corelane-shard-N`, which has up to so many helper threads for the device. A panic
-/// on any of them ends the process with its message.
+/// Runs `run` for each of `cores` in a thread named `corelane-shard-N`. Each gets up to `device_threads` helper threads
+/// for the device. A panic on any of them ends the process with its message.
 ///
 /// # Errors
-/// What kept a shard from starting.
+/// A shard could not start.
 pub(crate) fn run<M, Run>(cores: &[usize], device_threads: usize, run: Run) -> io::Result<()>
 where
     M: Send + 'static,

@@ -1,18 +1,18 @@
-//! What the kernel is told of slices that it is to read one behind the other.
+//! The iovec array for a vectored write or send.
 
 use bytes::Bytes;
 
 /// Slices that one call takes.
 const SLICES_MAX: usize = 64;
 
-/// The addresses and lengths of the first slices of a list. Says nothing of how long these live.
+/// The addresses and lengths of the first slices of a list. It does not keep the slices alive.
 pub(crate) struct Vectors {
     vectors: [libc::iovec; SLICES_MAX],
     count: usize,
 }
 
 impl Vectors {
-    /// Those of so many bytes at most, the last one cut short if need be.
+    /// Covers at most `bytes_max` bytes, and shortens the last slice if necessary.
     pub(crate) fn of<'a>(slices: impl IntoIterator<Item = &'a Bytes>, bytes_max: usize) -> Self {
         let mut this =
             Self { vectors: [libc::iovec { iov_base: std::ptr::null_mut(), iov_len: 0 }; SLICES_MAX], count: 0 };

@@ -1,12 +1,12 @@
-//! Helper threads of a shard, for what would hold it: the device, and long work for the CPU.
+//! Helper threads of a shard, for work that would block it: device I/O and long computations.
 //!
-//! A job owns all that it uses, so it may outlive whoever waited for it. Its result comes back through the shard's
-//! doorbell; the runtime's own blocking pool would deliver it only when the executor looks at its rings, which a busy
-//! shard does every 100 ms.
+//! A job owns all that it uses, so it may outlive its caller. Its result comes back through the shard's doorbell. The
+//! runtime's own blocking pool would deliver it only when the executor polls its rings, which a busy shard does every
+//! 100 ms.
 //!
-//! Two lanes, because a cut or a close may take as long as the device likes: what waits for the device to write never takes
-//! the thread that is kept for reads, opens and computing. With io_uring syncs are not here: the shard's ring begins them all at
-//! once.
+//! There are two lanes, because a truncation or a close may wait for the device indefinitely. Such a job never takes
+//! the thread that is kept for reads, opens and computations. With io_uring, syncs do not run here: the shard's ring
+//! starts them all at once.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -18,7 +18,7 @@ use corelane_core::base::ShardId;
 use super::mailbox::Doorbell;
 use super::panics;
 
-/// Nanoseconds of a turn that a helper asks for, the most that there are.
+/// The scheduler time slice that a helper requests, which is the kernel's maximum.
 const TIME_SLICE_NS: u64 = 100_000_000;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -26,9 +26,9 @@ type Job = Box<dyn FnOnce() + Send>;
 /// Which threads may run a job.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lane {
-    /// Waits until the device has written, or frees what may be much.
+    /// Waits until the device has written, or frees many blocks.
     Device,
-    /// All else; the threads of the other lane help out.
+    /// Everything else. Idle threads of the device lane also run these jobs.
     Quick,
     /// Waits for another machine, on a thread that is there for this job alone. Such jobs are few.
     Own,
@@ -38,7 +38,7 @@ pub(crate) enum Lane {
 struct Queue {
     /// Jobs of each lane.
     jobs: [VecDeque<Job>; 2],
-    /// Threads of each lane that wait and that no job counts on yet.
+    /// Idle threads of each lane that no job has reserved yet.
     idle: [usize; 2],
     /// Wake-ups of each lane that no thread has taken yet.
     calls: [usize; 2],
@@ -51,7 +51,7 @@ struct Shared {
     queue: Mutex<Queue>,
     /// Where the threads of each lane wait.
     changed: [Condvar; 2],
-    /// Numbers of the jobs whose result is there and whose shard has not seen it.
+    /// Numbers of the finished jobs that the shard has not seen yet.
     finished: Mutex<Vec<u64>>,
     doorbells: Arc<[Doorbell]>,
     shard: ShardId,
@@ -66,8 +66,8 @@ pub(crate) struct Workers {
 pub(crate) type Outcome<T> = Arc<Mutex<Option<T>>>;
 
 impl Workers {
-    /// Starts one thread for each lane. They may use the cores of the thread that calls this. Up to `device_threads` wait for the
-    /// device, but only once there is work for them.
+    /// Starts one thread for each lane. They may use the cores of the thread that calls this. Up to `device_threads`
+    /// wait for the device, but only once there is work for them.
     pub(crate) fn start(shard: ShardId, doorbells: Arc<[Doorbell]>, device_threads: usize) -> std::io::Result<Self> {
         let shared = Arc::new(Shared {
             queue: Mutex::default(),
@@ -82,7 +82,7 @@ impl Workers {
         Ok(Self { shared })
     }
 
-    /// The function that leaves a job's result, under a number that [`finished`](Self::finished) will then name.
+    /// Returns the function that stores a job's result. [`finished`](Self::finished) then reports `number`.
     pub(crate) fn finisher<T: Send + 'static>(
         &self,
         number: u64,
@@ -97,12 +97,12 @@ impl Workers {
         }
     }
 
-    /// Queues a job. Nobody hears of its end unless it calls a [`finisher`](Self::finisher).
+    /// Queues a job. Its end is reported only if it calls a [`finisher`](Self::finisher).
     pub(crate) fn run_detached(&self, lane: Lane, job: impl FnOnce() + Send + 'static) {
         self.push(lane, Box::new(job));
     }
 
-    /// Numbers of the jobs that ended since the last call, into `to`.
+    /// Appends the numbers of the jobs that ended since the last call to `to`.
     pub(crate) fn finished(&self, to: &mut Vec<u64>) {
         to.append(&mut lock(&self.shared.finished));
     }
@@ -111,7 +111,7 @@ impl Workers {
         if lane == Lane::Own {
             let name = format!("corelane-w{}", self.shared.shard);
             if let Err(error) = thread::Builder::new().name(name).spawn(job) {
-                // The job is gone, and who waits for it goes on waiting, as for a machine that never answers.
+                // The job is lost. Its caller keeps waiting, as for a machine that never answers.
                 tracing::error!(%error, "a thread could not be started");
             }
             return;
@@ -143,7 +143,8 @@ impl Shared {
         thread::Builder::new().name(format!("corelane-w{}", self.shard)).spawn(move || this.run(lane)).map(drop)
     }
 
-    /// Starts a thread for the device if none is idle. A helper does this, because a shard would pass on its one core.
+    /// Starts a device thread if none is idle. A helper does this, because a thread that a shard starts would inherit
+    /// its single core.
     fn keep_one_spare(self: &Arc<Self>) {
         let mut queue = lock(&self.queue);
         if queue.idle[Lane::Device as usize] > 0 || queue.unstarted == 0 {
@@ -168,7 +169,7 @@ impl Shared {
         }
     }
 
-    /// The next job for a thread of `lane`; waits for one. `None` when there is none and there will be none.
+    /// Waits for the next job for a thread of `lane`. Returns `None` once the queue is closed and empty.
     fn next(&self, lane: Lane) -> Option<Job> {
         let own = lane as usize;
         let mut queue = lock(&self.queue);
@@ -189,9 +190,9 @@ impl Shared {
     }
 }
 
-/// Has the calling thread wait for a shard that wants its core, and never the other way round. Such a thread takes no core from
-/// others when it wakes up, and who asks for shorter turns takes it from it, on Linux 6.12 and later. Nobody needs a privilege
-/// for that; where it is refused the helpers take turns with the shard like any thread.
+/// Gives shards priority over the calling thread. It preempts no other thread when it wakes up. From Linux 6.12 on,
+/// threads with shorter time slices also preempt it. This needs no privilege. If the call fails, the thread shares the
+/// core with the shard like any other.
 pub fn let_shards_go_first() {
     // SAFETY: a plain call.
     let nice = unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) };
@@ -205,7 +206,7 @@ pub fn let_shards_go_first() {
         sched_deadline: 0,
         sched_period: 0,
     };
-    // SAFETY: the kernel reads one structure, whose size it is told.
+    // SAFETY: the kernel reads one structure, which states its own size.
     unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const attributes, 0) };
 }
 

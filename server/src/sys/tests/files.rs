@@ -14,14 +14,14 @@ use super::{PATIENCE_MS, RealSys, on_shard};
 use crate::sys::linux::file::File;
 use crate::sys::{OpenMode, Sys};
 
-/// The variable that tells [`lock_holder_process`] that it is one, and what to lock.
+/// The environment variable that activates [`lock_holder_process`] and names the file to lock.
 const LOCK_PATH: &str = "CORELANE_TEST_LOCK_PATH";
 
 fn bytes(len: usize) -> Bytes {
     (0..len).map(|i| (i / 251 + i) as u8).collect::<Vec<_>>().into()
 }
 
-/// Puts a file's pages out of the page cache.
+/// Evicts a file's pages from the page cache.
 async fn make_cold(sys: &RealSys<()>, file: &File) {
     sys.sync_data(file).await.unwrap();
     // SAFETY: a plain call on an open descriptor.
@@ -140,7 +140,7 @@ fn blocks_are_written_past_the_page_cache() {
             let from = tail.end().0 as usize;
             let (position, blocks) = tail.append(&[all.slice(from..from + bytes)]);
             sys.write_blocks(&direct, position, blocks).await.unwrap();
-            // A reader has the page cache, which must not show what was there before.
+            // Reads go through the page cache, which must not show stale data.
             let read = sys.read_at(&file, FilePosition(0), 1 << 20).await.unwrap();
             let end = tail.end().0 as usize;
             assert_eq!(read[..end], all[..end]);

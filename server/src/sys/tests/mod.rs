@@ -1,8 +1,8 @@
-//! What each implementation on Linux does alike, on a real kernel: sockets over loopback, files in a temporary directory, two
+//! Tests that both Linux runtimes must pass on a real kernel, with loopback sockets, temporary files and several
 //! shards.
 //!
-//! `cargo test -p corelane-server sys`. Each implementation includes this folder in its own tests, where `RealSys` stands for
-//! it. Clients are plain blocking threads, so that nothing is tested by itself.
+//! Run them with `cargo test -p corelane-server sys`. Each runtime includes this folder in its own tests, under the
+//! name `RealSys`. Clients are plain blocking threads, so that no code is tested against itself.
 
 mod connect;
 mod files;
@@ -18,17 +18,17 @@ use super::{RealSys, run_shards};
 use crate::sys::Sys;
 use crate::sys::linux::ShardOptions;
 
-/// How long something may take that takes no time on a quiet machine. Beside other tests, a shard may wait for its core for
-/// hundreds of milliseconds.
+/// The timeout for steps that take no time on a quiet machine. Beside other tests, a shard may wait hundreds of
+/// milliseconds for its core.
 pub(super) const PATIENCE_MS: u64 = 60_000;
 
-/// Cores for `shards` shards; all on the first if the machine has fewer.
+/// Cores for `shards` shards. Shards share cores if the machine has fewer.
 pub(super) fn cores(shards: usize) -> Vec<usize> {
     let available = std::thread::available_parallelism().map_or(1, usize::from);
     (0..shards).map(|shard| shard % available).collect()
 }
 
-/// Runs one task on one shard and gives back what it returned.
+/// Runs one task on one shard and returns its result.
 pub(super) fn on_shard<Task, T>(task: impl FnOnce(RealSys<()>) -> Task + Send + Clone + 'static) -> T
 where
     Task: Future<Output = T> + 'static,

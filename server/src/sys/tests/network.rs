@@ -18,9 +18,9 @@ use crate::sys::{OpenMode, Sys};
 
 const LOOPBACK: &str = "127.0.0.1:0";
 
-/// What the shards of these tests send each other.
+/// The mail between the shards of these tests.
 enum Letter {
-    /// A connection, and what was received on it and not echoed yet.
+    /// A connection, and its bytes that were received but not echoed yet.
     Connection(Socket, BytesMut),
     Exit,
 }
@@ -28,7 +28,7 @@ enum Letter {
 type RealSys = super::RealSys<Letter>;
 type Connection = <RealSys as Sys>::Connection;
 
-/// Bytes that tell a shifted, lost or doubled one.
+/// Pseudo-random bytes, which reveal a shifted, lost or repeated byte.
 fn pattern(len: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(2).wrapping_add(1);
     (0..len)
@@ -163,8 +163,8 @@ fn many_connections_send_in_pieces_and_pipelined() {
     });
 }
 
-/// Echoes `frames` frames, then hands the connection to the other of two shards with what was received beyond them; whoever
-/// sees its end tells both shards to exit.
+/// Echoes `FRAMES` frames, then hands the connection and its pending bytes to the other shard. The shard that sees the
+/// end of the stream makes both exit.
 async fn echo_and_pass_on(sys: RealSys, socket: Socket, mut pending: BytesMut) {
     const FRAMES: usize = 3;
     let connection = sys.adopt(socket).unwrap();
@@ -192,7 +192,7 @@ fn a_connection_goes_from_shard_to_shard_and_loses_nothing() {
         for i in 0..200usize {
             exchange(&mut stream, &frame(i * 37 % 5_000, i as u64));
         }
-        // What comes at once is received together, and some of it by the shard that does not serve it.
+        // Frames that arrive together are received together, some of them by the shard that does not echo them.
         let all: Vec<u8> = (0..200usize).flat_map(|i| frame(i * 41 % 3_000, i as u64)).collect();
         exchange(&mut stream, &all);
     });
@@ -334,7 +334,7 @@ fn a_peer_that_resets_ends_receives_and_sends() {
     on_shard(|sys| async move {
         for (buffer, missing) in [(BytesMut::new(), 0), (BytesMut::with_capacity(1 << 20), 1 << 20)] {
             let (connection, client) = pair(&sys).await;
-            // What is unread when a socket is closed makes the close a reset.
+            // Closing a socket with unread data resets the connection.
             sys.send(&connection, vec![bytes::Bytes::from_static(b"unread")]).await.unwrap();
             sys.sleep_until(sys.now().plus_ms(5)).await;
             drop(client);
@@ -455,7 +455,7 @@ fn more_small_receives_than_shared_buffers() {
         for _ in 0..300 {
             pairs.push(pair(&sys).await);
         }
-        // All at once, so that the buffers run out within one look at the ring.
+        // Send on all at once, so that the buffers run out within one tick.
         for (i, (_, client)) in pairs.iter_mut().enumerate() {
             client.write_all(&pattern(20_000, i as u64)).unwrap();
         }

@@ -34,7 +34,7 @@ fn timers_fire_in_order_and_not_early() {
 #[test]
 fn an_idle_shard_wakes_for_a_timer_within_a_millisecond_or_so() {
     on_shard(|sys| async move {
-        // Several of them, however busy the machine is with something else in between.
+        // Wait for several punctual timers, because a busy machine may delay any one of them.
         let (mut punctual, end) = (0, sys.now().plus_ms(PATIENCE_MS));
         while punctual < 5 {
             let due = Monotonic(sys.now().0 + 2_300_000);

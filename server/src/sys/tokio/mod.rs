@@ -1,8 +1,6 @@
-//! The real world where io_uring cannot be used: a runtime of tokio for each shard, which waits by epoll, and helper threads for
-//! whatever waits for the device.
+//! [`Sys`] without io_uring: a tokio runtime for each shard, which waits with epoll, and helper threads for device I/O.
 //!
-//! Timers may be late by two milliseconds. Shards never wait awake, and no watchdog looks after them, so that [`Activity`] tells
-//! of no stalls.
+//! Timers may be two milliseconds late. Shards never spin. There is no watchdog, so [`Activity`] reports no stalls.
 
 mod net;
 mod readable;
@@ -36,7 +34,7 @@ use super::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
 use readable::Readable;
 use shard::Shard;
 
-/// A shard's handle on the real world; shards send each other messages of type `M`.
+/// A shard's handle on the operating system. Shards send each other messages of type `M`.
 pub struct TokioSys<M> {
     shard: Rc<Shard>,
     mailbox: Rc<Mailbox<M>>,
@@ -56,7 +54,7 @@ impl<M> Clone for TokioSys<M> {
 }
 
 impl<M> TokioSys<M> {
-    /// Resolves when the process is asked to stop, once for each signal. One shard at a time waits for it.
+    /// Resolves at the next SIGTERM or SIGINT. Only one shard at a time may wait for it.
     pub fn stop_requested(&self) -> impl Future<Output = io::Result<StopSignal>> + 'static + use<M> {
         let next = self.next_signal(&self.stop_signals);
         async move { next.await.map(StopSignal::of) }

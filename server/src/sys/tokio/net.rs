@@ -1,4 +1,4 @@
-//! Sockets, which are tried when epoll has said that they are ready.
+//! Sockets, which are used once epoll reports them ready.
 //!
 //! A future that is dropped while it waits has taken nothing from its socket, so nothing is lost with it.
 
@@ -32,14 +32,14 @@ pub struct Listener {
 #[derive(Clone)]
 pub struct Connection(pub(super) Rc<Endpoint>);
 
-/// The socket of a connection and what its operations have to remember.
+/// The socket of a connection and the state of its operations.
 pub(super) struct Endpoint {
     stream: TcpStream,
-    /// Somebody waits for bytes.
+    /// A receive is in progress.
     receiving: Cell<bool>,
-    /// The last receive got all that it had asked for.
+    /// The last receive filled its buffer.
     got_all: Cell<bool>,
-    /// Bytes sent since it gave way to others, or since its client asked for something.
+    /// Bytes sent since the connection last gave way to other tasks or received a request.
     unbroken: Cell<usize>,
     disconnected: Cell<bool>,
 }
@@ -92,14 +92,13 @@ pub(super) async fn connect(address: SocketAddr, peer_timeout: Option<Duration>)
     Ok(Connection(Endpoint::new(stream)))
 }
 
-/// `peer_timeout` is the time after which a connection ends whose peer does not take what is sent to it.
+/// The connection fails if its peer accepts no data for `peer_timeout`.
 pub(super) fn adopt(socket: Socket, peer_timeout: Option<Duration>) -> io::Result<Connection> {
     socket::set_up(&socket.descriptor, peer_timeout)?;
     Ok(Connection(Endpoint::new(TcpStream::from_std(socket.descriptor.into())?)))
 }
 
-/// The connection for another shard: a descriptor of its own for the same socket, so that whoever still holds this one
-/// may drop it later.
+/// Duplicates the descriptor for another shard, so that the holders of this endpoint may drop it later.
 pub(super) fn release(endpoint: &Endpoint) -> Option<Socket> {
     if endpoint.receiving.get() || endpoint.disconnected.get() {
         return None;
@@ -115,7 +114,7 @@ pub(super) async fn receive(
 ) -> (io::Result<usize>, BytesMut) {
     let receiving = Receiving::begin(&endpoint);
     if endpoint.got_all.get() {
-        // There may be more, which would not have to be waited for.
+        // More bytes may be ready, so this receive might not wait. Let other tasks run first.
         shard.yield_now().await;
     }
     let result = loop {
@@ -127,13 +126,13 @@ pub(super) async fn receive(
         }
         match receive_some(&shard, &endpoint, &mut buffer, missing) {
             Err(error) if matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {}
-            // Our own end: the socket says "end of stream" after a shutdown.
+            // After our own shutdown, the socket also reports the end of the stream.
             Ok(0) => break endpoint.check_connected().map(|()| 0),
             result => break result,
         }
     };
     drop(receiving);
-    // A client that gets little at a time never gives way.
+    // Each request resets the count, so a client with small responses never gives way.
     endpoint.unbroken.set(0);
     (result, buffer)
 }
@@ -152,13 +151,13 @@ fn receive_some(shard: &Shard, endpoint: &Endpoint, buffer: &mut BytesMut, missi
     shard.received_bytes.set(shard.received_bytes.get() + count as u64);
     endpoint.got_all.set(count == wanted);
     if count < wanted {
-        // The socket is empty. Said like this, it is not tried again before epoll reports something new.
+        // The socket is empty. This clears its readiness, so it is not tried again before the next epoll event.
         let _ = endpoint.stream.try_io(Interest::READABLE, || Err::<(), _>(io::ErrorKind::WouldBlock.into()));
     }
     Ok(count)
 }
 
-/// Marks a connection while somebody waits for its bytes.
+/// Marks a connection while a receive is in progress.
 struct Receiving(Rc<Endpoint>);
 
 impl Receiving {

@@ -1,4 +1,4 @@
-//! Waits until a descriptor can be read that is no socket of tokio's.
+//! Waits until a descriptor other than a tokio socket can be read.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -18,7 +18,7 @@ impl Readable {
         Ok(Self(watched.map_err(io::Error::from)?))
     }
 
-    /// Resolves when something new can be read, once for each time that something came.
+    /// Resolves once for each readiness event.
     pub(super) async fn wait(&self) -> io::Result<()> {
         self.0.readable().await?.clear_ready();
         Ok(())

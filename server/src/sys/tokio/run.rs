@@ -13,13 +13,14 @@ use crate::sys::linux::mailbox::Mailbox;
 use crate::sys::linux::threads::{self, Beginning};
 use crate::sys::linux::{Resources, ShardOptions};
 
-/// Helper threads of a shard that wait for the device. Syncs that are due together share a commit of the file system's journal.
+/// Helper threads of a shard that wait for the device. Syncs that are due together share a commit of the file system's
+/// journal.
 const DEVICE_THREADS: usize = 16;
 
 /// Runs one shard on each of `cores`, as [`glommio::run_shards`](crate::sys::glommio::run_shards) does.
 ///
 /// # Errors
-/// What kept a shard from starting. No task has run then.
+/// A shard could not start, and no task has run.
 pub fn run_shards<M, Make, Task>(cores: &[usize], options: ShardOptions, make: Make) -> io::Result<()>
 where
     M: Send + 'static,
@@ -29,7 +30,7 @@ where
     threads::run(cores, DEVICE_THREADS, move |beginning: Beginning<M>| run_shard(beginning, options, &make))
 }
 
-/// The life of a shard's thread.
+/// The body of a shard's thread.
 fn run_shard<M, Make, Task>(beginning: Beginning<M>, options: ShardOptions, make: &Make)
 where
     M: Send + 'static,
@@ -59,5 +60,5 @@ where
         });
         shard.drive(&wake_ups, || node.has_ended()).await;
     });
-    // The tasks that are left go with the runtime.
+    // The remaining tasks are dropped with the runtime.
 }

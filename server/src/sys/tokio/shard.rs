@@ -16,7 +16,7 @@ use crate::sys::linux::mailbox::Inbox;
 use crate::sys::linux::slow_tasks::SlowTasks;
 use crate::sys::linux::{Host, Resources, clock, panics};
 
-/// What the tasks of one shard share.
+/// The state that the tasks of one shard share.
 pub(super) struct Shard {
     pub(super) id: ShardId,
     mailbox: Rc<dyn Inbox>,
@@ -24,7 +24,7 @@ pub(super) struct Shard {
     slow_tasks: SlowTasks,
     /// Where small requests are received, so that a connection that waits for one holds no buffer.
     pub(super) received: RefCell<Box<[u8]>>,
-    /// Bytes that were received, and what of them was copied out of `received`.
+    /// All bytes received. `copied_bytes` is the part that was copied out of `received`.
     pub(super) received_bytes: Cell<u64>,
     pub(super) copied_bytes: Cell<u64>,
 }
@@ -51,7 +51,7 @@ impl Shard {
                 let begun = clock::now();
                 let polled = catch_unwind(AssertUnwindSafe(|| task.as_mut().poll(context)));
                 shard.slow_tasks.record(name, clock::now().since_ns(begun));
-                // The runtime would keep the panic to itself and go on.
+                // The runtime would catch the panic and continue.
                 polled.unwrap_or_else(|panic| panics::abort(&format!("task {name} of shard {}", shard.id), &*panic))
             })
             .await;
@@ -64,15 +64,14 @@ impl Shard {
         let doorbell = self.mailbox.doorbell(self.id);
         while !done() {
             doorbell.bell.arm();
-            // What was published before the bell was armed rang nobody.
+            // Mail and results that were published before the bell was armed did not ring it.
             self.mailbox.deliver();
             self.resources.jobs.wake_finished();
-            // Each write to the eventfd is an event of its own, so that nobody has to read it.
+            // Each write to the eventfd is a separate event, so it never has to be read.
             wake_ups.wait().await.expect("the runtime runs");
         }
     }
 
-    /// What the shard did with its time so far.
     pub(super) fn activity(&self) -> Activity {
         Activity {
             cpu_ns: clock::thread_cpu_ns(),

@@ -1,4 +1,4 @@
-//! Who goes first: tasks that give way, jobs of the helper threads, and a shard that waits awake.
+//! Scheduling: tasks that give way, jobs on helper threads, and spinning.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -15,7 +15,7 @@ use crate::sys::glommio::{GlommioSys, run_shards};
 use crate::sys::linux::workers::Lane;
 use crate::sys::linux::{Host, ShardOptions};
 
-/// A task that has something to do in so many turns of its shard, or for a second; gives how many are left.
+/// Spawns a task that stays runnable for `ticks` ticks, or at most a second. Returns the count of ticks left.
 fn busy(sys: &GlommioSys<()>, ticks: u32) -> Rc<Cell<u32>> {
     let left = Rc::new(Cell::new(ticks));
     let (its_sys, its_left, end) = (sys.clone(), Rc::clone(&left), sys.now().plus_ms(1_000));
@@ -31,7 +31,7 @@ fn busy(sys: &GlommioSys<()>, ticks: u32) -> Rc<Cell<u32>> {
 #[test]
 fn a_task_that_gives_way_resumes_when_the_shard_is_idle() {
     on_shard(|sys| async move {
-        // A machine that is busy with something else may take longer for them than anybody gives way.
+        // On a busy machine, five ticks may take longer than a task gives way.
         for _ in 0..50 {
             let left = busy(&sys, 5);
             sys.shard.give_way().await;
@@ -61,7 +61,7 @@ fn nobody_gives_way_for_long() {
     });
 }
 
-/// Holds the helper threads that pass it until it is opened, or for as long as anybody waits.
+/// Blocks helper threads until it is opened, or for at most `PATIENCE_MS`.
 #[derive(Default)]
 struct Gate {
     open: AtomicBool,
@@ -69,7 +69,7 @@ struct Gate {
 }
 
 impl Gate {
-    /// A job that goes through the gate; gives whether somebody had opened it.
+    /// A job that waits at the gate. It returns whether the gate was opened.
     fn pass(self: &Arc<Self>) -> impl FnOnce() -> bool + Send + 'static {
         let gate = Arc::clone(self);
         move || {

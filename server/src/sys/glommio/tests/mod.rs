@@ -1,4 +1,4 @@
-//! What only the implementation with io_uring does, beside what all do.
+//! Tests that are specific to io_uring, and the shared tests of all implementations.
 
 mod fairness;
 mod watchdog;

@@ -1,4 +1,4 @@
-//! What the watchdog sees of a shard that stands still, and that it gets it on.
+//! The watchdog detects a stalled shard and wakes it.
 
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -14,17 +14,17 @@ use super::shared::{on_shard, thread_cpu_time};
 use crate::sys::Sys;
 use crate::sys::glommio::watchdog::{Pulse, Watchdog};
 
-/// How long a shard that nobody wakes is waited for; it never comes back, so its thread is not joined.
+/// How long a test waits for the wake-up. A shard that is never woken never ends, so its thread is not joined.
 const WOKEN_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn the_watchdog_counts_shards_that_are_held() {
     on_shard(|sys| async move {
         sys.sleep_until(sys.now().plus_ms(100)).await;
-        // The watchdog's thread may have to wait for a core as well, so each is done until it is seen.
+        // The watchdog's thread may also wait for a core, so each stall is repeated until it is detected.
         let is_seen = async |hold: &dyn Fn()| {
             for _ in 0..50 {
-                // Begins a new turn, of which one stall at most is counted.
+                // Begin a new tick, because each tick counts as at most one stall.
                 sys.sleep_until(sys.now().plus_ms(1)).await;
                 let before = sys.activity().stalls;
                 hold();
@@ -42,7 +42,7 @@ fn the_watchdog_counts_shards_that_are_held() {
         };
         assert!(is_seen(&compute).await, "computing was not seen");
         assert!(is_seen(&|| thread::sleep(Duration::from_millis(120))).await, "waiting inside a task was not seen");
-        // A shard that sleeps is not held; one that wakes up may be, by the machine.
+        // A sleeping shard is not stalled, but a busy machine may stall it as it wakes up.
         for _ in 0..50 {
             let before = sys.activity().stalls;
             sys.sleep_until(sys.now().plus_ms(200)).await;
@@ -104,12 +104,12 @@ fn a_driver_whose_wake_was_lost_is_woken() {
         let _ = sender.send(pulse.stalls());
     });
     let stalls = receiver.recv_timeout(WOKEN_MAX).expect("a driver that waits for nobody is woken");
-    // A kick may come twice before the driver is seen to turn, and then make up for the next lost wake too.
+    // A second kick may come before the driver ticks, and then covers the next lost wake-up too.
     assert!((1..=u64::from(LOST)).contains(&stalls), "{stalls}");
 }
 
-/// glommio (0.9 to 0.12) parks when its preemption timer fires between two of its looks, whoever could run. A queue of
-/// tasks that asks for a timer of microseconds makes of that rare mishap a frequent one; only the kick gets the shard on.
+/// glommio (0.9 to 0.12) parks despite runnable tasks if its preemption timer fires between two of its checks. A task
+/// queue with a latency of microseconds makes this rare race frequent. Only the kick resumes the shard.
 #[test]
 fn an_executor_that_parked_although_tasks_could_run_is_woken() {
     const KICKS: u64 = 5;

@@ -41,7 +41,7 @@ impl<Socket: Transport> Connector<Socket> for HttpsConnector {
         socket: Option<Socket>,
     ) -> Result<Option<Self::Out>, ureq::Error> {
         let Some(socket) = socket else { return Ok(None) };
-        // An IPv6 address stands in brackets.
+        // A URI puts an IPv6 address in brackets.
         let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let session = ClientConnection::new(Arc::clone(&self.0), name).map_err(io::Error::other)?;

@@ -19,7 +19,7 @@ use crate::sys::Download;
 /// Where distributions keep the certificates of public authorities.
 const AUTHORITIES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
-/// Gets a document, and tries again if that fails, for as long as `asked` says.
+/// Downloads a document, with retries for as long as `request` allows.
 pub(crate) fn download(request: &Download) -> io::Result<Vec<u8>> {
     let agent = agent(request)?;
     let deadline = Instant::now() + Duration::from_millis(request.retry_ms_max);
@@ -40,7 +40,7 @@ pub(crate) fn download(request: &Download) -> io::Result<Vec<u8>> {
 fn agent(request: &Download) -> io::Result<Agent> {
     let config = Agent::config_builder()
         .timeout_global(Some(Duration::from_millis(request.timeout_ms)))
-        // Only the URL that somebody has allowed is opened.
+        // Open only the URL that the operator has allowed.
         .max_redirects(0)
         .proxy(None)
         .build();
@@ -60,7 +60,7 @@ fn get(agent: &Agent, request: &Download) -> io::Result<Vec<u8>> {
     body.read_to_vec().map_err(io::Error::other)
 }
 
-/// The entries of the trust store that the server is checked by.
+/// The entries of the trust store that verifies the server.
 fn trusted(request: &Download) -> io::Result<Vec<Vec<u8>>> {
     let (path, password) = match &request.trust_store {
         Some(store) => (store.path.as_str(), store.password.as_deref()),

@@ -1,4 +1,4 @@
-//! What all implementations do.
+//! The shared tests of all implementations.
 
 use super::{TokioSys as RealSys, run_shards};
 
