@@ -1,4 +1,4 @@
-//! One node as a process: looks whether it can run here, and runs its shards on their cores.
+//! One node as a process: checks that it can run on this machine, and runs its shards on their cores.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use corelane_core::base::ShardId;
-use corelane_core::config::{AppendEngine, BrokerConfig, IoEngine, Listener};
+use corelane_core::config::{BrokerConfig, IoEngine, Listener};
 use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX, SHARD_ANSWER_MEMORY_BYTES_MIN};
 
 use super::Ready;
@@ -20,18 +20,19 @@ use crate::settings::Settings;
 use crate::settings::token_keys::TokenKeys;
 use crate::shard::ShardSys;
 use crate::sys::linux::download::download;
-use crate::sys::linux::{ShardOptions, StopSignal, let_stop_signals_end_the_process, raise_open_files};
-use crate::sys::{glommio, tokio};
+use crate::sys::linux::{Problem, ShardOptions, let_stop_signals_end_the_process, raise_open_files};
+use crate::sys::runtime::RuntimeSys;
+use crate::sys::{Sys, glommio, tokio};
 use crate::tls::TlsListeners;
 
-/// Called once the node serves. As a generic parameter, it would have the caller's crate compile the whole broker.
+/// Called once the node serves. A generic parameter would make the caller's crate compile the whole broker.
 pub type OnReady = Box<dyn FnOnce(Ready) + Send>;
 
 /// Runs a node with one shard on each of `cores` until SIGTERM or SIGINT. The shards answer `queries` from the
 /// beginning. A second signal ends the process at once, as `kill -9` does.
 ///
 /// # Errors
-/// Why it could not start, or what went wrong when it stopped.
+/// The node could not start, or could not stop cleanly.
 pub fn run(
     config: BrokerConfig,
     cores: &[usize],
@@ -61,7 +62,7 @@ pub fn run(
     node.outcome.lock().map_or(Ok(()), |mut outcome| std::mem::replace(&mut outcome, Ok(())))
 }
 
-/// What the shards of the node begin with, and how it ended.
+/// The inputs that all shards share, and the outcome of the node.
 struct Node {
     settings: Arc<Settings>,
     queries: Option<Arc<MetricsInbox>>,
@@ -74,9 +75,7 @@ fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
     let config = &node.settings.config;
     let options = ShardOptions {
         spin: Duration::from_micros(config.spin_us.into()),
-        writes_by_ring: config.append_engine == AppendEngine::Ring,
-        fetch_path: config.fetch_path,
-        // A timeout of 0 would stand for the system's own.
+        // A timeout of 0 would select the system's default.
         peer_timeout: node.settings.connection_idle_ms_max().map(|ms| Duration::from_millis(ms.max(1))),
     };
     if config.io_engine != IoEngine::Epoll {
@@ -84,40 +83,39 @@ fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
             Err(why) if config.io_engine == IoEngine::Auto => {
                 tracing::warn!(target: loggers::PROCESS, "the broker uses epoll, which is slower than io_uring; {why}");
             }
-            ended => return ended.map_err(StartError),
+            ended => return ended.map_err(|error| StartError(error.to_string())),
         }
     }
-    for (setting, is_given) in
-        [("corelane.append.engine=ring", options.writes_by_ring), ("corelane.spin.us", !options.spin.is_zero())]
-    {
-        if is_given {
-            tracing::warn!(target: loggers::PROCESS, "{setting} has no effect without io_uring");
-        }
+    if !options.spin.is_zero() {
+        tracing::warn!(target: loggers::PROCESS, "corelane.spin.us has no effect without io_uring");
     }
     let node = Arc::clone(node);
-    let ran = tokio::run_shards(cores, options, move |sys| {
-        let stop_requested = sys.stop_requested();
-        run_shard(Arc::clone(&node), sys, stop_requested)
-    });
+    let ran = tokio::run_shards(cores, options, move |sys| run_shard(Arc::clone(&node), RuntimeSys::from(sys)));
     ran.map_err(|error| StartError(format!("the shards could not be started: {error}")))
 }
 
-/// An error says why io_uring cannot be used, and what to do about it. No shard has run then.
-fn run_with_io_uring(cores: &[usize], options: ShardOptions, node: &Arc<Node>) -> Result<(), String> {
-    glommio::preflight().map_err(|problems| {
-        let problems: Vec<String> = problems.iter().map(ToString::to_string).collect();
-        problems.join("; ")
-    })?;
+/// The reason why io_uring cannot be used, with its remedy. No shard has run.
+#[derive(Debug, thiserror::Error)]
+enum IoUringError {
+    #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    Preflight(Vec<Problem>),
+    #[error("the shards could not be started: {0}")]
+    Start(#[source] io::Error),
+}
+
+fn run_with_io_uring(cores: &[usize], options: ShardOptions, node: &Arc<Node>) -> Result<(), IoUringError> {
+    glommio::preflight().map_err(IoUringError::Preflight)?;
     let node = Arc::clone(node);
-    let ran = glommio::run_shards(cores, options, move |sys| {
-        let stop_requested = sys.stop_requested();
-        run_shard(Arc::clone(&node), sys, stop_requested)
-    });
-    ran.map_err(|error| format!("the shards could not be started: {error}"))
+    let ran = glommio::run_shards(cores, options, move |sys| run_shard(Arc::clone(&node), RuntimeSys::from(sys)));
+    ran.map_err(IoUringError::Start)
 }
 
 /// Runs one shard until the node has stopped.
-async fn run_shard<S: ShardSys>(node: Arc<Node>, sys: S, stop_requested: impl Future<Output = io::Result<StopSignal>>) {
+async fn run_shard<M: Send + 'static>(node: Arc<Node>, sys: RuntimeSys<M>)
+where
+    RuntimeSys<M>: ShardSys,
+{
+    let stop_requested = sys.stop_requested();
     let leads = sys.shard() == ShardId(0);
     let stop = async move {
         match stop_requested.await {
@@ -141,27 +139,27 @@ async fn run_shard<S: ShardSys>(node: Arc<Node>, sys: S, stop_requested: impl Fu
     }
 }
 
-/// What large requests may hold in memory. As in Kafka it must be enough for the largest, and what is not positive leaves it to
-/// the broker.
+/// The memory budget for large requests. As in Kafka, it must fit the largest request. A value that is not positive
+/// selects the default.
 fn request_memory_bytes_max(config: &BrokerConfig) -> Result<usize, StartError> {
-    let asked = config.value("queued.max.request.bytes").and_then(|text| text.trim().parse::<i64>().ok());
-    let Some(asked) = asked.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0) else {
+    let configured = config.value("queued.max.request.bytes").and_then(|text| text.trim().parse::<i64>().ok());
+    let Some(configured) = configured.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0) else {
         return Ok(REQUEST_MEMORY_BYTES_MAX);
     };
     let largest = u64::from(config.request_max_bytes);
-    if asked < largest {
+    if configured < largest {
         return Err(StartError(format!(
-            "queued.max.request.bytes is {asked}, which is less than one request may have: socket.request.max.bytes is \
+            "queued.max.request.bytes is {configured}, which is less than one request may have: socket.request.max.bytes is \
              {largest}; raise the first or lower the second"
         )));
     }
-    Ok(usize::try_from(asked).unwrap_or(usize::MAX))
+    Ok(usize::try_from(configured).unwrap_or(usize::MAX))
 }
 
-/// The addresses that a listener's host stands for; an empty host is every address of the machine.
+/// Resolves a listener's host. An empty host means every address of the machine.
 fn resolve(listener: &Listener) -> Result<Vec<SocketAddr>, StartError> {
     if listener.host == "localhost" {
-        // Both, whatever the machine's hosts file says: clients try one or the other first.
+        // Listen on both, whatever the hosts file says: clients differ in which they try first.
         let both = [IpAddr::from(Ipv4Addr::LOCALHOST), IpAddr::from(Ipv6Addr::LOCALHOST)];
         return Ok(both.map(|ip| SocketAddr::new(ip, listener.port)).to_vec());
     }
@@ -173,7 +171,7 @@ fn resolve(listener: &Listener) -> Result<Vec<SocketAddr>, StartError> {
     if listener.host.is_empty() {
         addresses.push(SocketAddr::from(([0, 0, 0, 0], listener.port)));
     }
-    // The old protocol first: with port 0 it draws the port, and a machine without IPv6 still has it.
+    // IPv4 comes first: with port 0 the first bind picks the port, and IPv4 works on machines without IPv6.
     addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses.dedup();
     Ok(addresses)
@@ -185,7 +183,7 @@ fn absolute(directory: &str) -> Result<PathBuf, StartError> {
     })
 }
 
-/// What the kernel drew when this machine was started; without it every start counts as one on another boot.
+/// The kernel's boot id. If it cannot be read, every start counts as a start after a reboot.
 fn boot_id() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/boot_id").map(|id| id.trim().to_owned()).unwrap_or_default()
 }

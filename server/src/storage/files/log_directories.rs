@@ -20,12 +20,12 @@ use crate::task_sync::GroupCommit;
 #[derive(Clone, Debug)]
 pub(crate) struct LogDirectory {
     pub(crate) path: PathBuf,
-    /// By which the metadata names it (`directory.id`).
+    /// The id that the metadata uses for it (`directory.id`).
     pub(crate) id: Uuid,
     pub(crate) checkpoints: Checkpoints,
     /// Partitions are kept here. Only a directory of `metadata.log.dir` may have none.
     pub(crate) has_partitions: bool,
-    /// Logs there that take no records, of all shards.
+    /// The number of logs in it that refuse appends, across all shards.
     pub(crate) failing_logs: Arc<AtomicUsize>,
 }
 
@@ -35,7 +35,7 @@ impl LogDirectory {
     }
 }
 
-/// The data directories of a node, that of the metadata log first. A place is an index into them.
+/// The data directories of a node. The one with the metadata log comes first.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LogDirectories(pub(crate) Vec<LogDirectory>);
 
@@ -46,7 +46,7 @@ pub(crate) struct DirectoryUse {
     pub(crate) syncs: GroupCommit,
     /// Logs that this shard has there.
     logs: Cell<usize>,
-    /// Those of them that take no records.
+    /// The number of those logs that refuse appends.
     failing_logs: Cell<usize>,
 }
 
@@ -63,24 +63,24 @@ impl DirectoryUse {
 }
 
 impl LogDirectories {
-    /// That of the metadata log.
+    /// The directory of the metadata log.
     pub(crate) fn metadata(&self) -> &LogDirectory {
         self.0.first().expect("a node that starts has a data directory")
     }
 
-    /// Those that have partitions, with their places.
+    /// The directories that hold partitions, with their indexes.
     pub(crate) fn of_partitions(&self) -> impl Iterator<Item = (usize, &LogDirectory)> {
         self.0.iter().enumerate().filter(|(_, directory)| directory.has_partitions)
     }
 
-    /// Their ids, as a registration lists them.
+    /// The ids of the directories that hold partitions, as a broker registration lists them.
     pub(crate) fn ids(&self) -> Vec<Uuid> {
         let mut ids: Vec<Uuid> = self.of_partitions().map(|(_, directory)| directory.id).collect();
         ids.sort_unstable();
         ids
     }
 
-    /// The place of the directory that a log is in.
+    /// The index of the directory that a log is in.
     pub(crate) fn index_of<S: Sys>(&self, log: &PartitionLog<S>) -> usize {
         match self.0.as_slice() {
             [] | [_] => 0,
@@ -100,7 +100,7 @@ impl LogDirectories {
         }
     }
 
-    /// Those in which a log takes no records.
+    /// The directories in which a log refuses appends.
     pub(crate) fn failing(&self) -> impl Iterator<Item = &LogDirectory> {
         self.0.iter().filter(|directory| directory.is_failing())
     }
@@ -110,11 +110,12 @@ impl LogDirectories {
         self.0.get(self.index_of(log)).is_some_and(LogDirectory::is_failing)
     }
 
-    /// Chooses the directory for the log in a folder called `name`: the one where it is, else the one that is `wanted`, else
-    /// the one in which this shard has the fewest.
+    /// Chooses the directory for the log whose folder is called `name`. Prefers the one that has the folder, then the
+    /// `wanted` one, then the one in which this shard has the fewest logs.
     ///
     /// # Errors
-    /// The directory at the returned place cannot be read. The log may be there, and an empty one elsewhere would take its place.
+    /// The directory at the returned index cannot be read. The log may be there, and an empty one elsewhere would hide
+    /// it.
     pub(crate) async fn choose<S: Sys>(
         &self,
         sys: &S,
@@ -125,28 +126,28 @@ impl LogDirectories {
         if self.0.len() == 1 {
             return Ok(0);
         }
-        for (place, directory) in self.of_partitions() {
+        for (index, directory) in self.of_partitions() {
             match sys.list(directory.path.join(name)).await {
-                Ok(_) => return Ok(place),
+                Ok(_) => return Ok(index),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err((place, error)),
+                Err(error) => return Err((index, error)),
             }
         }
-        if let Some((place, _)) = self.of_partitions().find(|(_, directory)| Some(directory.id) == wanted) {
-            return Ok(place);
+        if let Some((index, _)) = self.of_partitions().find(|(_, directory)| Some(directory.id) == wanted) {
+            return Ok(index);
         }
         // Shards begin at different directories, so that their first logs do not meet in one.
         let ShardId(shard) = sys.shard();
-        let turned = |place: usize| (place + usize::from(shard)) % self.0.len();
-        let logs = |place: usize| uses.get(place).map_or(0, |of_shard| of_shard.logs.get());
-        let fewest = self.of_partitions().min_by_key(|(place, _)| (logs(*place), turned(*place)));
-        Ok(fewest.map_or(0, |(place, _)| place))
+        let rotated = |index: usize| (index + usize::from(shard)) % self.0.len();
+        let logs = |index: usize| uses.get(index).map_or(0, |of_shard| of_shard.logs.get());
+        let fewest = self.of_partitions().min_by_key(|(index, _)| (logs(*index), rotated(*index)));
+        Ok(fewest.map_or(0, |(index, _)| index))
     }
 
-    /// Replaces the checkpoint files of each directory by what `checkpoint_offsets` say of its logs.
+    /// Replaces the checkpoint files of each directory with the offsets of its logs.
     ///
     /// # Errors
-    /// One cannot be written; those before it are.
+    /// A directory cannot be written. The directories before it were written.
     pub(crate) async fn write_checkpoints<S: Sys>(
         &self,
         sys: &S,
@@ -154,9 +155,9 @@ impl LogDirectories {
         mut checkpoint_offsets: Vec<CheckpointOffsets>,
     ) -> io::Result<()> {
         checkpoint_offsets.sort_by_key(|checkpoint_offsets| checkpoint_offsets.directory);
-        for (place, directory) in self.0.iter().enumerate() {
-            let from = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory < place);
-            let to = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory <= place);
+        for (index, directory) in self.0.iter().enumerate() {
+            let from = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory < index);
+            let to = checkpoint_offsets.partition_point(|checkpoint_offsets| checkpoint_offsets.directory <= index);
             let checkpoint_offsets = checkpoint_offsets.get(from..to).unwrap_or_default();
             open_files.retry(sys, || checkpoints::write(sys, &directory.path, checkpoint_offsets)).await?;
         }

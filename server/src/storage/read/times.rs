@@ -1,11 +1,12 @@
 //! Looks up records by time: the first one at or after a timestamp, and the one with the largest timestamp.
 //!
-//! The time index leads to a batch whose header has a late enough maximum timestamp. The batch is opened, because the result is
-//! the offset of a record.
+//! The time index leads to a batch whose header has a late enough maximum timestamp. The batch is opened, because the
+//! result is the offset of a record.
 //!
-//! Sarama before 1.45.1 leaves the maximum timestamp out of the headers of compressed batches ([`hides_its_times`]), and earlier
-//! releases stored these headers as they came. A segment of such batches alone has an empty time index. Their base timestamps
-//! are right, so they are found by those, on the assumption that their records are in order of time.
+//! Sarama before 1.45.1 leaves the maximum timestamp out of the headers of compressed batches ([`hides_its_times`]),
+//! and earlier releases stored these headers as they came. A segment of such batches alone has an empty time index.
+//! Their base timestamps are right, so they are found by those, on the assumption that their records are in order of
+//! time.
 
 use std::cell::Cell;
 use std::io;
@@ -30,9 +31,9 @@ impl<S: Sys> PartitionLog<S> {
             let with_records = machine.segments().iter().filter(|segment| segment.bytes > 0);
             with_records.map(|segment| (segment.base, machine.largest(segment).timestamp)).collect()
         };
-        for (place, (segment, largest)) in segments.iter().copied().enumerate() {
+        for (index, (segment, largest)) in segments.iter().copied().enumerate() {
             if largest < time {
-                let next = segments.get(place + 1).map(|(base, _)| *base);
+                let next = segments.get(index + 1).map(|(base, _)| *base);
                 if largest != Timestamp::NONE || !self.may_hide_times(segment, next, time).await? {
                     continue;
                 }
@@ -44,8 +45,8 @@ impl<S: Sys> PartitionLog<S> {
         Ok(None)
     }
 
-    /// Whether a segment with an empty time index may have a record at or after `time`. That is so if its headers hide their
-    /// times and the next segment does not begin before `time`.
+    /// Whether a segment with an empty time index may have a record at or after `time`. That is so if its headers hide
+    /// their times and the next segment does not begin before `time`.
     async fn may_hide_times(&self, segment: Offset, next: Option<Offset>, time: Timestamp) -> io::Result<bool> {
         if !self.first_header(segment).await?.is_some_and(|header| hides_its_times(&header)) {
             return Ok(false);
@@ -72,9 +73,9 @@ impl<S: Sys> PartitionLog<S> {
         let mut from = self.scan_start(segment, active, first).await?;
         let visible = FilePosition(visible_bytes);
         loop {
-            // The batch before the one that claims a late record. If it hides its times, it may have one too.
+            // The batch before the candidate. If it hides its times, it may also have a matching record.
             let hidden = Cell::new(None);
-            let claims = |batch: &BatchAt, header: &BatchHeader| {
+            let is_candidate = |batch: &BatchAt, header: &BatchHeader| {
                 let hides = hides_its_times(header);
                 let known = if hides { header.base_timestamp() } else { batch.max_timestamp };
                 if known < time {
@@ -82,8 +83,8 @@ impl<S: Sys> PartitionLog<S> {
                 }
                 known >= time
             };
-            let claiming = self.scan_headers(&file, from, visible, claims).await?;
-            for at in [hidden.get(), claiming].into_iter().flatten() {
+            let candidate = self.scan_headers(&file, from, visible, is_candidate).await?;
+            for at in [hidden.get(), candidate].into_iter().flatten() {
                 let log_start = self.machine.borrow().log_start();
                 let batch = self.read_batch(&file, at).await?;
                 let found = self.search_batch(batch, move |batch| first_at_or_after(batch, time, log_start)).await?;
@@ -91,8 +92,8 @@ impl<S: Sys> PartitionLog<S> {
                     return Ok(found);
                 }
             }
-            // The late record that a header claims may lie below the log's start, or not exist.
-            let Some(at) = claiming else { return Ok(None) };
+            // The record that the header promises may lie below the log's start, or not exist.
+            let Some(at) = candidate else { return Ok(None) };
             from = at.end;
         }
     }
@@ -110,8 +111,8 @@ impl<S: Sys> PartitionLog<S> {
                 return Ok(found);
             }
         }
-        // The header was wrong. The result is the largest timestamp that its batch really has, or that of the last batch if no
-        // header has one.
+        // The header was wrong. The result is the largest timestamp that its batch really has, or that of the last
+        // batch if no header has one.
         let extents: Vec<Extent> = {
             let machine = self.machine.borrow();
             machine.segments().iter().filter_map(|segment| machine.extent_of(segment.base)).collect()
@@ -125,13 +126,13 @@ impl<S: Sys> PartitionLog<S> {
                 self.scan_start(segment, active, Offset(i64::MAX)).await?
             };
             let mut hidden = None;
-            let claims = |batch: &BatchAt, header: &BatchHeader| {
+            let is_candidate = |batch: &BatchAt, header: &BatchHeader| {
                 if hides_its_times(header) {
                     hidden = Some(*batch);
                 }
                 largest > Timestamp::NONE && batch.max_timestamp == largest
             };
-            if let Some(at) = self.scan_headers(&file, from, FilePosition(visible_bytes), claims).await? {
+            if let Some(at) = self.scan_headers(&file, from, FilePosition(visible_bytes), is_candidate).await? {
                 let batch = self.read_batch(&file, at).await?;
                 return self.search_batch(batch, max_timestamp_record).await;
             }
@@ -148,7 +149,8 @@ impl<S: Sys> PartitionLog<S> {
         Batch::split_stored(&mut run).map_err(|_| self.damaged(at.position))
     }
 
-    /// Searches a batch. A compressed one is opened on a helper thread, because it may grow to a thousand times its size.
+    /// Searches a batch. A compressed one is opened on a helper thread, because it may grow to a thousand times its
+    /// size.
     async fn search_batch(
         &self,
         batch: Batch,

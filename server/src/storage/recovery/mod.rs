@@ -27,6 +27,7 @@ use super::files::segments::{open_active, path_of, remove_segments_durably, sync
 use super::sync::unsynced;
 use super::transactions::index::{self, IndexLengths};
 use crate::sys::{OpenMode, Sys};
+use crate::task_sync::LocalBoxFuture;
 
 /// A log that was recovered.
 pub(in crate::storage) struct RecoveredLog<S: Sys> {
@@ -38,7 +39,7 @@ pub(in crate::storage) struct RecoveredLog<S: Sys> {
     /// Producer snapshots, by the offsets that name them.
     pub(in crate::storage) snapshots: BTreeSet<Offset>,
     pub(in crate::storage) transaction_indexes: IndexLengths,
-    /// Leader epochs as their file has them. The batches may have told of more.
+    /// The leader epochs in their file. The batches may have added more.
     pub(in crate::storage) epochs_in_file: LeaderEpochs,
 }
 
@@ -93,20 +94,23 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
 ///
 /// # Errors
 /// The disk fails, or the log is [refused](crate::storage::recovery::refusal) for damage outside `scope`.
-pub(in crate::storage) async fn recover<S: Sys>(
-    sys: &S,
-    directory: &Path,
-    settings: &LogSettings,
+#[inline(never)]
+pub(in crate::storage) fn recover<'a, S: Sys>(
+    sys: &'a S,
+    directory: &'a Path,
+    settings: &'a LogSettings,
     scope: CrashScope,
-) -> io::Result<RecoveredLog<S>> {
-    loop {
-        let log = recover_once(sys, directory, settings, scope).await?;
-        // A producer snapshot beyond the end knows of batches and markers that are gone, as after a cut by hand. It has been
-        // removed now, so the next round begins at an earlier one.
-        if log.recovered.producers.known_to() <= log.recovered.log_end {
-            return Ok(log);
+) -> LocalBoxFuture<'a, io::Result<RecoveredLog<S>>> {
+    Box::pin(async move {
+        loop {
+            let log = recover_once(sys, directory, settings, scope).await?;
+            // A producer snapshot beyond the end knows of batches and markers that are gone, as after a manual
+            // truncation. It has been removed now, so the next round begins at an earlier one.
+            if log.recovered.producers.known_to() <= log.recovered.log_end {
+                return Ok(log);
+            }
         }
-    }
+    })
 }
 
 async fn recover_once<S: Sys>(
@@ -131,11 +135,11 @@ async fn recover_once<S: Sys>(
         segments: Vec::with_capacity(plan.segments.len().max(1)),
         transaction_indexes: IndexLengths::new(),
         last: None,
-        is_cut: false,
+        is_truncated: false,
     };
-    for (place, plan) in plan.segments.iter().enumerate() {
-        recovery.segment(place, plan).await?;
-        if recovery.is_cut {
+    for (segment_index, plan) in plan.segments.iter().enumerate() {
+        recovery.segment(segment_index, plan).await?;
+        if recovery.is_truncated {
             break;
         }
     }
@@ -192,17 +196,19 @@ struct Recovery<'a, S: Sys> {
     /// Set if the last segment that is kept was scanned.
     last: Option<ScannedEnd<S>>,
     /// Batches were lost, so the later segments were removed: offsets would have a gap that was never acknowledged.
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 impl<S: Sys> Recovery<'_, S> {
-    /// Handles the segment at `place` in the listing.
-    async fn segment(&mut self, place: usize, plan: &SegmentPlan) -> io::Result<()> {
-        let base = self.listing.segments[place].base_offset;
+    /// Recovers the segment at `segment_index` in the listing.
+    async fn segment(&mut self, segment_index: usize, plan: &SegmentPlan) -> io::Result<()> {
+        let base = self.listing.segments[segment_index].base_offset;
         match *plan {
             SegmentPlan::Trust => self.trust(base).await,
-            SegmentPlan::Replay { from } => self.scan(place, base, from, None).await,
-            SegmentPlan::Scan { from, checksums_from } => self.scan(place, base, from, Some(checksums_from)).await,
+            SegmentPlan::Replay { from } => self.scan(segment_index, base, from, None).await,
+            SegmentPlan::Scan { from, checksums_from } => {
+                self.scan(segment_index, base, from, Some(checksums_from)).await
+            }
         }
     }
 
@@ -218,7 +224,7 @@ impl<S: Sys> Recovery<'_, S> {
 
     async fn scan(
         &mut self,
-        place: usize,
+        segment_index: usize,
         base: Offset,
         from: Offset,
         checksums_from: Option<Offset>,
@@ -231,7 +237,8 @@ impl<S: Sys> Recovery<'_, S> {
                 aborted.extend(self.producers.replay(header, marker).and_then(|ended| ended.aborted()));
             }
         };
-        let (has_indexes, later) = (self.listing.segments[place].has_indexes, &self.listing.segments[place + 1..]);
+        let (has_indexes, later) =
+            (self.listing.segments[segment_index].has_indexes, &self.listing.segments[segment_index + 1..]);
         if later.is_empty() && !has_indexes {
             // A kill may have interrupted a truncation. Order: the scan makes the indexes again, and so hides that.
             sync_file(sys, sys.open(path_of(directory, base, SegmentFileKind::Log), OpenMode::Write)).await?;
@@ -239,12 +246,12 @@ impl<S: Sys> Recovery<'_, S> {
         }
         let segment = SegmentToScan { directory, base, settings, from, checksums_from, has_indexes, later, scope };
         let scanned = segment.run(sys, &mut on_batch).await?;
-        self.is_cut = scanned.is_cut;
-        if !self.is_cut && self.has_gap_behind(place, scanned.next_offset) {
+        self.is_truncated = scanned.is_truncated;
+        if !self.is_truncated && self.has_gap_behind(segment_index, scanned.next_offset) {
             let (next_offset, segments) = (scanned.next_offset.0, later.len());
             tracing::warn!(directory = %directory.display(), next_offset, segments, "log cut where batches are missing");
             remove_segments_durably(sys, directory, later).await?;
-            self.is_cut = true;
+            self.is_truncated = true;
         }
         if self.listing.with_transaction_index.contains(&base) || !aborted.is_empty() {
             let trusted_to = replay_from.min(scanned.next_offset);
@@ -256,9 +263,9 @@ impl<S: Sys> Recovery<'_, S> {
         Ok(())
     }
 
-    /// Whether the segment at `place` has lost whole batches at its end. Only the base offset of the next segment shows that.
-    fn has_gap_behind(&self, place: usize, next_offset: Offset) -> bool {
-        let [segment, next, ..] = &self.listing.segments[place..] else { return false };
+    /// Whether a segment has lost whole batches at its end. Only the base offset of the next segment shows that.
+    fn has_gap_behind(&self, segment_index: usize, next_offset: Offset) -> bool {
+        let [segment, next, ..] = &self.listing.segments[segment_index..] else { return false };
         self.settings.compaction.is_none()
             && self.scope.has_lost_batches(segment.base_offset, next_offset, next.base_offset)
     }
@@ -300,9 +307,9 @@ impl<S: Sys> Recovery<'_, S> {
 
 /// Writes everything that may be unsynced once more, so that the next sync writes it to the device.
 ///
-/// Where a sync of the last run failed, the page cache has bytes that the device never got and that the kernel counts as clean.
-/// A sync alone would succeed without them. That is also possible after a loss of power: an earlier start on this boot may have
-/// failed before it had recovered everything.
+/// Where a sync of the last run failed, the page cache has bytes that the device never got and that the kernel counts
+/// as clean. A sync alone would succeed without them. That is also possible after a loss of power: an earlier start on
+/// this boot may have failed before it had recovered everything.
 pub(in crate::storage) async fn rewrite_unsynced<S: Sys>(
     sys: &S,
     directory: &Path,
@@ -338,8 +345,8 @@ async fn rewrite<S: Sys>(sys: &S, path: PathBuf, from: FilePosition) -> io::Resu
     }
 }
 
-/// The files of every segment that may not be wholly on the device. The last run may not have synced them, and the recovery may
-/// have repaired their indexes. The next sync covers them before the recovery point passes them.
+/// The files of every segment that may not be wholly on the device. The last run may not have synced them, and the
+/// recovery may have repaired their indexes. The next sync covers them before the recovery point passes them.
 pub(in crate::storage) fn unsynced_files(recovered: &Recovered) -> unsynced::FileSet {
     let mut files = unsynced::FileSet::new();
     if recovered.durable >= recovered.log_end {

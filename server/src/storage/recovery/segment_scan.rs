@@ -1,4 +1,5 @@
-//! Scans one segment in a recovery: cuts off what a crash has torn, refuses other damage, and repairs its indexes.
+//! Scans one segment in a recovery: truncates a tail that a crash has torn, refuses other damage, and repairs the
+//! indexes.
 
 use std::io;
 use std::path::Path;
@@ -28,7 +29,8 @@ pub(in crate::storage) struct SegmentToScan<'a> {
     pub(in crate::storage) settings: &'a LogSettings,
     /// The scan reports batches from here on.
     pub(in crate::storage) from: Offset,
-    /// Batches from here on must have the right checksum. `None` if the segment is trusted and scanned for its producers only.
+    /// Batches from here on must have the right checksum. `None` if the segment is trusted and scanned for its
+    /// producers only.
     pub(in crate::storage) checksums_from: Option<Offset>,
     /// Both of its index files exist.
     pub(in crate::storage) has_indexes: bool,
@@ -45,11 +47,11 @@ pub(in crate::storage) struct ScannedSegment<S: Sys> {
     pub(in crate::storage) index: IndexBuilder,
     pub(in crate::storage) next_offset: Offset,
     /// The segment was truncated, and the later ones were removed.
-    pub(in crate::storage) is_cut: bool,
+    pub(in crate::storage) is_truncated: bool,
 }
 
 impl SegmentToScan<'_> {
-    /// Scans the segment, cuts off what a crash has torn, and repairs its index files.
+    /// Scans the segment, truncates a tail that a crash has torn, and repairs the index files.
     pub(in crate::storage) async fn run<S: Sys>(
         &self,
         sys: &S,
@@ -57,7 +59,8 @@ impl SegmentToScan<'_> {
     ) -> io::Result<ScannedSegment<S>> {
         let log = sys.open(path_of(self.directory, self.base, SegmentFileKind::Log), OpenMode::Create).await?;
         let file_bytes = sys.len(&log)?;
-        // Order: missing indexes are created after the scan. The next start would trust a refused segment that has empty ones.
+        // Order: missing indexes are created after the scan. The next start would trust a refused segment that has
+        // empty ones.
         let index_files = if self.has_indexes { Some(self.open_indexes(sys).await?) } else { None };
         let mut entries = match &index_files {
             Some((offsets, times)) => (read_whole(sys, offsets).await?, read_whole(sys, times).await?),
@@ -82,16 +85,16 @@ impl SegmentToScan<'_> {
         let next_offset = scan.next_offset();
         let damage = scan.damage();
         if let Some(damage) = damage {
-            self.cut(sys, &log, damage).await?;
+            self.truncate_at_damage(sys, &log, damage).await?;
         }
-        let is_cut = damage.is_some();
+        let is_truncated = damage.is_some();
         let mut index = scan.into_index();
-        if is_trusted && !is_cut {
+        if is_trusted && !is_truncated {
             // The index files are on the device and the next start trusts them, so they stay as they are.
             let segment = trusted_segment(sys, self.directory, self.base).await?;
-            return Ok(ScannedSegment { segment, log, index, next_offset, is_cut });
+            return Ok(ScannedSegment { segment, log, index, next_offset, is_truncated });
         }
-        if !self.later.is_empty() && !is_cut {
+        if !self.later.is_empty() && !is_truncated {
             index.finish();
         }
         let UnwrittenEntries { offset_position, offset_entries, time_position, time_entries } = index.take_unwritten();
@@ -112,7 +115,7 @@ impl SegmentToScan<'_> {
             largest: index.largest(),
             ..Segment::new(self.base, sys.wall())
         };
-        Ok(ScannedSegment { segment, log, index, next_offset, is_cut })
+        Ok(ScannedSegment { segment, log, index, next_offset, is_truncated })
     }
 
     /// Opens the offset index and the time index, and creates those that are missing.
@@ -121,11 +124,11 @@ impl SegmentToScan<'_> {
         Ok((open(SegmentFileKind::OffsetIndex).await?, open(SegmentFileKind::TimeIndex).await?))
     }
 
-    /// Ends the log in front of `damage`.
+    /// Truncates the log in front of `damage`.
     ///
     /// # Errors
     /// A [refusal](super::refusal) if no crash explains the damage. No file is changed then.
-    async fn cut<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
+    async fn truncate_at_damage<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
         let path = path_of(self.directory, self.base, SegmentFileKind::Log);
         let Damage { kind, position, next_offset, .. } = damage;
         let examined = sys.read_at(log, position, damage.examined_bytes()).await?;

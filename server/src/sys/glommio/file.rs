@@ -1,58 +1,17 @@
-//! What the shard's ring does with files: syncs, writes past the page cache, and others if it is told so.
+//! File operations that go through the shard's ring: syncs and direct writes.
 
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use bytes::{Buf, Bytes};
 use corelane_core::base::FilePosition;
 use corelane_core::limits::BLOCK_BYTES;
 use corelane_core::log::blocks::{Block, bytes_of};
 
-use super::ring::Cargo;
+use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
 use crate::sys::OpenMode;
 use crate::sys::linux::file::{self, File};
-
-/// Writes into the page cache, by the ring if the shard is told so.
-pub(super) async fn write_at(
-    shard: Rc<Shard>,
-    file: File,
-    position: FilePosition,
-    mut slices: Vec<Bytes>,
-) -> io::Result<()> {
-    if shard.writes_by_ring {
-        slices.retain(|slice| !slice.is_empty());
-        return write_by_ring(&shard, file, position.0, slices).await;
-    }
-    file::write_at(shard, file, position, slices).await
-}
-
-/// Has the kernel write into the page cache in its own time: at once where the file system can, else on one of its threads.
-async fn write_by_ring(shard: &Rc<Shard>, file: File, mut position: u64, mut slices: Vec<Bytes>) -> io::Result<()> {
-    while !slices.is_empty() {
-        let cargo = Cargo::Write { file: file.clone(), position, slices, vectors: None };
-        let (result, cargo) = Operation::start(shard, cargo).await;
-        let Cargo::Write { slices: back, .. } = cargo else { unreachable!("an operation gives back its own cargo") };
-        slices = back;
-        let mut written = result? as usize;
-        if written == 0 {
-            return Err(io::ErrorKind::WriteZero.into());
-        }
-        position += written as u64;
-        let whole = slices.iter().take_while(|slice| {
-            let is_written = written >= slice.len();
-            written -= if is_written { slice.len() } else { 0 };
-            is_written
-        });
-        let whole = whole.count();
-        slices.drain(..whole);
-        if let Some(first) = slices.first_mut() {
-            first.advance(written);
-        }
-    }
-    Ok(())
-}
 
 /// Writes blocks past the page cache and waits until the device has them.
 pub(super) async fn write_blocks(
@@ -63,10 +22,10 @@ pub(super) async fn write_blocks(
 ) -> io::Result<()> {
     let mut written = 0;
     while written < bytes_of(&blocks).len() {
-        let cargo = Cargo::WriteBlocks { file: file.clone(), position: position.0, blocks, written };
-        let (result, cargo) = Operation::start(&shard, cargo).await;
-        let Cargo::WriteBlocks { blocks: back, .. } = cargo else {
-            unreachable!("an operation gives back its own cargo")
+        let request = IoRequest::WriteBlocks { file: file.clone(), position: position.0, blocks, written };
+        let (result, request) = Operation::start(&shard, request).await;
+        let IoRequest::WriteBlocks { blocks: back, .. } = request else {
+            unreachable!("an operation gives back its own request")
         };
         blocks = back;
         let count = result? as usize;
@@ -78,13 +37,13 @@ pub(super) async fn write_blocks(
     Ok(())
 }
 
-/// Has the data of a file on the device. Many may wait at once, each for the same commit of the file system's journal.
+/// Syncs a file's data (fdatasync). Concurrent syncs can share one commit of the file system's journal.
 pub(super) async fn sync_data(shard: Rc<Shard>, file: File) -> io::Result<()> {
-    Operation::start(&shard, Cargo::Sync { file, is_whole: false }).await.0.map(drop)
+    Operation::start(&shard, IoRequest::Sync { file, is_whole: false }).await.0.map(drop)
 }
 
-/// Has the names of a directory on the device.
+/// Syncs the entries of a directory.
 pub(super) async fn sync_directory(shard: Rc<Shard>, path: PathBuf) -> io::Result<()> {
     let file = file::open(Rc::clone(&shard), path, OpenMode::Read).await?;
-    Operation::start(&shard, Cargo::Sync { file, is_whole: true }).await.0.map(drop)
+    Operation::start(&shard, IoRequest::Sync { file, is_whole: true }).await.0.map(drop)
 }

@@ -1,6 +1,6 @@
-//! The real world by io_uring: glommio executors, and a ring of our own for each shard.
+//! [`Sys`] with io_uring: a glommio executor and a ring of our own for each shard.
 //!
-//! A request's bytes come up through [`ring`] and [`net`]; everything on a shard is woken by the driver in [`shard`].
+//! Requests arrive through [`ring`] and [`net`]. The driver in [`shard`] wakes all tasks of a shard.
 
 mod buffers;
 mod file;
@@ -37,10 +37,10 @@ use super::linux::socket::Socket;
 use super::linux::workers::Lane;
 use super::linux::{self, Host, StopSignal, clock, device, directory, download, sending, signals};
 use super::{Activity, DirectoryEntry, DiskSpace, Download, OpenMode, Sys};
-use ring::Cargo;
+use ring::IoRequest;
 use shard::{Operation, Shard};
 
-/// A shard's handle on the real world; shards send each other messages of type `M`.
+/// A shard's handle on the operating system. Shards send each other messages of type `M`.
 pub struct GlommioSys<M> {
     shard: Rc<Shard>,
     mailbox: Rc<Mailbox<M>>,
@@ -60,7 +60,7 @@ impl<M> Clone for GlommioSys<M> {
 }
 
 impl<M> GlommioSys<M> {
-    /// Resolves when the process is asked to stop, once for each signal. One shard at a time waits for it.
+    /// Resolves at the next SIGTERM or SIGINT. Only one shard at a time may wait for it.
     pub fn stop_requested(&self) -> impl Future<Output = io::Result<StopSignal>> + 'static + use<M> {
         let next = self.next_signal(&self.stop_signals);
         async move { next.await.map(StopSignal::of) }
@@ -73,8 +73,8 @@ impl<M> GlommioSys<M> {
         let (shard, descriptor) = (Rc::clone(&self.shard), Arc::clone(descriptor));
         async move {
             let readable = async || {
-                let cargo = Cargo::Readable { descriptor: Arc::clone(&descriptor) };
-                Operation::start(&shard, cargo).await.0.map(drop)
+                let request = IoRequest::Readable { descriptor: Arc::clone(&descriptor) };
+                Operation::start(&shard, request).await.0.map(drop)
             };
             signals::next(&descriptor, readable).await
         }
@@ -156,8 +156,8 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
         self.shard.work(Lane::Quick, job)
     }
 
-    fn download(&self, asked: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
-        self.shard.work(Lane::Own, move || download::download(&asked))
+    fn download(&self, request: Download) -> impl Future<Output = io::Result<Vec<u8>>> + 'static {
+        self.shard.work(Lane::Own, move || download::download(&request))
     }
 
     fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
@@ -165,7 +165,7 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
     }
 
     fn mailbox_capacity(&self, to: ShardId) -> usize {
-        self.mailbox.room(to)
+        self.mailbox.capacity(to)
     }
 
     fn full_ring(&self) -> Option<ShardId> {
@@ -174,7 +174,7 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
 
     fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
         let mailbox = Rc::clone(&self.mailbox);
-        poll_fn(move |context| if mailbox.poll_room(to, context.waker()) { Poll::Ready(()) } else { Poll::Pending })
+        poll_fn(move |context| if mailbox.poll_capacity(to, context.waker()) { Poll::Ready(()) } else { Poll::Pending })
     }
 
     fn mail(&self) -> impl Future<Output = (ShardId, M)> + 'static {
@@ -279,7 +279,7 @@ impl<M: Send + 'static> Sys for GlommioSys<M> {
         position: FilePosition,
         slices: Vec<Bytes>,
     ) -> impl Future<Output = io::Result<()>> + 'static {
-        file::write_at(Rc::clone(&self.shard), file.clone(), position, slices)
+        linux::file::write_at(Rc::clone(&self.shard), file.clone(), position, slices)
     }
 
     fn write_blocks(

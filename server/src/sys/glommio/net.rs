@@ -1,8 +1,8 @@
 //! Sockets: listening, accepting, receiving through the ring, sending from the calling task.
 //!
-//! Receives wait in the ring. Sends are tried at once, because a socket nearly always takes them, and wait in the
-//! ring for room only when it does not. Sockets stay in blocking mode: the ring fails an operation on a non-blocking
-//! one instead of waiting.
+//! Receives wait in the ring. Sends are tried at once, because a socket nearly always accepts them. They wait in the
+//! ring only if the send buffer is full. Sockets stay in blocking mode, because the ring fails an operation on a
+//! non-blocking socket instead of waiting.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 
-use super::ring::Cargo;
+use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
 use crate::sys::lands_in_place;
 use crate::sys::linux::address::PeerAddress;
@@ -31,20 +31,20 @@ pub struct Listener {
 #[derive(Clone)]
 pub struct Connection(pub(super) Rc<Endpoint>);
 
-/// The socket of a connection and what its receives have to remember.
+/// The socket of a connection and the state of its receives.
 pub(super) struct Endpoint {
     descriptor: OwnedFd,
-    /// Bytes that came for a receive that nobody waited for any more.
+    /// Bytes that arrived for an abandoned receive.
     kept: RefCell<BytesMut>,
-    /// A receive is in the kernel's hands.
+    /// A receive is in flight.
     receiving: Cell<bool>,
     /// Waits for an abandoned receive to end.
     next_receive: RefCell<Option<Waker>>,
     /// The last receive left bytes in the socket.
     pub(super) may_hold_more: Cell<bool>,
-    /// So that the above is known, and not only possible.
+    /// A receive has completed, so `may_hold_more` is no longer a guess.
     has_received: Cell<bool>,
-    /// Bytes sent since it gave way to others, or since its client asked for something.
+    /// Bytes sent since the connection last gave way to other tasks or received a request.
     unbroken: Cell<usize>,
     disconnected: Cell<bool>,
 }
@@ -56,8 +56,8 @@ impl AsRawFd for Endpoint {
 }
 
 impl Endpoint {
-    /// An abandoned receive has ended with `count` bytes at the end of `buffer`: the next one shall have them. Gives
-    /// back who waits for it, to be woken.
+    /// Keeps the last `count` bytes of `buffer`, which an abandoned receive delivered, for the next receive. Returns
+    /// the waker of that receive.
     pub(super) fn keep(&self, buffer: &BytesMut, count: usize) -> Option<Waker> {
         self.kept.borrow_mut().extend_from_slice(&buffer[buffer.len() - count..]);
         self.receiving.set(false);
@@ -77,7 +77,7 @@ impl Endpoint {
         .await;
     }
 
-    /// Whether the last receive has left something in the socket, or beside it.
+    /// Whether the last receive left bytes in the socket or in `kept`.
     pub(super) fn holds_more(&self) -> bool {
         self.has_received.get() && (self.may_hold_more.get() || !self.kept.borrow().is_empty())
     }
@@ -97,15 +97,17 @@ impl Listener {
         self.address
     }
 
-    /// The next connection. Started by the call, not by the first poll, so that it does not borrow the listener.
+    /// Accepts the next connection. The future does not borrow the listener.
     pub(super) fn accept(&self, shard: Rc<Shard>) -> impl Future<Output = io::Result<(Socket, SocketAddr)>> + 'static {
         let listener = Rc::clone(&self.descriptor);
         async move {
-            let cargo = Cargo::Accept { listener, peer: Box::new(PeerAddress::new()) };
-            let (result, cargo) = Operation::start(&shard, cargo).await;
-            let Cargo::Accept { peer, .. } = cargo else { unreachable!("an operation gives back its own cargo") };
+            let request = IoRequest::Accept { listener, peer: Box::new(PeerAddress::new()) };
+            let (result, request) = Operation::start(&shard, request).await;
+            let IoRequest::Accept { peer, .. } = request else {
+                unreachable!("an operation gives back its own request")
+            };
             let descriptor = result?;
-            // SAFETY: the kernel has just made this descriptor for us, and nobody else knows it.
+            // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
             let descriptor = unsafe { OwnedFd::from_raw_fd(descriptor as RawFd) };
             let peer = peer.get()?;
             Ok((Socket { descriptor }, peer))
@@ -115,13 +117,15 @@ impl Listener {
 
 pub(super) async fn connect(shard: Rc<Shard>, address: SocketAddr) -> io::Result<Connection> {
     let connection = adopt(Socket { descriptor: socket::new_socket(address)? }, shard.resources.peer_timeout)?;
-    let cargo =
-        Cargo::Connect { endpoint: Rc::clone(&connection.0), address: Box::new(PeerAddress::from_address(address)) };
-    Operation::start(&shard, cargo).await.0?;
+    let request = IoRequest::Connect {
+        endpoint: Rc::clone(&connection.0),
+        address: Box::new(PeerAddress::from_address(address)),
+    };
+    Operation::start(&shard, request).await.0?;
     Ok(connection)
 }
 
-/// `peer_timeout` is the time after which a connection ends whose peer does not take what is sent to it.
+/// The connection fails if its peer accepts no data for `peer_timeout`.
 pub(super) fn adopt(socket: Socket, peer_timeout: Option<Duration>) -> io::Result<Connection> {
     socket::set_up(&socket.descriptor, peer_timeout)?;
     Ok(Connection(Rc::new(Endpoint {
@@ -136,8 +140,7 @@ pub(super) fn adopt(socket: Socket, peer_timeout: Option<Duration>) -> io::Resul
     })))
 }
 
-/// The connection for another shard: a descriptor of its own for the same socket, so that whoever still holds this one
-/// may drop it later.
+/// Duplicates the descriptor for another shard, so that the holders of this endpoint may drop it later.
 pub(super) fn release(endpoint: &Endpoint) -> Option<Socket> {
     let is_quiet = !endpoint.receiving.get() && endpoint.kept.borrow().is_empty() && !endpoint.disconnected.get();
     let descriptor = if is_quiet { endpoint.descriptor.try_clone() } else { return None };
@@ -165,22 +168,22 @@ pub(super) async fn receive(
     if let Err(error) = endpoint.check_connected() {
         return (Err(error), buffer);
     }
-    let cargo = if exact {
-        Cargo::ReceiveExact { endpoint: Rc::clone(&endpoint), buffer, missing }
+    let request = if exact {
+        IoRequest::ReceiveExact { endpoint: Rc::clone(&endpoint), buffer, missing }
     } else {
-        Cargo::Receive { endpoint: Rc::clone(&endpoint), buffer }
+        IoRequest::Receive { endpoint: Rc::clone(&endpoint), buffer }
     };
     endpoint.receiving.set(true);
-    let (result, cargo) = Operation::start(&shard, cargo).await;
+    let (result, request) = Operation::start(&shard, request).await;
     endpoint.receiving.set(false);
     endpoint.has_received.set(true);
-    // A client that gets little at a time never gives way.
+    // Each request resets the count, so a client with small responses never gives way.
     endpoint.unbroken.set(0);
-    let (Cargo::Receive { buffer, .. } | Cargo::ReceiveExact { buffer, .. }) = cargo else {
-        unreachable!("an operation gives back its own cargo")
+    let (IoRequest::Receive { buffer, .. } | IoRequest::ReceiveExact { buffer, .. }) = request else {
+        unreachable!("an operation gives back its own request")
     };
     let result = match result {
-        // Our own end: the socket says "end of stream" after a shutdown.
+        // After our own shutdown, the socket also reports the end of the stream.
         Ok(0) => endpoint.check_connected().map(|()| 0),
         result => result.map(|count| count as usize),
     };
@@ -219,6 +222,6 @@ impl Outlet for Sender {
     }
 
     async fn writable(&self) -> io::Result<()> {
-        Operation::start(&self.shard, Cargo::Writable { endpoint: Rc::clone(&self.endpoint) }).await.0.map(drop)
+        Operation::start(&self.shard, IoRequest::Writable { endpoint: Rc::clone(&self.endpoint) }).await.0.map(drop)
     }
 }

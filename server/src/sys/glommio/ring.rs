@@ -1,8 +1,8 @@
-//! A shard's own completion ring (io_uring) for sockets, signals, wake-ups and such writes as are told to go through it.
+//! A shard's own io_uring, for sockets, signals, wake-ups, syncs and direct writes.
 //!
-//! The kernel writes into memory that an operation names long after the call that started it. So an operation owns
-//! what the kernel may touch (its [`Cargo`]) in a slab until its completion arrives, whatever became of the future
-//! that waited for it. No code outside this file can hand the kernel a pointer.
+//! The kernel may write to an operation's memory long after the operation was submitted. So a slab owns that memory
+//! (the [`IoRequest`]) until the completion arrives, even if the future was dropped. No code outside this file can hand
+//! the kernel a pointer.
 //!
 //! The ring is made and used by one thread only (SINGLE_ISSUER), and completions run only when that thread enters
 //! the kernel for them (DEFER_TASKRUN).
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use corelane_core::log::blocks::{Block, bytes_of};
 use io_uring::types::{Fd, FsyncFlags, SubmitArgs, Timespec};
 use io_uring::{EnterFlags, IoUring, cqueue, opcode, squeue};
@@ -23,27 +23,26 @@ use super::buffers::ProvidedBuffers;
 use super::net::Endpoint;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::file::File;
-use crate::sys::linux::vectors::Vectors;
 
-/// Submissions that fit before they have to be handed to the kernel.
+/// Size of the submission queue.
 const SUBMISSIONS: u32 = 256;
-/// Completions that fit; the kernel keeps any more aside and loses none (NODROP).
+/// Size of the completion queue. The kernel buffers any overflow and loses no completion (NODROP).
 const COMPLETIONS: u32 = 4096;
-/// Threads of the kernel that wait for devices on a ring's behalf, at most.
+/// Maximum number of kernel worker threads that wait for devices on behalf of one ring.
 const KERNEL_THREADS_MAX: u32 = 32;
-/// How long a ring that is dropped waits for the kernel to let go of its buffers.
+/// How long dropping a ring waits for the kernel to release its buffers.
 const QUIESCE_MAX: Duration = Duration::from_secs(2);
 
-/// Completions of the watch on the shard's own eventfd.
+/// User data of the poll on the shard's own eventfd.
 const WAKE: u64 = u64::MAX;
-/// Completions of cancellations, which say nothing: the cancelled operation has its own.
+/// User data of cancellations. Their completions are ignored, because the cancelled operation has its own.
 const CANCEL: u64 = u64::MAX - 1;
 
 /// `IORING_RECVSEND_POLL_FIRST`: wait for data before trying to receive.
 const POLL_FIRST: u16 = 1;
 
-/// What an operation does and everything that the kernel touches for it.
-pub(super) enum Cargo {
+/// An operation, with all memory and descriptors that the kernel uses for it.
+pub(super) enum IoRequest {
     /// Receive into a provided buffer, from which the bytes are appended to `buffer`.
     Receive { endpoint: Rc<Endpoint>, buffer: BytesMut },
     /// Receive at most `missing` bytes straight into the spare capacity of `buffer`.
@@ -56,22 +55,20 @@ pub(super) enum Cargo {
     Connect { endpoint: Rc<Endpoint>, address: Box<PeerAddress> },
     /// Wait until the descriptor can be read.
     Readable { descriptor: Arc<OwnedFd> },
-    /// Write the first of the slices, one behind the other; `vectors` is made of them when the kernel is asked.
-    Write { file: File, position: u64, slices: Vec<Bytes>, vectors: Option<Box<Vectors>> },
-    /// Have a file on the device: its data and the length needed to read them, or everything of it.
+    /// Sync a file: fsync if `is_whole`, else fdatasync.
     Sync { file: File, is_whole: bool },
-    /// Write the blocks from the byte `written` on, and have them on the device.
+    /// Write the blocks durably, from the byte `written` on.
     WriteBlocks { file: File, position: u64, blocks: Vec<Block>, written: usize },
 }
 
-impl Cargo {
-    /// Whether it changes what a file or the device holds: what was begun is not cut short.
+impl IoRequest {
+    /// Whether the operation changes a file or the device. Such operations are never cancelled.
     fn is_write(&self) -> bool {
-        matches!(self, Self::Write { .. } | Self::WriteBlocks { .. } | Self::Sync { .. })
+        matches!(self, Self::WriteBlocks { .. } | Self::Sync { .. })
     }
 }
 
-/// Names an operation in flight. Never reused while its holder can still ask for it.
+/// Identifies an operation in flight. It is not reused while its holder can still poll it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Key {
     index: u32,
@@ -80,15 +77,14 @@ pub(super) struct Key {
 
 enum State {
     Free,
-    /// In the kernel's hands.
-    Flying {
-        cargo: Cargo,
+    InFlight {
+        request: IoRequest,
         waker: Option<Waker>,
         abandoned: bool,
     },
-    /// Completed and not yet asked for.
-    Landed {
-        cargo: Cargo,
+    /// The result has not been taken yet.
+    Completed {
+        request: IoRequest,
         result: io::Result<u32>,
     },
 }
@@ -98,15 +94,15 @@ struct Slot {
     state: State,
 }
 
-/// What one completion leaves to do, once nothing of the ring is borrowed any more: a waker or a value that is
-/// dropped may run code that comes back to the ring.
+/// The work that a completion leaves for the caller. It is done after the ring's borrow has ended, because waking or
+/// dropping a value may run code that uses the ring.
 #[derive(Default)]
-pub(super) struct Landing {
+pub(super) struct CompletionEffects {
     pub(super) waker: Option<Waker>,
-    /// Not to be woken, only to be dropped.
+    /// A waker to drop without waking it.
     pub(super) unneeded: Option<Waker>,
-    /// Of an operation that nobody waits for, to be dropped.
-    pub(super) abandoned: Option<Cargo>,
+    /// The request of an abandoned operation, to be dropped.
+    pub(super) abandoned: Option<IoRequest>,
 }
 
 pub(super) struct Ring {
@@ -120,7 +116,6 @@ pub(super) struct Ring {
     wake: Arc<OwnedFd>,
     wake_armed: bool,
     no_iowait: EnterFlags,
-    /// Bytes that were received, and what of them was copied out of a provided buffer.
     received: Received,
 }
 
@@ -128,7 +123,7 @@ pub(super) struct Ring {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Received {
     pub(super) bytes: u64,
-    /// What of them was copied out of a provided buffer.
+    /// The part of `bytes` that was copied out of provided buffers.
     pub(super) copied_bytes: u64,
 }
 
@@ -144,7 +139,7 @@ impl Ring {
             .setup_cqsize(COMPLETIONS)
             .dontfork()
             .build(SUBMISSIONS)?;
-        // All syncs that are due begin at once: a file system serves what comes together by one commit of its journal.
+        // Let all due syncs begin at once: a file system serves concurrent syncs with one commit of its journal.
         uring.submitter().register_iowq_max_workers(&mut [KERNEL_THREADS_MAX, 0])?;
         let buffers = ProvidedBuffers::register(&uring.submitter())?;
         let no_iowait = if uring.params().is_feature_no_iowait() { EnterFlags::NO_IOWAIT } else { EnterFlags::empty() };
@@ -162,65 +157,64 @@ impl Ring {
     }
 
     /// Starts an operation; it is handed to the kernel with the next [`enter`](Self::enter).
-    pub(super) fn start(&mut self, cargo: Cargo) -> Key {
+    pub(super) fn start(&mut self, request: IoRequest) -> Key {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot { generation: 0, state: State::Free });
             u32::try_from(self.slots.len() - 1).expect("fewer than 2^32 operations are in flight")
         });
         let slot = &mut self.slots[index as usize];
         let key = Key { index, generation: slot.generation };
-        slot.state = State::Flying { cargo, waker: None, abandoned: false };
+        slot.state = State::InFlight { request, waker: None, abandoned: false };
         self.submit(key);
         key
     }
 
-    /// The result of an operation and its cargo once it has completed. Until then `waker` is woken when it does; the
-    /// error is the waker that it takes the place of, to be dropped by the caller.
-    pub(super) fn poll(&mut self, key: Key, waker: &Waker) -> Result<(io::Result<u32>, Cargo), Option<Waker>> {
+    /// Returns the result and the request of a completed operation. Otherwise registers `waker`, and returns the
+    /// previous waker as the error, for the caller to drop.
+    pub(super) fn poll(&mut self, key: Key, waker: &Waker) -> Result<(io::Result<u32>, IoRequest), Option<Waker>> {
         let slot = &mut self.slots[key.index as usize];
         assert_eq!(slot.generation, key.generation, "an operation is asked for once");
         match &mut slot.state {
-            State::Flying { waker: waiting, .. } => {
+            State::InFlight { waker: waiting, .. } => {
                 let known = waiting.as_ref().is_some_and(|known| known.will_wake(waker));
                 Err(if known { None } else { waiting.replace(waker.clone()) })
             }
-            State::Landed { .. } => match self.release(key) {
-                State::Landed { cargo, result } => Ok((result, cargo)),
+            State::Completed { .. } => match self.release(key) {
+                State::Completed { request, result } => Ok((result, request)),
                 _ => unreachable!("matched above"),
             },
             State::Free => unreachable!("its generation would differ"),
         }
     }
 
-    /// The future that waited is gone: asks the kernel to stop unless it writes, and returns what there is to drop.
-    pub(super) fn abandon(&mut self, key: Key) -> Landing {
+    /// Cancels an operation whose future was dropped, unless it writes. Returns the values to drop.
+    pub(super) fn abandon(&mut self, key: Key) -> CompletionEffects {
         let slot = &mut self.slots[key.index as usize];
         assert_eq!(slot.generation, key.generation, "an operation is abandoned once");
         match &mut slot.state {
-            State::Flying { waker, abandoned, .. } => {
+            State::InFlight { waker, abandoned, .. } => {
                 *abandoned = true;
                 let unneeded = waker.take();
                 self.cancel(key);
-                Landing { unneeded, ..Landing::default() }
+                CompletionEffects { unneeded, ..CompletionEffects::default() }
             }
-            State::Landed { .. } => match self.release(key) {
-                State::Landed { cargo, result } => settle(cargo, &result),
+            State::Completed { .. } => match self.release(key) {
+                State::Completed { request, result } => settle(request, &result),
                 _ => unreachable!("matched above"),
             },
             State::Free => unreachable!("its generation would differ"),
         }
     }
 
-    /// Takes every waker that waits for an operation, to be dropped by the caller: the shard ends.
+    /// Takes the wakers of all operations when the shard ends. The caller drops them.
     pub(super) fn dismiss(&mut self) -> Vec<Waker> {
         let waiting = |slot: &mut Slot| match &mut slot.state {
-            State::Flying { waker, .. } => waker.take(),
+            State::InFlight { waker, .. } => waker.take(),
             _ => None,
         };
         self.slots.iter_mut().filter_map(waiting).collect()
     }
 
-    /// Bytes that were received so far.
     pub(super) fn received(&self) -> Received {
         self.received
     }
@@ -236,7 +230,7 @@ impl Ring {
         !self.uring.submission().is_empty() || !self.again.is_empty()
     }
 
-    /// Hands over what was started and runs the completions that are due, without waiting.
+    /// Submits the started operations and runs the completions that are due, without waiting.
     pub(super) fn enter(&mut self) -> io::Result<()> {
         self.prepare();
         self.enter_kernel(0, None)
@@ -249,15 +243,15 @@ impl Ring {
     }
 
     /// The next completion, if there is one.
-    pub(super) fn next(&mut self) -> Option<Landing> {
+    pub(super) fn next(&mut self) -> Option<CompletionEffects> {
         let completion = self.uring.completion().next()?;
         match completion.user_data() {
-            CANCEL => Some(Landing::default()),
+            CANCEL => Some(CompletionEffects::default()),
             WAKE => {
                 self.wake_armed &= cqueue::more(completion.flags());
-                Some(Landing::default())
+                Some(CompletionEffects::default())
             }
-            data => Some(self.land(key_of(data), &completion)),
+            data => Some(self.complete(key_of(data), &completion)),
         }
     }
 
@@ -269,8 +263,8 @@ impl Ring {
         }
         for key in std::mem::take(&mut self.again) {
             self.submit(key);
-            if let State::Flying { abandoned: true, .. } = self.slots[key.index as usize].state {
-                // Its cancellation came while the kernel did not have it.
+            if let State::InFlight { abandoned: true, .. } = self.slots[key.index as usize].state {
+                // The operation was abandoned while it waited to be resubmitted.
                 self.cancel(key);
             }
         }
@@ -285,23 +279,23 @@ impl Ring {
             args = args.timespec(timespec);
         }
         // SAFETY: (1) with EXT_ARG the argument is a `SubmitArgs`, which outlives the call, as does the time that it
-        // points to; (2) what the submitted entries name is owned by their slots.
+        // points to; (2) the slots own everything that the submitted entries point to.
         let entered = unsafe { self.uring.submitter().enter(pending, want, flags.bits(), Some(&args)) };
         match entered {
             Ok(_) => Ok(()),
             Err(error) => match error.raw_os_error() {
-                // Time is up; a signal; completions to be taken first.
+                // A timeout, a signal, or completions that must be reaped first.
                 Some(libc::ETIME | libc::EINTR | libc::EBUSY | libc::EAGAIN) => Ok(()),
                 _ => Err(error),
             },
         }
     }
 
-    fn land(&mut self, key: Key, completion: &cqueue::Entry) -> Landing {
+    fn complete(&mut self, key: Key, completion: &cqueue::Entry) -> CompletionEffects {
         let slot = &mut self.slots[key.index as usize];
         assert_eq!(slot.generation, key.generation, "an operation completes once");
-        let State::Flying { cargo, waker, abandoned } = &mut slot.state else {
-            unreachable!("only a flying operation completes")
+        let State::InFlight { request, waker, abandoned } = &mut slot.state else {
+            unreachable!("only an operation in flight completes")
         };
         let result = match completion.result() {
             errno if errno < 0 => Err(io::Error::from_raw_os_error(-errno)),
@@ -309,22 +303,22 @@ impl Ring {
         };
         if let Err(error) = &result {
             let later = matches!(error.raw_os_error(), Some(libc::ENOBUFS | libc::EINTR | libc::EAGAIN));
-            if later && (!*abandoned || cargo.is_write()) {
+            if later && (!*abandoned || request.is_write()) {
                 self.again.push(key);
-                return Landing::default();
+                return CompletionEffects::default();
             }
         }
-        take_bytes(cargo, &result, completion, self.buffers.as_mut(), &mut self.received);
+        take_bytes(request, &result, completion, self.buffers.as_mut(), &mut self.received);
         if *abandoned {
-            let State::Flying { cargo, .. } = self.release(key) else { unreachable!("matched above") };
-            return settle(cargo, &result);
+            let State::InFlight { request, .. } = self.release(key) else { unreachable!("matched above") };
+            return settle(request, &result);
         }
         let waker = waker.take();
-        let State::Flying { cargo, .. } = std::mem::replace(&mut slot.state, State::Free) else {
+        let State::InFlight { request, .. } = std::mem::replace(&mut slot.state, State::Free) else {
             unreachable!("matched above")
         };
-        slot.state = State::Landed { cargo, result };
-        Landing { waker, ..Landing::default() }
+        slot.state = State::Completed { request, result };
+        CompletionEffects { waker, ..CompletionEffects::default() }
     }
 
     fn release(&mut self, key: Key) -> State {
@@ -335,16 +329,16 @@ impl Ring {
     }
 
     fn submit(&mut self, key: Key) {
-        let State::Flying { cargo, .. } = &mut self.slots[key.index as usize].state else {
-            unreachable!("only flying operations are submitted")
+        let State::InFlight { request, .. } = &mut self.slots[key.index as usize].state else {
+            unreachable!("only operations in flight are submitted")
         };
-        let entry = entry(cargo).user_data(user_data(key));
+        let entry = entry(request).user_data(user_data(key));
         self.push(&entry);
     }
 
-    /// Asks the kernel to end an operation, unless it writes; its completion says how that went.
+    /// Cancels an operation, unless it writes. Its own completion reports the outcome.
     fn cancel(&mut self, key: Key) {
-        if matches!(&self.slots[key.index as usize].state, State::Flying { cargo, .. } if cargo.is_write()) {
+        if matches!(&self.slots[key.index as usize].state, State::InFlight { request, .. } if request.is_write()) {
             return;
         }
         self.push(&opcode::AsyncCancel::new(user_data(key)).build().user_data(CANCEL));
@@ -352,9 +346,9 @@ impl Ring {
 
     fn push(&mut self, entry: &squeue::Entry) {
         loop {
-            // SAFETY: (1) an entry names memory and descriptors of its operation's cargo only, which stays in the slab
-            // until the completion (see `entry`), or the ring's own eventfd, which the ring keeps; (2) cargo may
-            // move inside the slab, but what the entry points to is on the heap behind it.
+            // SAFETY: (1) an entry refers only to memory and descriptors of its request, which stays in the slab until
+            // the completion (see `entry`), or to the ring's own eventfd, which the ring keeps; (2) a request may move
+            // inside the slab, but the entry points to its heap allocations, which do not.
             if unsafe { self.uring.submission().push(entry) }.is_ok() {
                 return;
             }
@@ -364,12 +358,12 @@ impl Ring {
 }
 
 impl Drop for Ring {
-    /// Closing a ring does not wait for its operations, so the kernel could still write into their buffers: they are
-    /// all cancelled and waited for first. If that takes too long, the memory is given up rather than freed.
+    /// Closing a ring does not wait for its operations, so the kernel could still write into their buffers. They are
+    /// all cancelled and awaited first. If that takes too long, their memory is leaked rather than freed.
     fn drop(&mut self) {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
-            if let State::Flying { abandoned, .. } = &mut slot.state {
+            if let State::InFlight { abandoned, .. } = &mut slot.state {
                 *abandoned = true;
                 let key = Key { index: index as u32, generation: slot.generation };
                 self.cancel(key);
@@ -377,16 +371,16 @@ impl Drop for Ring {
         }
         self.again.clear();
         let started = Instant::now();
-        let flying = |slot: &Slot| matches!(slot.state, State::Flying { .. });
-        while self.slots.iter().any(flying) && started.elapsed() < QUIESCE_MAX {
+        let in_flight = |slot: &Slot| matches!(slot.state, State::InFlight { .. });
+        while self.slots.iter().any(in_flight) && started.elapsed() < QUIESCE_MAX {
             if self.enter_kernel(1, Some(Duration::from_millis(10))).is_err() {
                 break;
             }
-            while let Some(landing) = self.next() {
-                drop(landing);
+            while let Some(effects) = self.next() {
+                drop(effects);
             }
         }
-        if self.slots.iter().any(flying) {
+        if self.slots.iter().any(in_flight) {
             tracing::error!("operations did not end with their ring; their buffers are leaked");
             std::mem::forget(std::mem::take(&mut self.slots));
             std::mem::forget(self.buffers.take());
@@ -402,41 +396,40 @@ fn key_of(user_data: u64) -> Key {
     Key { index: user_data as u32, generation: (user_data >> 32) as u32 }
 }
 
-/// What to ask the kernel for. Every pointer in it is to the heap behind `cargo`.
-fn entry(cargo: &mut Cargo) -> squeue::Entry {
-    match cargo {
-        Cargo::Receive { endpoint, .. } => opcode::Recv::new(Fd(endpoint.as_raw_fd()), std::ptr::null_mut(), 0)
+/// Builds the submission entry. Every pointer in it refers to a heap allocation that `request` owns.
+fn entry(request: &mut IoRequest) -> squeue::Entry {
+    match request {
+        IoRequest::Receive { endpoint, .. } => opcode::Recv::new(Fd(endpoint.as_raw_fd()), std::ptr::null_mut(), 0)
             .buf_group(ProvidedBuffers::GROUP)
             .ioprio(poll_first(endpoint))
             .build()
             .flags(squeue::Flags::BUFFER_SELECT),
-        Cargo::ReceiveExact { endpoint, buffer, missing } => {
+        IoRequest::ReceiveExact { endpoint, buffer, missing } => {
             let spare = buffer.spare_capacity_mut();
             let len = u32::try_from(spare.len().min(*missing)).unwrap_or(i32::MAX as u32);
             opcode::Recv::new(Fd(endpoint.as_raw_fd()), spare.as_mut_ptr().cast(), len)
                 .ioprio(poll_first(endpoint))
                 .build()
         }
-        Cargo::Writable { endpoint } => opcode::PollAdd::new(Fd(endpoint.as_raw_fd()), libc::POLLOUT as u32).build(),
-        Cargo::Accept { listener, peer } => {
+        IoRequest::Writable { endpoint } => {
+            opcode::PollAdd::new(Fd(endpoint.as_raw_fd()), libc::POLLOUT as u32).build()
+        }
+        IoRequest::Accept { listener, peer } => {
             let (address, len) = peer.as_pointers();
             opcode::Accept::new(Fd(listener.as_raw_fd()), address, len).flags(libc::SOCK_CLOEXEC).build()
         }
-        Cargo::Connect { endpoint, address } => {
+        IoRequest::Connect { endpoint, address } => {
             let (raw, len) = address.as_raw();
             opcode::Connect::new(Fd(endpoint.as_raw_fd()), raw, len).build()
         }
-        Cargo::Readable { descriptor } => opcode::PollAdd::new(Fd(descriptor.as_raw_fd()), libc::POLLIN as u32).build(),
-        Cargo::Write { file, position, slices, vectors } => {
-            let vectors = vectors.insert(Box::new(Vectors::of(&*slices, usize::MAX)));
-            let count = u32::try_from(vectors.len()).expect("a call takes few slices");
-            opcode::Writev::new(Fd(file.as_raw_fd()), vectors.as_mut_ptr(), count).offset(*position).build()
+        IoRequest::Readable { descriptor } => {
+            opcode::PollAdd::new(Fd(descriptor.as_raw_fd()), libc::POLLIN as u32).build()
         }
-        Cargo::Sync { file, is_whole } => {
+        IoRequest::Sync { file, is_whole } => {
             let flags = if *is_whole { FsyncFlags::empty() } else { FsyncFlags::DATASYNC };
             opcode::Fsync::new(Fd(file.as_raw_fd())).flags(flags).build()
         }
-        Cargo::WriteBlocks { file, position, blocks, written } => {
+        IoRequest::WriteBlocks { file, position, blocks, written } => {
             let rest = &bytes_of(blocks)[*written..];
             let len = u32::try_from(rest.len()).unwrap_or(i32::MAX as u32);
             opcode::Write::new(Fd(file.as_raw_fd()), rest.as_ptr(), len)
@@ -452,17 +445,17 @@ fn poll_first(endpoint: &Endpoint) -> u16 {
     if endpoint.may_hold_more.get() { 0 } else { POLL_FIRST }
 }
 
-/// Puts what a receive brought where it belongs and returns the provided buffer.
+/// Adds the received bytes to the request's buffer, and returns the provided buffer to the kernel.
 fn take_bytes(
-    cargo: &mut Cargo,
+    request: &mut IoRequest,
     result: &io::Result<u32>,
     completion: &cqueue::Entry,
     buffers: Option<&mut ProvidedBuffers>,
     received: &mut Received,
 ) {
     let count = result.as_ref().map_or(0, |&count| count as usize);
-    match cargo {
-        Cargo::Receive { endpoint, buffer } => {
+    match request {
+        IoRequest::Receive { endpoint, buffer } => {
             endpoint.may_hold_more.set(cqueue::sock_nonempty(completion.flags()));
             if let (Some(id), Some(buffers)) = (cqueue::buffer_select(completion.flags()), buffers) {
                 buffers.take(id, count, buffer);
@@ -470,7 +463,7 @@ fn take_bytes(
                 received.copied_bytes += count as u64;
             }
         }
-        Cargo::ReceiveExact { endpoint, buffer, .. } => {
+        IoRequest::ReceiveExact { endpoint, buffer, .. } => {
             endpoint.may_hold_more.set(cqueue::sock_nonempty(completion.flags()));
             assert!(count <= buffer.capacity() - buffer.len(), "the kernel stays within the length it was given");
             // SAFETY: (1) the kernel has written `count` bytes from the start of the spare capacity, which it was
@@ -478,29 +471,28 @@ fn take_bytes(
             unsafe { buffer.set_len(buffer.len() + count) };
             received.bytes += count as u64;
         }
-        Cargo::Writable { .. }
-        | Cargo::Accept { .. }
-        | Cargo::Connect { .. }
-        | Cargo::Readable { .. }
-        | Cargo::Write { .. }
-        | Cargo::Sync { .. }
-        | Cargo::WriteBlocks { .. } => {}
+        IoRequest::Writable { .. }
+        | IoRequest::Accept { .. }
+        | IoRequest::Connect { .. }
+        | IoRequest::Readable { .. }
+        | IoRequest::Sync { .. }
+        | IoRequest::WriteBlocks { .. } => {}
     }
 }
 
-/// Puts away what an operation brought that nobody waits for: bytes are kept for the next receive of the connection,
-/// which may go on now, and an accepted connection is closed.
-fn settle(mut cargo: Cargo, result: &io::Result<u32>) -> Landing {
+/// Disposes of the result of an abandoned operation. Received bytes are kept for the connection's next receive, which
+/// may now proceed. An accepted connection is closed.
+fn settle(mut request: IoRequest, result: &io::Result<u32>) -> CompletionEffects {
     let mut waker = None;
-    match (&mut cargo, result) {
-        (Cargo::Receive { endpoint, buffer } | Cargo::ReceiveExact { endpoint, buffer, .. }, result) => {
+    match (&mut request, result) {
+        (IoRequest::Receive { endpoint, buffer } | IoRequest::ReceiveExact { endpoint, buffer, .. }, result) => {
             waker = endpoint.keep(buffer, result.as_ref().map_or(0, |&count| count as usize));
         }
-        (Cargo::Accept { .. }, Ok(descriptor)) => {
-            // SAFETY: the kernel has just made this descriptor for us, and nobody else knows it.
+        (IoRequest::Accept { .. }, Ok(descriptor)) => {
+            // SAFETY: the kernel has just created this descriptor, and nothing else owns it.
             drop(unsafe { OwnedFd::from_raw_fd(*descriptor as i32) });
         }
         _ => {}
     }
-    Landing { waker, unneeded: None, abandoned: Some(cargo) }
+    CompletionEffects { waker, unneeded: None, abandoned: Some(request) }
 }

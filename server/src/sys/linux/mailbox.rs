@@ -1,6 +1,6 @@
 //! Mail between shards: a ring for each ordered pair, and a doorbell for each shard.
 //!
-//! No operation looks at all rings. Flags say which ones have mail, and a list says which ones are full.
+//! No operation scans all rings. Flags mark the rings that have mail, and a list holds those that are full.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -28,7 +28,7 @@ impl Doorbell {
         Ok(Self { bell: Bell::new(), eventfd: Arc::new(eventfd()?) })
     }
 
-    /// Something was published for the shard.
+    /// Signals that something was published for the shard.
     pub(crate) fn ring(&self) {
         if self.bell.strike() {
             signal(&self.eventfd);
@@ -42,32 +42,32 @@ pub(crate) fn eventfd() -> io::Result<OwnedFd> {
     unsafe { Ok(OwnedFd::from_raw_fd(check(libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK))?)) }
 }
 
-/// Adds one to an eventfd, which wakes who watches it.
+/// Adds one to an eventfd, which wakes its watcher.
 pub(crate) fn signal(eventfd: &OwnedFd) {
     let one = 1u64;
-    // SAFETY: reads eight bytes from `one`. It can fail only when the count is at its end, and then it is signalled.
+    // SAFETY: reads eight bytes from `one`. It fails only if the counter is at its maximum, and so already signalled.
     unsafe { libc::write(eventfd.as_raw_fd(), (&raw const one).cast(), size_of::<u64>()) };
 }
 
 struct Inbound<M> {
     messages: Consumer<M>,
-    /// Struck when messages were taken out; the sender arms it while it waits for room.
-    room: Arc<Bell>,
+    /// Struck when messages were taken out. The sender arms it while it waits for capacity.
+    capacity_freed: Arc<Bell>,
     is_ready: bool,
 }
 
 struct Outbound<M> {
     messages: Producer<M>,
-    room: Arc<Bell>,
+    capacity_freed: Arc<Bell>,
 }
 
-/// A mailbox as its shard's loop sees it, which knows nothing of what the messages are.
+/// The part of a mailbox that the shard's driver uses, independent of the message type.
 pub(crate) trait Inbox {
     /// The bell that wakes a shard.
     fn doorbell(&self, shard: ShardId) -> &Doorbell;
     /// Drops the wakers of all tasks that wait.
     fn dismiss(&self);
-    /// Wakes the tasks that can go on; whether there were any.
+    /// Wakes the tasks that can proceed, and returns whether there were any.
     fn deliver(&self) -> bool;
 }
 
@@ -79,17 +79,17 @@ pub(crate) struct Mailbox<M> {
     senders: Arc<[Flags]>,
     inbound: RefCell<Vec<Inbound<M>>>,
     outbound: RefCell<Vec<Outbound<M>>>,
-    /// The inbound rings that may have mail. They take turns, so that nobody is starved.
+    /// The inbound rings that may have mail. They are served round-robin, so that no sender starves.
     ready: RefCell<VecDeque<usize>>,
-    /// The outbound rings that were full when they were last looked at.
+    /// The outbound rings that were full at the last check.
     full: RefCell<Vec<ShardId>>,
     /// The task that waits for mail.
     reader: RefCell<Option<Waker>>,
-    /// Tasks that wait for room in a ring.
+    /// Tasks that wait for capacity in a ring.
     writers: RefCell<Vec<(ShardId, Waker)>>,
 }
 
-/// What a mailbox is made of, on its way to its shard's thread.
+/// The parts of a mailbox, in a form that can be sent to its shard's thread.
 pub(crate) struct MailboxParts<M> {
     shard: usize,
     doorbells: Arc<[Doorbell]>,
@@ -99,7 +99,7 @@ pub(crate) struct MailboxParts<M> {
     outbound: Vec<Outbound<M>>,
 }
 
-/// Makes the mailboxes of all shards, joined by rings; the rings to oneself included.
+/// Creates the mailboxes of all shards and the rings between them, including each shard's ring to itself.
 pub(crate) fn mailboxes<M: Send>(doorbells: &Arc<[Doorbell]>) -> Vec<MailboxParts<M>> {
     let shards = doorbells.len();
     let senders: Arc<[Flags]> = (0..shards).map(|_| Flags::new(shards)).collect();
@@ -115,10 +115,10 @@ pub(crate) fn mailboxes<M: Send>(doorbells: &Arc<[Doorbell]>) -> Vec<MailboxPart
     for from in 0..shards {
         for to in 0..shards {
             let (producer, consumer) = ring(mailbox_messages(shards));
-            let room = Arc::new(Bell::new());
+            let capacity_freed = Arc::new(Bell::new());
             // Each list is in the order of the other side's number.
-            parts[from].outbound.push(Outbound { messages: producer, room: Arc::clone(&room) });
-            parts[to].inbound.push(Inbound { messages: consumer, room, is_ready: false });
+            parts[from].outbound.push(Outbound { messages: producer, capacity_freed: Arc::clone(&capacity_freed) });
+            parts[to].inbound.push(Inbound { messages: consumer, capacity_freed, is_ready: false });
         }
     }
     parts
@@ -157,21 +157,21 @@ impl<M: Send> Mailbox<M> {
     /// A shard whose ring takes no message now.
     pub(crate) fn full_ring(&self) -> Option<ShardId> {
         let mut full = self.full.borrow_mut();
-        full.retain(|to| self.room(*to) == 0);
+        full.retain(|to| self.capacity(*to) == 0);
         full.first().copied()
     }
 
-    pub(crate) fn room(&self, to: ShardId) -> usize {
+    pub(crate) fn capacity(&self, to: ShardId) -> usize {
         self.outbound.borrow_mut()[usize::from(to.0)].messages.room()
     }
 
-    /// Whether there is room; if not, `waker` is woken when there is.
-    pub(crate) fn poll_room(&self, to: ShardId, waker: &Waker) -> bool {
-        if self.room(to) > 0 {
+    /// Whether the ring has capacity. If not, `waker` is woken when it has.
+    pub(crate) fn poll_capacity(&self, to: ShardId, waker: &Waker) -> bool {
+        if self.capacity(to) > 0 {
             return true;
         }
-        self.outbound.borrow()[usize::from(to.0)].room.arm();
-        if self.room(to) > 0 {
+        self.outbound.borrow()[usize::from(to.0)].capacity_freed.arm();
+        if self.capacity(to) > 0 {
             return true;
         }
         let mut writers = self.writers.borrow_mut();
@@ -181,7 +181,7 @@ impl<M: Send> Mailbox<M> {
         false
     }
 
-    /// The next message in turn; if there is none, `waker` is woken when there is.
+    /// Takes the next message. If there is none, `waker` is woken when one arrives.
     pub(crate) fn poll_mail(&self, waker: &Waker) -> Option<(ShardId, M)> {
         let taken = self.take();
         let old = if taken.is_some() { None } else { self.reader.replace(Some(waker.clone())) };
@@ -216,7 +216,7 @@ impl<M: Send> Mailbox<M> {
         ready.rotate_left(1);
         let inbound = &mut self.inbound.borrow_mut()[from];
         let (from, mail) = (ShardId(from as u16), inbound.messages.pop()?);
-        if inbound.room.strike() {
+        if inbound.capacity_freed.strike() {
             self.doorbell(from).ring();
         }
         Some((from, mail))
@@ -246,7 +246,7 @@ impl<M: Send> Inbox for Mailbox<M> {
         if !self.writers.borrow().is_empty() {
             let writers = self.writers.take();
             for (to, waker) in writers {
-                if self.poll_room(to, &waker) {
+                if self.poll_capacity(to, &waker) {
                     waker.wake();
                     woken = true;
                 }

@@ -1,7 +1,6 @@
-//! What the implementations on Linux share: files, calls on sockets, mail between shards, helper threads, clocks, signals.
+//! The code that both Linux runtimes share: files, sockets, mail between shards, helper threads, clocks and signals.
 //!
-//! Nothing here knows of io_uring or of an executor. An operation that has to wait for something asks the shard that it runs
-//! on, through [`Host`].
+//! Nothing here depends on io_uring or on an executor. An operation that has to wait uses its shard through [`Host`].
 
 pub(super) mod address;
 pub(super) mod clock;
@@ -21,17 +20,13 @@ pub(super) mod slow_tasks;
 pub(super) mod socket;
 pub(super) mod stall_guard;
 pub(super) mod threads;
-pub(super) mod vectors;
+mod vectors;
 pub(super) mod workers;
 
-use std::cell::RefCell;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
-
-use bytes::BytesMut;
-use corelane_core::config::FetchPath;
 
 pub use clock::is_synchronized as clock_is_synchronized;
 pub use cores::allowed_cores;
@@ -50,28 +45,20 @@ use workers::{Lane, Workers};
 /// How shards behave.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ShardOptions {
-    /// For how long a shard that expects something to do soon looks around before it sleeps. Only with io_uring.
+    /// How long an idle shard that expects work soon polls before it sleeps. Only with io_uring.
     pub spin: Duration,
-    /// Writes into the page cache go through the shard's ring, not by calls of its own. Only with io_uring.
-    pub writes_by_ring: bool,
-    /// How files get to sockets.
-    pub fetch_path: FetchPath,
-    /// Time after which a connection ends whose peer does not take what is sent to it; none is as long as the system allows.
+    /// A connection fails if its peer accepts no data for this long. `None` is the system's default.
     pub peer_timeout: Option<Duration>,
 }
 
-/// What shared operations use of a shard.
+/// The state of a shard that the shared operations use.
 pub(super) struct Resources {
     pub(super) jobs: Rc<Jobs>,
     resolver: Resolver,
     pub(super) random: clock::Random,
     pub(super) stall_guard: StallGuard,
-    /// How files get to sockets.
-    pub(super) fetch_path: FetchPath,
     /// See [`ShardOptions::peer_timeout`].
     pub(super) peer_timeout: Option<Duration>,
-    /// Through which files are copied to sockets; empty but for the length of a call.
-    pub(super) passage: RefCell<BytesMut>,
 }
 
 impl Resources {
@@ -81,9 +68,7 @@ impl Resources {
             resolver: Resolver::default(),
             random: clock::Random::default(),
             stall_guard: StallGuard::default(),
-            fetch_path: options.fetch_path,
             peer_timeout: options.peer_timeout,
-            passage: RefCell::default(),
         }
     }
 }
@@ -92,10 +77,10 @@ impl Resources {
 pub(super) trait Host: 'static {
     fn resources(&self) -> &Resources;
 
-    /// Resolves when completions, timers and mail have been looked at.
+    /// Resolves after completions, timers and mail were polled.
     fn yield_now(self: &Rc<Self>) -> impl Future<Output = ()> + 'static;
 
-    /// Lets other tasks go first, for work that takes long and that somebody waits for who takes long as well.
+    /// Lets other tasks go first. This is for bulk work whose client is not sensitive to latency.
     fn give_way(self: &Rc<Self>) -> impl Future<Output = ()> + 'static;
 
     /// Runs `job` on a helper thread. It runs even if the future is dropped.
@@ -111,7 +96,7 @@ pub(super) trait Host: 'static {
     }
 }
 
-/// The error of a system call that answered −1.
+/// Converts a return value of −1 into the error of the system call.
 pub(super) fn check(answer: libc::c_int) -> io::Result<libc::c_int> {
     if answer == -1 { Err(io::Error::last_os_error()) } else { Ok(answer) }
 }

@@ -10,18 +10,17 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use corelane_core::base::{FilePosition, ShardId};
-use corelane_core::config::FetchPath;
 
-use super::{PATIENCE_MS, cores, on_shard, on_shard_of, received, run_shards};
+use super::{PATIENCE_MS, cores, on_shard, received, run_shards};
 use crate::sys::linux::ShardOptions;
 use crate::sys::linux::socket::Socket;
 use crate::sys::{OpenMode, Sys};
 
 const LOOPBACK: &str = "127.0.0.1:0";
 
-/// What the shards of these tests send each other.
+/// The mail between the shards of these tests.
 enum Letter {
-    /// A connection, and what was received on it and not echoed yet.
+    /// A connection, and its bytes that were received but not echoed yet.
     Connection(Socket, BytesMut),
     Exit,
 }
@@ -29,7 +28,7 @@ enum Letter {
 type RealSys = super::RealSys<Letter>;
 type Connection = <RealSys as Sys>::Connection;
 
-/// Bytes that tell a shifted, lost or doubled one.
+/// Pseudo-random bytes, which reveal a shifted, lost or repeated byte.
 fn pattern(len: usize, seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(2).wrapping_add(1);
     (0..len)
@@ -164,8 +163,8 @@ fn many_connections_send_in_pieces_and_pipelined() {
     });
 }
 
-/// Echoes `frames` frames, then hands the connection to the other of two shards with what was received beyond them; whoever
-/// sees its end tells both shards to exit.
+/// Echoes `FRAMES` frames, then hands the connection and its pending bytes to the other shard. The shard that sees the
+/// end of the stream makes both exit.
 async fn echo_and_pass_on(sys: RealSys, socket: Socket, mut pending: BytesMut) {
     const FRAMES: usize = 3;
     let connection = sys.adopt(socket).unwrap();
@@ -193,7 +192,7 @@ fn a_connection_goes_from_shard_to_shard_and_loses_nothing() {
         for i in 0..200usize {
             exchange(&mut stream, &frame(i * 37 % 5_000, i as u64));
         }
-        // What comes at once is received together, and some of it by the shard that does not serve it.
+        // Frames that arrive together are received together, some of them by the shard that does not echo them.
         let all: Vec<u8> = (0..200usize).flat_map(|i| frame(i * 41 % 3_000, i as u64)).collect();
         exchange(&mut stream, &all);
     });
@@ -293,16 +292,10 @@ fn a_slow_reader_waits_for_its_bytes_and_holds_nobody_else() {
 }
 
 #[test]
-fn files_are_sent_in_their_place_in_the_stream() {
-    for fetch_path in [FetchPath::Copy, FetchPath::Sendfile, FetchPath::Auto] {
-        send_files(ShardOptions { fetch_path, ..ShardOptions::default() });
-    }
-}
-
-fn send_files(options: ShardOptions) {
+fn files_are_sent_in_stream_order() {
     let directory = tempfile::tempdir_in(".").unwrap();
     let path = directory.path().canonicalize().unwrap().join("log");
-    on_shard_of(options, move |sys| async move {
+    on_shard(move |sys| async move {
         let all = bytes::Bytes::from(pattern(6 << 20, 3));
         let file = sys.open(path, OpenMode::CreateNew).await.unwrap();
         sys.write_at(&file, FilePosition(0), vec![all.clone()]).await.unwrap();
@@ -341,7 +334,7 @@ fn a_peer_that_resets_ends_receives_and_sends() {
     on_shard(|sys| async move {
         for (buffer, missing) in [(BytesMut::new(), 0), (BytesMut::with_capacity(1 << 20), 1 << 20)] {
             let (connection, client) = pair(&sys).await;
-            // What is unread when a socket is closed makes the close a reset.
+            // Closing a socket with unread data resets the connection.
             sys.send(&connection, vec![bytes::Bytes::from_static(b"unread")]).await.unwrap();
             sys.sleep_until(sys.now().plus_ms(5)).await;
             drop(client);
@@ -361,14 +354,14 @@ fn a_disconnect_ends_what_waits_and_the_peer_sees_the_end() {
         for missing in [0, 1 << 20] {
             let (connection, mut client) = pair(&sys).await;
             let waiting = sys.receive(&connection, BytesMut::with_capacity(missing), missing);
-            let (cut, ended) = (sys.clone(), ended.clone());
+            let ended = ended.clone();
             sys.spawn("receiver", async move {
                 let (result, _) = waiting.await;
                 assert_eq!(result.unwrap_err().kind(), std::io::ErrorKind::NotConnected);
                 ended.set(ended.get() + 1);
             });
-            cut.sleep_until(cut.now().plus_ms(5)).await;
-            cut.disconnect(&connection);
+            sys.sleep_until(sys.now().plus_ms(5)).await;
+            sys.disconnect(&connection);
             assert_eq!(client.read(&mut [0]).unwrap(), 0);
         }
         let sending = sys.send(&other, vec![bytes::Bytes::from(vec![0; 64 << 20])]);
@@ -462,7 +455,7 @@ fn more_small_receives_than_shared_buffers() {
         for _ in 0..300 {
             pairs.push(pair(&sys).await);
         }
-        // All at once, so that the buffers run out within one look at the ring.
+        // Send on all at once, so that the buffers run out within one tick.
         for (i, (_, client)) in pairs.iter_mut().enumerate() {
             client.write_all(&pattern(20_000, i as u64)).unwrap();
         }

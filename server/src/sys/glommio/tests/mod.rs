@@ -1,8 +1,7 @@
-//! What only the implementation with io_uring does, beside what all do.
+//! Tests that are specific to io_uring, and the shared tests of all implementations.
 
 mod fairness;
 mod watchdog;
-mod writes_by_ring;
 
 use super::{GlommioSys as RealSys, run_shards};
 
