@@ -187,7 +187,7 @@ impl<S: ShardSys> Login<'_, S> {
                 exchange = Exchange::new(mechanism, self.shard.random_bits());
                 outcome = exchange.step(&token, &self.users());
             }
-            let outcome = outcome.map_err(|error| (error.told, error.reason));
+            let outcome = outcome.map_err(|error| (error.client_message, error.reason));
             let outcome = outcome.and_then(|step| self.check_stays(step));
             let (token, done) = match outcome {
                 Ok(Step::Continue(token)) => (token, None),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use corelane_core::config::InvalidTopicConfig;
 use corelane_core::config::{BrokerConfig, validate_topic_config, validate_topic_configs};
 use corelane_core::metadata::{
     self, AlteredQuotas, BrokerId, ConfigAlteration, ConfigOperation, ConfigResource, ConfigResourceKind, CreatedTopic,
@@ -56,10 +57,10 @@ fn topic_defaults(config: &BrokerConfig) -> TopicDefaults {
     TopicDefaults { partition_count: config.num_partitions, replication_factor: config.default_replication_factor }
 }
 
-fn validate(config: &BrokerConfig, configs: &BTreeMap<&str, &str>) -> Result<(), String> {
+fn validate(config: &BrokerConfig, configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
     let overrides = configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let each = configs.iter().try_for_each(|(name, value)| validate_topic_config(name, value));
-    each.and_then(|()| validate_topic_configs(config, &overrides)).map_err(|error| error.to_string())
+    each.and_then(|()| validate_topic_configs(config, &overrides))
 }
 
 impl<S: ShardSys> Change<S> for CreateTopics {

@@ -50,7 +50,7 @@ impl<S: ShardSys> KeyRenewal<S> {
     pub(crate) async fn keep(self: Rc<Self>, listener: usize) {
         let shard = &self.security.shard;
         let Some(source) = shard.settings.config.key_source(listener) else { return };
-        let pause_ms = match source.place {
+        let pause_ms = match source.location {
             KeyLocation::File(_) => KEY_FILE_LOOK_MS,
             KeyLocation::Url(_) => source.refresh_ms,
         };
@@ -63,19 +63,22 @@ impl<S: ShardSys> KeyRenewal<S> {
     async fn renew(&self, listener: usize) {
         let shard = &self.security.shard;
         let Some(source) = shard.settings.config.key_source(listener) else { return };
-        let document = match &source.place {
+        let document = match &source.location {
             KeyLocation::File(path) => {
                 let read = shard.sys.read_file(PathBuf::from(path)).await;
                 read.and_then(|document| document.ok_or(io::ErrorKind::NotFound.into())).map(Vec::from)
             }
             KeyLocation::Url(url) => shard.sys.download(asked(source, url)).await,
         };
-        match document.map_err(|error| error.to_string()).and_then(|document| KeySet::parse(&document)) {
+        match document
+            .map_err(|error| error.to_string())
+            .and_then(|document| KeySet::parse(&document).map_err(|error| error.to_string()))
+        {
             Ok(keys) => {
                 self.logged_failure.take();
                 let is_new = self.security.token_keys.borrow().get(listener).is_none_or(|known| **known != keys);
                 if is_new {
-                    tracing::info!(place = %source.place, ?keys, "the keys for tokens have changed");
+                    tracing::info!(place = %source.location, ?keys, "the keys for tokens have changed");
                     let keys = Arc::new(keys);
                     for to in shard.everybody() {
                         shard.call(to, TakeTokenKeys(listener, Arc::clone(&keys))).await;
@@ -84,7 +87,7 @@ impl<S: ShardSys> KeyRenewal<S> {
             }
             Err(why) => {
                 if self.logged_failure.borrow().as_ref() != Some(&why) {
-                    tracing::warn!(place = %source.place, %why, "the keys for tokens cannot be read again; the old ones stay");
+                    tracing::warn!(place = %source.location, %why, "the keys for tokens cannot be read again; the old ones stay");
                 }
                 self.logged_failure.replace(Some(why));
             }

@@ -27,15 +27,17 @@ impl TokenKeys {
     ) -> Result<Self, ConfigError> {
         let open = |listener: usize| {
             let Some(source) = config.key_source(listener) else { return Ok(None) };
-            let document = match &source.place {
+            let document = match &source.location {
                 KeyLocation::File(path) => read_file(path),
                 KeyLocation::Url(url) => download(&asked(source, url)),
             };
-            let keys = document.map_err(|error| error.to_string()).and_then(|document| KeySet::parse(&document));
+            let keys = document
+                .map_err(|error| error.to_string())
+                .and_then(|document| KeySet::parse(&document).map_err(|error| error.to_string()));
             keys.map(|keys| Some(Arc::new(keys))).map_err(|why| {
                 let message = format!(
                     "the keys at {} cannot be used: {why}; correct the address, or what is there",
-                    source.place
+                    source.location
                 );
                 config.security[listener].error_of_mechanism("oauthbearer", URL, &message)
             })

@@ -56,7 +56,7 @@ impl TlsListener {
         let names = match security.protocol {
             SecurityProtocol::Ssl => {
                 let rules = security.value(MAPPING_RULES).unwrap_or_default();
-                Some(MappingRules::parse(rules).map_err(|why| security.error(MAPPING_RULES, &why))?)
+                Some(MappingRules::parse(rules).map_err(|why| security.error(MAPPING_RULES, &why.to_string()))?)
             }
             _ => None,
         };
@@ -94,7 +94,7 @@ impl TlsListener {
         let allowed =
             AllowedChanges { subject: is_allowed("ssl.allow.dn.changes"), hosts: is_allowed("ssl.allow.san.changes") };
         let (Some(old), Some(new)) = (self.chain.first(), next.chain.first()) else { return Ok(()) };
-        check_renewal(old, new, allowed).or_else(|why| error(key_setting(&next.security), &why))
+        check_renewal(old, new, allowed).or_else(|why| error(key_setting(&next.security), &why.to_string()))
     }
 
     /// For the next connection.

@@ -97,7 +97,7 @@ pub enum Step {
 #[error("{reason}")]
 pub struct LoginError {
     /// The message for the client. It does not reveal whether the user exists.
-    pub told: String,
+    pub client_message: String,
     /// The reason, for the broker's log. It contains no text from the client.
     pub reason: &'static str,
 }

@@ -29,17 +29,20 @@ impl Exchange {
         let (authorization_id, token) = parse(message).ok_or_else(|| {
             let client_message = "Authentication failed during authentication due to invalid credentials with SASL \
                                   mechanism OAUTHBEARER";
-            LoginError { told: client_message.to_owned(), reason: "the message is malformed" }
+            LoginError { client_message: client_message.to_owned(), reason: "the message is malformed" }
         })?;
         match users.bearer(token) {
             Ok(bearer) if authorization_id.as_ref().is_some_and(|id| **id != *bearer.name) => {
                 let client_message = "Authentication failed: Client requested an authorization id that is different \
                                       from the token's principal name";
-                Err(LoginError { told: client_message.to_owned(), reason: "the client asks to act as another user" })
+                Err(LoginError {
+                    client_message: client_message.to_owned(),
+                    reason: "the client asks to act as another user",
+                })
             }
             Ok(bearer) => Ok(Step::Done(Principal::user(bearer.name), Bytes::new(), Some(bearer.expires_at))),
             Err(reason) => {
-                self.refused = Some(LoginError { told: INVALID_TOKEN.to_owned(), reason });
+                self.refused = Some(LoginError { client_message: INVALID_TOKEN.to_owned(), reason });
                 Ok(Step::Continue(Bytes::from_static(INVALID_TOKEN.as_bytes())))
             }
         }
@@ -146,6 +149,6 @@ mod tests {
         assert_eq!(first, Ok(Step::Continue(Bytes::from_static(INVALID_TOKEN.as_bytes()))));
         // The login fails even if the client now sends a valid token.
         let error = step(&mut exchange, "n,,\x01auth=Bearer a.b-c_1.\x01\x01").unwrap_err();
-        assert_eq!((error.told.as_str(), error.reason), (INVALID_TOKEN, "another token"));
+        assert_eq!((error.client_message.as_str(), error.reason), (INVALID_TOKEN, "another token"));
     }
 }

@@ -39,7 +39,8 @@ impl PlainUsers {
 
     /// Checks `[authorization id] NUL name NUL password`.
     pub(super) fn check(&self, message: &[u8]) -> Result<Principal, LoginError> {
-        let malformed = |reason| Err(LoginError { told: format!("Invalid SASL/PLAIN response: {reason}"), reason });
+        let malformed =
+            |reason| Err(LoginError { client_message: format!("Invalid SASL/PLAIN response: {reason}"), reason });
         let Ok(text) = std::str::from_utf8(message) else { return malformed("it is not UTF-8") };
         let parts: Vec<&str> = text.splitn(4, '\0').collect();
         let [authorization_id, name, password] = parts[..] else {
@@ -57,13 +58,13 @@ impl PlainUsers {
         let fits = are_equal(hash(known.map_or("", String::as_str)).as_ref(), hash(password).as_ref());
         if known.is_none() || !fits {
             let client_message = "Authentication failed: Invalid username or password".to_owned();
-            return Err(LoginError { told: client_message, reason: "the user or the password is wrong" });
+            return Err(LoginError { client_message, reason: "the user or the password is wrong" });
         }
         if !authorization_id.is_empty() && authorization_id != name {
             let client_message =
                 "Authentication failed: Client requested an authorization id that is different from username"
                     .to_owned();
-            return Err(LoginError { told: client_message, reason: "the client asks to act as another user" });
+            return Err(LoginError { client_message, reason: "the client asks to act as another user" });
         }
         Ok(Principal::user(KafkaString::copied(name)))
     }
@@ -78,7 +79,7 @@ mod tests {
         let options = [("user_alice", "s\u{e9}cret"), ("user_", "x"), ("username", "admin"), ("password", "p")];
         let options = options.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let users = PlainUsers::from_options(options.into_iter().collect());
-        let check = |message: &str| users.check(message.as_bytes()).map_err(|error| error.told);
+        let check = |message: &str| users.check(message.as_bytes()).map_err(|error| error.client_message);
         let alice = Ok(Principal::user("alice".into()));
         assert_eq!(check("\0alice\0s\u{e9}cret"), alice);
         assert_eq!(check("alice\0alice\0s\u{e9}cret"), alice);

@@ -186,7 +186,7 @@ impl Exchange {
         let mechanism = Mechanism::Scram(self.hash).name();
         let client_message =
             "Authentication failed during authentication due to invalid credentials with SASL mechanism";
-        LoginError { told: format!("{client_message} {mechanism}"), reason }
+        LoginError { client_message: format!("{client_message} {mechanism}"), reason }
     }
 
     fn begin(&mut self, text: &str, users: &dyn Users) -> Result<Step, LoginError> {
@@ -396,10 +396,10 @@ mod tests {
             assert!(with_extension.log_in(&users, same).is_ok());
             let wrong = client("n,,n=a=2Cb=3Dc,r=abc", "pass").log_in(&users, same).unwrap_err();
             let unknown = client("n,,n=bob,r=abc", "p\u{e4}ss").log_in(&users, same).unwrap_err();
-            assert_eq!(wrong.told, unknown.told, "nobody learns who exists");
+            assert_eq!(wrong.client_message, unknown.client_message, "nobody learns who exists");
             let expected =
                 "Authentication failed during authentication due to invalid credentials with SASL mechanism ";
-            assert_eq!(wrong.told, format!("{expected}{}", hash.mechanism()));
+            assert_eq!(wrong.client_message, format!("{expected}{}", hash.mechanism()));
         }
     }
 
