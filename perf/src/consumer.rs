@@ -1,12 +1,11 @@
 //! Consumers that read as fast as they can, or at a rate, as members of a group, and what that came to.
 
-use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use corelane_client::{ConsumerOptions, FetchedBatch, MemberOptions, StartOffset};
+use corelane_client::{ConsumerOptions, FetchedBatch, MemberOptions, RequestError, StartOffset};
 
 use crate::driver::{Cluster, Traffic};
 use crate::payload::Text;
@@ -52,44 +51,20 @@ pub struct ConsumerLoad {
 }
 
 /// Why a load did not begin, or ended early.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum ConsumerLoadError {
     /// The group or a partition is lost.
-    Read(ReadError),
+    #[error(transparent)]
+    Read(#[from] ReadError),
     /// The cluster cannot be reached.
-    Cluster(String),
+    #[error(transparent)]
+    Cluster(RequestError),
     /// A value is not as it was sent: topic, partition and offset.
+    #[error("topic {0}, partition {1}, offset {2}: the value is none that a producer with this seed makes")]
     Changed(String, i32, i64),
     /// A consumer cannot run where it was told to.
-    Placement(PlacementError),
-}
-
-impl fmt::Display for ConsumerLoadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Read(error) => error.fmt(f),
-            Self::Cluster(error) => f.write_str(error),
-            Self::Changed(topic, partition, offset) => write!(
-                f,
-                "topic {topic}, partition {partition}, offset {offset}: the value is none that a producer with this seed makes"
-            ),
-            Self::Placement(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ConsumerLoadError {}
-
-impl From<ReadError> for ConsumerLoadError {
-    fn from(error: ReadError) -> Self {
-        Self::Read(error)
-    }
-}
-
-impl From<PlacementError> for ConsumerLoadError {
-    fn from(error: PlacementError) -> Self {
-        Self::Placement(error)
-    }
+    #[error(transparent)]
+    Placement(#[from] PlacementError),
 }
 
 /// What was read in some time.
@@ -240,7 +215,7 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), C
         }
         shared.rebalance_ns.fetch_max(reader.rebalancing_ns(), Ordering::Relaxed);
         if let Some(error) = driver.client.metadata_failure() {
-            return Err(ConsumerLoadError::Cluster(error.to_string()));
+            return Err(ConsumerLoadError::Cluster(error.clone()));
         }
         if let Some(rest) = shared.rest() {
             // Not longer, or the group would miss its heartbeats.

@@ -252,7 +252,7 @@ impl Driver {
                 self.sockets.insert(link, Socket { stream, channel, is_full: false });
                 self.traffic.connections += 1;
             }
-            Err(why) => self.client.handle_refused(self.now(), link, why),
+            Err(error) => self.client.handle_refused(self.now(), link, error.to_string()),
         }
     }
 

@@ -8,21 +8,21 @@
 //! readers, each of them reads everything, and each arrival counts. Records without a key go to the partitions in turn.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use corelane_client::{
-    AppendError, Consumer, ConsumerOptions, DeliveryError, Producer, ProducerOptions, RecordToSend, StartOffset,
+    AppendError, Consumer, ConsumerError, ConsumerOptions, DeliveryError, Producer, ProducerOptions, RecordToSend,
+    RequestError, StartOffset,
 };
-use corelane_core::base::Monotonic;
+use corelane_core::base::{Monotonic, PartitionIndex};
 
 use crate::driver::{Cluster, Driver, Waker};
 use crate::payload::RecordHeaders;
 use crate::report::{Report, pace, wall_clock};
-use crate::workers::{Course, Placement, Watch};
+use crate::workers::{Course, Placement, PlacementError, Watch};
 
 /// Bytes that the number of a record takes at the start of its value.
 pub const NUMBER_BYTES: usize = 8;
@@ -65,33 +65,29 @@ pub struct EndToEndLoad {
 }
 
 /// Why a load did not get to its end.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum EndToEndError {
     /// The cluster cannot be reached, or the reader failed.
-    Cluster(String),
+    #[error(transparent)]
+    Cluster(RequestError),
+    /// A reader cannot consume this partition.
+    #[error("partition {0}: {1}")]
+    Partition(PartitionIndex, #[source] ConsumerError),
+    #[error(transparent)]
+    Placement(#[from] PlacementError),
     /// A record was refused before it was sent.
+    #[error(transparent)]
     Record(AppendError),
     /// A record was not acknowledged.
-    Delivery(DeliveryError),
+    #[error("a record was not acknowledged: {0}")]
+    Delivery(#[source] DeliveryError),
     /// Records did not arrive in time: how many had, and how many there are.
+    #[error("{0} of {1} records arrived, and no other for too long")]
     Lost(u64, u64),
     /// A record came with another content than it was sent with, or for a second time.
+    #[error("record {0} arrived twice, or not as it was sent")]
     Changed(u64),
 }
-
-impl fmt::Display for EndToEndError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cluster(error) => f.write_str(error),
-            Self::Record(error) => error.fmt(f),
-            Self::Delivery(error) => write!(f, "a record was not acknowledged: {error}"),
-            Self::Lost(arrived, all) => write!(f, "{arrived} of {all} records arrived, and no other for too long"),
-            Self::Changed(number) => write!(f, "record {number} arrived twice, or not as it was sent"),
-        }
-    }
-}
-
-impl std::error::Error for EndToEndError {}
 
 /// What the reader has to say.
 enum Arrival {
@@ -100,7 +96,7 @@ enum Arrival {
     /// A record, by its number, when it came to which reader, and whether it is as it was sent.
     Record(u64, Instant, usize, bool),
     /// It cannot go on.
-    Failed(String),
+    Failed(EndToEndError),
 }
 
 /// What a load came to: all of it over time, and the report of the records that count, its time from when the first of
@@ -126,7 +122,7 @@ pub fn run(load: &EndToEndLoad, interim: impl FnMut(&Report)) -> Result<Arrived,
         for index in 0..load.readers {
             let (sender, waker, is_over) = (sender.clone(), &waker, &is_over);
             scope.spawn(move || {
-                let settled = load.placement.settle(index + 1).map_err(|error| error.to_string());
+                let settled = load.placement.settle(index + 1).map_err(EndToEndError::from);
                 if let Err(error) = settled.and_then(|()| read(load, index, &sender, waker, is_over)) {
                     let _ = sender.send(Arrival::Failed(error));
                     waker.wake();
@@ -135,7 +131,7 @@ pub fn run(load: &EndToEndLoad, interim: impl FnMut(&Report)) -> Result<Arrived,
         }
         let outcome = match load.placement.settle(0) {
             Ok(()) => write(load, &mut driver, &arrivals, Watch::new(load.interval, interim)),
-            Err(error) => Err(EndToEndError::Cluster(error.to_string())),
+            Err(error) => Err(error.into()),
         };
         is_over.store(true, Ordering::Release);
         outcome
@@ -149,7 +145,7 @@ fn read(
     sender: &Sender<Arrival>,
     waker: &Waker,
     is_over: &AtomicBool,
-) -> Result<(), String> {
+) -> Result<(), EndToEndError> {
     let mut driver = load.cluster.driver();
     driver.client.want_topic(&load.topic);
     let mut consumer = Consumer::new(load.consumer);
@@ -168,10 +164,10 @@ fn read(
             let _ = consumer.handle_answer(driver.now(), &mut driver.client, id, result);
         }
         if let Some(error) = driver.client.metadata_failure() {
-            return Err(error.to_string());
+            return Err(EndToEndError::Cluster(error.clone()));
         }
         if let Some((_, partition, error)) = consumer.poll_error() {
-            return Err(format!("partition {partition}: {error}"));
+            return Err(EndToEndError::Partition(partition, error));
         }
         let mut is_awaited = false;
         while let Some(batch) = consumer.poll_batch() {
@@ -231,7 +227,7 @@ impl Arrivals<'_> {
     fn take(&mut self, arrival: Arrival) -> Result<(), EndToEndError> {
         self.last_sign = Instant::now();
         let (number, at, reader, is_whole) = match arrival {
-            Arrival::Failed(error) => return Err(EndToEndError::Cluster(error)),
+            Arrival::Failed(error) => return Err(error),
             Arrival::Ready => {
                 self.ready_readers += 1;
                 if self.ready_readers == self.load.readers {
@@ -330,7 +326,7 @@ fn write(
             delivery.result.map_err(EndToEndError::Delivery)?;
         }
         if let Some(error) = driver.client.metadata_failure() {
-            return Err(EndToEndError::Cluster(error.to_string()));
+            return Err(EndToEndError::Cluster(error.clone()));
         }
         if come.last_sign.elapsed() > load.patience {
             return Err(EndToEndError::Lost(come.count, expected));

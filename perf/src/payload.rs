@@ -109,15 +109,21 @@ impl RecordSpec {
     }
 }
 
-impl FromStr for Sizes {
-    type Err = String;
+/// A text that does not parse as [`Sizes`] or [`Keys`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DistributionError {
+    #[error("`{0}` is no size; write it as 1024, uniform:100-2000 or normal:1000,200, at most {VALUE_BYTES_MAX}")]
+    Sizes(String),
+    #[error(
+        "`{0}` is no distribution of keys; write it as none, sequential:COUNT, uniform:COUNT or zipf:COUNT,EXPONENT"
+    )]
+    Keys(String),
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || {
-            format!(
-                "`{text}` is no size; write it as 1024, uniform:100-2000 or normal:1000,200, at most {VALUE_BYTES_MAX}"
-            )
-        };
+impl FromStr for Sizes {
+    type Err = DistributionError;
+
+    fn from_str(text: &str) -> Result<Self, DistributionError> {
         let bytes = |text: &str| text.trim().parse().ok().filter(|bytes| *bytes <= VALUE_BYTES_MAX);
         let sizes = match text.split_once(':') {
             None => bytes(text).map(Self::Fixed),
@@ -131,7 +137,7 @@ impl FromStr for Sizes {
             }),
             Some(_) => None,
         };
-        sizes.ok_or_else(wrong)
+        sizes.ok_or_else(|| DistributionError::Sizes(text.to_owned()))
     }
 }
 
@@ -167,14 +173,9 @@ impl Sizes {
 }
 
 impl FromStr for Keys {
-    type Err = String;
+    type Err = DistributionError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || {
-            format!(
-                "`{text}` is no distribution of keys; write it as none, sequential:COUNT, uniform:COUNT or zipf:COUNT,EXPONENT"
-            )
-        };
+    fn from_str(text: &str) -> Result<Self, DistributionError> {
         let count = |text: &str| text.trim().parse().ok().filter(|count| *count > 0);
         let keys = match text.split_once(':') {
             None if text == "none" => Some(Self::None),
@@ -186,7 +187,7 @@ impl FromStr for Keys {
             }),
             _ => None,
         };
-        keys.ok_or_else(wrong)
+        keys.ok_or_else(|| DistributionError::Keys(text.to_owned()))
     }
 }
 

@@ -5,7 +5,6 @@
 //! rate, records are due when there is room for them.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -73,41 +72,26 @@ pub struct TransactionLoad {
 }
 
 /// Why a load did not get to its end.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum LoadError {
     /// The cluster cannot be reached, or does not answer.
+    #[error(transparent)]
     Cluster(RequestError),
     /// The topic is not there and does not appear.
+    #[error("topic {0}: {1}")]
     Topic(String, ErrorCode),
     /// A record was refused before it was sent.
+    #[error(transparent)]
     Record(AppendError),
     /// Records were not acknowledged. A figure without them would be a lie.
-    Delivery(DeliveryError),
+    #[error("records were not acknowledged: {0}")]
+    Delivery(#[source] DeliveryError),
     /// A transaction could not be begun or committed.
-    Transaction(RequestError),
+    #[error("a transaction failed: {0}")]
+    Transaction(#[source] RequestError),
     /// A producer cannot run where it was told to.
-    Placement(PlacementError),
-}
-
-impl fmt::Display for LoadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cluster(error) => error.fmt(f),
-            Self::Topic(topic, code) => write!(f, "topic {topic}: {code}"),
-            Self::Record(error) => error.fmt(f),
-            Self::Delivery(error) => write!(f, "records were not acknowledged: {error}"),
-            Self::Transaction(error) => write!(f, "a transaction failed: {error}"),
-            Self::Placement(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for LoadError {}
-
-impl From<PlacementError> for LoadError {
-    fn from(error: PlacementError) -> Self {
-        Self::Placement(error)
-    }
+    #[error(transparent)]
+    Placement(#[from] PlacementError),
 }
 
 /// What a load came to.

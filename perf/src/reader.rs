@@ -1,6 +1,5 @@
 //! Reading as a member of a group: what the member is given, a consumer fetches.
 
-use std::fmt;
 use std::sync::Arc;
 
 use corelane_client::{
@@ -12,27 +11,18 @@ use corelane_core::base::{Monotonic, Offset, PartitionIndex};
 use crate::driver::Driver;
 
 /// Why a reader cannot go on.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum ReadError {
     /// The group does not have it.
+    #[error(transparent)]
     Member(MemberError),
     /// A partition cannot be read: topic, number, and why.
-    Partition(String, i32, ConsumerError),
+    #[error("topic {0}, partition {1}: {2}")]
+    Partition(String, i32, #[source] ConsumerError),
     /// The coordinator did not take the goodbye in time; what was read last may not be committed.
+    #[error("the coordinator does not answer")]
     NoGoodbye,
 }
-
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Member(error) => error.fmt(f),
-            Self::Partition(topic, partition, error) => write!(f, "topic {topic}, partition {partition}: {error}"),
-            Self::NoGoodbye => f.write_str("the coordinator does not answer"),
-        }
-    }
-}
-
-impl std::error::Error for ReadError {}
 
 /// A member of a group and what it reads with.
 pub struct GroupReader {

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
 
 use bytes::{Bytes, BytesMut};
-use corelane_tls::{ClientSide, Session, TlsConnector};
+use corelane_tls::{ClientSide, Session, TlsConnector, TlsError};
 
 use crate::outgoing::{Outgoing, Written};
 
@@ -41,10 +41,10 @@ pub(crate) enum Taken<'a> {
 
 impl Channel {
     /// Over a new connection to a host.
-    pub(crate) fn new(tls: Option<&TlsConnector>, host: String) -> Result<Self, String> {
+    pub(crate) fn new(tls: Option<&TlsConnector>, host: String) -> Result<Self, TlsError> {
         let mut outgoing = Outgoing::default();
         let Some(connector) = tls else { return Ok(Self { outgoing, tls: None }) };
-        let mut session = connector.session(&host).map_err(|error| error.to_string())?;
+        let mut session = connector.session(&host)?;
         outgoing.push(session.take_outgoing());
         let tls = Encrypted { connector: connector.clone(), host, session, plain: VecDeque::new() };
         Ok(Self { outgoing, tls: Some(Box::new(tls)) })

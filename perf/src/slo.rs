@@ -78,26 +78,49 @@ impl Objectives {
     }
 }
 
-impl FromStr for Objectives {
-    type Err = String;
+/// A text that does not parse as an [`Objective`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{text}`: {kind}; write it as p99<5ms or throughput>100MB/s")]
+pub struct ObjectiveError {
+    pub text: String,
+    pub kind: ObjectiveErrorKind,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+/// The part of an objective that is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ObjectiveErrorKind {
+    #[error("it has neither < nor >")]
+    MissingComparison,
+    #[error("the bound is no number")]
+    Bound,
+    #[error("there are pNN, avg, max and throughput")]
+    Metric,
+    #[error("a throughput is in MB/s, MiB/s or their like, or in records/s")]
+    ThroughputUnit,
+    #[error("a latency is in us, ms or s")]
+    LatencyUnit,
+}
+
+impl FromStr for Objectives {
+    type Err = ObjectiveError;
+
+    fn from_str(text: &str) -> Result<Self, ObjectiveError> {
         text.split(',').map(|each| each.trim().parse()).collect::<Result<_, _>>().map(Self)
     }
 }
 
 impl FromStr for Objective {
-    type Err = String;
+    type Err = ObjectiveError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = |why: &str| format!("`{text}`: {why}; write it as p99<5ms or throughput>100MB/s");
-        let at = text.find(['<', '>']).ok_or_else(|| wrong("it has neither < nor >"))?;
+    fn from_str(text: &str) -> Result<Self, ObjectiveError> {
+        let wrong = |kind| ObjectiveError { text: text.to_owned(), kind };
+        let at = text.find(['<', '>']).ok_or_else(|| wrong(ObjectiveErrorKind::MissingComparison))?;
         let (name, rest) = text.split_at(at);
         let is_upper = rest.starts_with('<');
         let (name, value) = (name.trim(), rest[1..].trim());
         let unit_at = value.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(value.len());
         let (number, unit) = value.split_at(unit_at);
-        let number: f64 = number.parse().map_err(|_| wrong("the bound is no number"))?;
+        let number: f64 = number.parse().map_err(|_| wrong(ObjectiveErrorKind::Bound))?;
         let metric = match name {
             "avg" | "mean" => Metric::Mean,
             "max" => Metric::Max,
@@ -106,7 +129,7 @@ impl FromStr for Objective {
             _ => {
                 let percentile = name.strip_prefix('p').and_then(|digits| digits.parse::<f64>().ok());
                 let percentile = percentile.filter(|percentile| (0.0..=100.0).contains(percentile));
-                Metric::Quantile(percentile.ok_or_else(|| wrong("there are pNN, avg, max and throughput"))? / 100.0)
+                Metric::Quantile(percentile.ok_or_else(|| wrong(ObjectiveErrorKind::Metric))? / 100.0)
             }
         };
         let scale = match (metric, unit.trim()) {
@@ -119,12 +142,12 @@ impl FromStr for Objective {
             (Metric::Bytes, "GiB/s") => 1_073_741_824.0,
             (Metric::Records, "/s" | "records/s") => 1.0,
             (Metric::Bytes | Metric::Records, _) => {
-                return Err(wrong("a throughput is in MB/s, MiB/s or their like, or in records/s"));
+                return Err(wrong(ObjectiveErrorKind::ThroughputUnit));
             }
             (_, "us" | "µs") => 1.0,
             (_, "ms") => 1e3,
             (_, "s") => 1e6,
-            _ => return Err(wrong("a latency is in us, ms or s")),
+            _ => return Err(wrong(ObjectiveErrorKind::LatencyUnit)),
         };
         Ok(Self { text: text.to_owned(), metric, is_upper, bound: number * scale })
     }
@@ -184,7 +207,7 @@ mod tests {
             ["", "p99", "p99=5ms", "p101<5ms", "p99<5", "p99<5MB/s", "throughput>5", "throughput<5ms", "q<1ms", "p9<x"]
         {
             let error = bad.parse::<Objectives>().unwrap_err();
-            assert!(error.contains("write it as"), "{bad}: {error}");
+            assert!(error.to_string().contains("write it as"), "{bad}: {error}");
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The threads of a load: where they run, and one who looks at all of them at even times.
 
-use std::fmt;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -23,18 +22,13 @@ const CPUS_MAX: usize = 1_024;
 pub struct Placement(pub Vec<usize>);
 
 /// A thread cannot run where it was told to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a thread cannot be pinned to processor {cpu}: {reason}")]
 pub struct PlacementError {
     /// The processor.
     pub cpu: usize,
     /// The system's words.
     pub reason: String,
-}
-
-impl fmt::Display for PlacementError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a thread cannot be pinned to processor {}: {}", self.cpu, self.reason)
-    }
 }
 
 impl Placement {

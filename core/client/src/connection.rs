@@ -87,45 +87,36 @@ impl Answer {
 }
 
 /// Why a connection cannot be used any longer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectionError {
     /// The bytes are not frames.
-    Frame(FrameError),
+    #[error("the peer does not speak Kafka's protocol ({0})")]
+    Frame(#[source] FrameError),
     /// An answer could not be decoded.
-    Decode(DecodeError),
+    #[error("an answer is malformed ({0})")]
+    Decode(#[source] DecodeError),
     /// An answer came that nobody waits for, or out of order.
+    #[error("an answer came that was not asked for ({correlation_id})")]
     Unexpected {
         /// Correlation id in the answer.
         correlation_id: i32,
     },
     /// The broker refuses to say which versions it has.
+    #[error("the broker does not say which versions it serves: {0}")]
     Versions(ErrorCode),
     /// It could not be made; the system's words.
+    #[error("{0}")]
     Unreachable(String),
     /// It was lost; the system's words.
+    #[error("{0}")]
     Closed(String),
     /// One side does not trust the other, and would not the next time: the cause and the remedy.
+    #[error("{0}")]
     Refused(String),
     /// An answer did not come in time.
+    #[error("no answer in time")]
     TimedOut,
 }
-
-impl fmt::Display for ConnectionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Frame(error) => write!(f, "the peer does not speak Kafka's protocol ({error})"),
-            Self::Decode(error) => write!(f, "an answer is malformed ({error})"),
-            Self::Unexpected { correlation_id } => {
-                write!(f, "an answer came that was not asked for ({correlation_id})")
-            }
-            Self::Versions(error) => write!(f, "the broker does not say which versions it serves: {error}"),
-            Self::Unreachable(reason) | Self::Closed(reason) | Self::Refused(reason) => f.write_str(reason),
-            Self::TimedOut => f.write_str("no answer in time"),
-        }
-    }
-}
-
-impl std::error::Error for ConnectionError {}
 
 /// What a connection has to say to its owner.
 #[derive(Debug)]

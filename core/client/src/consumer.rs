@@ -11,7 +11,7 @@ use super::cluster::{Client, SendOptions};
 use super::connection::Answer;
 use super::error::is_stale_metadata;
 use super::fetch_session::{FetchSession, PartitionKey, Wanted};
-use super::fetched::{ConsumerError, ConsumerOptions, FetchedBatch, IsolationLevel, StartOffset};
+use super::fetched::{ConsumerError, ConsumerOptions, CorruptBatch, FetchedBatch, IsolationLevel, StartOffset};
 use super::request::{RequestError, RequestId, Target};
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex};
 use corelane_core::limits::{UNAVAILABLE_PARTITION_MS, UNKNOWN_TOPIC_MS_MAX};
@@ -479,13 +479,13 @@ impl Consumer {
             let batch = match batch {
                 Ok(batch) if !self.options.check_crc || batch.is_crc_valid() => batch,
                 Ok(_) => {
-                    failure = Some("the checksum is wrong".to_owned());
+                    failure = Some(CorruptBatch::Checksum);
                     break;
                 }
                 // The broker cuts the answer at a number of bytes, so the last batch may be there in part.
                 Err(BatchError::Incomplete { .. }) => break,
                 Err(error) => {
-                    failure = Some(error.to_string());
+                    failure = Some(error.into());
                     break;
                 }
             };

@@ -1,6 +1,5 @@
 //! What goes into a producer, and what comes out of it.
 
-use std::fmt;
 use std::sync::Arc;
 
 use super::request::RequestError;
@@ -90,20 +89,25 @@ pub struct RecordToSend<'a> {
 }
 
 /// Why a record was not taken.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AppendError {
     /// The topic is not known yet; try again after the next answer.
+    #[error("nothing is known of the topic yet")]
     TopicUnknown,
     /// The broker said this about the topic. Retriable errors may go away.
+    #[error("{0}")]
     Topic(ErrorCode),
     /// The topic has only so many partitions.
+    #[error("the topic has {count} partitions, numbered from 0")]
     NoSuchPartition {
         /// How many there are.
         count: i32,
     },
     /// Too much is not answered; try again after the next answer.
+    #[error("too many records are not acknowledged")]
     BufferFull,
     /// The record is larger than a request may be.
+    #[error("the record takes {size_bytes} bytes, a request has at most {size_bytes_max}")]
     TooLarge {
         /// Bytes that it takes.
         size_bytes: usize,
@@ -112,26 +116,11 @@ pub enum AppendError {
     },
 }
 
-impl fmt::Display for AppendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TopicUnknown => f.write_str("nothing is known of the topic yet"),
-            Self::Topic(code) => write!(f, "{code}"),
-            Self::NoSuchPartition { count } => write!(f, "the topic has {count} partitions, numbered from 0"),
-            Self::BufferFull => f.write_str("too many records are not acknowledged"),
-            Self::TooLarge { size_bytes, size_bytes_max } => {
-                write!(f, "the record takes {size_bytes} bytes, a request has at most {size_bytes_max}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for AppendError {}
-
 /// Why the records of a batch were given up.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DeliveryError {
     /// The broker refused the batch.
+    #[error("{code}{}{message}", if .message.is_empty() { "" } else { ": " })]
     Refused {
         /// Its error code.
         code: ErrorCode,
@@ -139,27 +128,15 @@ pub enum DeliveryError {
         message: String,
     },
     /// The request failed in a way that does not go away.
+    #[error(transparent)]
     Request(RequestError),
     /// They could not be sent, or not be acknowledged, in time; the last error met, if any.
+    #[error("not acknowledged in time{}", .0.as_ref().map(|last| format!("; last error: {last}")).unwrap_or_default())]
     TimedOut(Option<String>),
     /// The batch could not be compressed.
+    #[error("the codec refuses the records")]
     Compression,
 }
-
-impl fmt::Display for DeliveryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused { code, message } if message.is_empty() => write!(f, "{code}"),
-            Self::Refused { code, message } => write!(f, "{code}: {message}"),
-            Self::Request(error) => write!(f, "{error}"),
-            Self::TimedOut(None) => f.write_str("not acknowledged in time"),
-            Self::TimedOut(Some(last)) => write!(f, "not acknowledged in time; last error: {last}"),
-            Self::Compression => f.write_str("the codec refuses the records"),
-        }
-    }
-}
-
-impl std::error::Error for DeliveryError {}
 
 /// What became of the records of one batch.
 #[derive(Clone, Debug)]

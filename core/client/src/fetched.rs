@@ -1,6 +1,5 @@
 //! What goes into a consumer, and what comes out of it.
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,7 +8,7 @@ use super::request::RequestError;
 use corelane_core::base::{Offset, PartitionIndex, Timestamp};
 use corelane_core::limits::OPENED_BYTES_MAX;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::record::{Batch, Record, TimestampType};
+use corelane_core::record::{Batch, BatchError, CodecError, Record, RecordError, TimestampType};
 
 /// Which records a consumer sees.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,38 +70,44 @@ pub enum StartOffset {
 }
 
 /// Why a partition is no longer consumed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumerError {
     /// The broker said this.
+    #[error("{0}")]
     Refused(ErrorCode),
     /// A request failed in a way that does not go away.
+    #[error(transparent)]
     Request(RequestError),
     /// The partition does not exist.
+    #[error("the topic has {count} partitions, numbered from 0")]
     NoSuchPartition {
         /// How many there are.
         count: i32,
     },
     /// What was fetched is not whole batches, or a checksum is wrong.
+    #[error("the records at offset {offset} are damaged: {reason}")]
     Corrupt {
         /// Offset from which it was fetched.
         offset: Offset,
         /// What is wrong.
-        reason: String,
+        #[source]
+        reason: CorruptBatch,
     },
 }
 
-impl fmt::Display for ConsumerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(code) => write!(f, "{code}"),
-            Self::Request(error) => write!(f, "{error}"),
-            Self::NoSuchPartition { count } => write!(f, "the topic has {count} partitions, numbered from 0"),
-            Self::Corrupt { offset, reason } => write!(f, "the records at offset {offset} are damaged: {reason}"),
-        }
-    }
+/// Why a fetched batch cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CorruptBatch {
+    #[error(transparent)]
+    Header(#[from] BatchError),
+    #[error("the checksum is wrong")]
+    Checksum,
+    /// The payload cannot be decompressed, or exceeds the limit.
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
 }
-
-impl std::error::Error for ConsumerError {}
 
 /// A batch that was fetched, uncompressed.
 #[derive(Clone, Debug)]
@@ -120,7 +125,12 @@ pub struct FetchedBatch {
 
 impl FetchedBatch {
     /// Uncompresses a batch and checks that its records are whole.
-    pub(crate) fn open(topic: Arc<str>, partition: PartitionIndex, batch: Batch, from: Offset) -> Result<Self, String> {
+    pub(crate) fn open(
+        topic: Arc<str>,
+        partition: PartitionIndex,
+        batch: Batch,
+        from: Offset,
+    ) -> Result<Self, CorruptBatch> {
         Self::open_within(topic, partition, batch, from, OPENED_BYTES_MAX)
     }
 
@@ -134,11 +144,11 @@ impl FetchedBatch {
         batch: Batch,
         from: Offset,
         bytes_max: usize,
-    ) -> Result<Self, String> {
-        let opened = batch.open(bytes_max).map_err(|error| error.to_string())?;
+    ) -> Result<Self, CorruptBatch> {
+        let opened = batch.open(bytes_max)?;
         match batch.records(&opened).find_map(Result::err) {
             None => Ok(Self { topic, partition, batch, from, opened }),
-            Some(error) => Err(error.to_string()),
+            Some(error) => Err(error.into()),
         }
     }
 

@@ -16,22 +16,34 @@ pub struct Address {
     pub port: u16,
 }
 
+/// Why a text is not an [`Address`]. Each variant holds the text.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AddressError {
+    #[error("`{0}`: write an IPv6 address in brackets, as [::1]:9092")]
+    MissingBrackets(String),
+    #[error("`{text}`: `{port}` is not a port")]
+    InvalidPort { text: String, port: String },
+    #[error("`{0}` has no host; write host:port")]
+    MissingHost(String),
+}
+
 impl Address {
     /// Parses `host:port`, `[address]:port` or `host`, whose port is 9092.
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, AddressError> {
         let (host, port) = match text.rsplit_once(':') {
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, port),
             Some(_) if text.ends_with(']') => (text, "9092"),
-            Some(_) => return Err(format!("`{text}`: write an IPv6 address in brackets, as [::1]:9092")),
+            Some(_) => return Err(AddressError::MissingBrackets(text.to_owned())),
             None => (text, "9092"),
         };
         let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let port = port.parse().map_err(|_| format!("`{text}`: `{port}` is not a port"))?;
+        let port =
+            port.parse().map_err(|_| AddressError::InvalidPort { text: text.to_owned(), port: port.to_owned() })?;
         if host.is_empty() {
-            return Err(format!("`{text}` has no host; write host:port"));
+            return Err(AddressError::MissingHost(text.to_owned()));
         }
         Ok(Self { host: host.to_owned(), port })
     }

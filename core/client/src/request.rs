@@ -1,7 +1,5 @@
 //! What a request is known by, where it goes, and how it can end other than by an answer.
 
-use std::fmt;
-
 use super::connection::ConnectionError;
 use corelane_core::base::NodeId;
 use corelane_core::protocol::ApiKey;
@@ -24,24 +22,31 @@ pub enum Target {
 }
 
 /// Why a request has no answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// The connection was lost or never made. The request may or may not have acted.
+    #[error("{address}: {error}")]
     Connection {
         /// The address, as `host:port`.
         address: String,
         /// What happened.
+        #[source]
         error: ConnectionError,
     },
     /// No address is known for the broker.
+    #[error("no address is known for broker {0}")]
     UnknownNode(NodeId),
     /// The broker serves no version of this API that we know.
+    #[error("the broker does not serve {} in a version that we know", .0.name())]
     Unsupported(ApiKey),
     /// The broker's version of the API cannot carry the request.
-    Unwritable(EncodeError),
+    #[error("the broker is too old for this: {0}")]
+    Unwritable(#[source] EncodeError),
     /// The answer could not be decoded.
-    Malformed(DecodeError),
+    #[error("the broker's answer is malformed: {0}")]
+    Malformed(#[source] DecodeError),
     /// The answer is an error.
+    #[error("{code}{}{message}", if .message.is_empty() { "" } else { ": " })]
     Refused {
         /// The broker's error code.
         code: ErrorCode,
@@ -62,19 +67,3 @@ impl RequestError {
         }
     }
 }
-
-impl fmt::Display for RequestError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Connection { address, error } => write!(f, "{address}: {error}"),
-            Self::UnknownNode(node) => write!(f, "no address is known for broker {node}"),
-            Self::Unsupported(api) => write!(f, "the broker does not serve {} in a version that we know", api.name()),
-            Self::Unwritable(error) => write!(f, "the broker is too old for this: {error}"),
-            Self::Malformed(error) => write!(f, "the broker's answer is malformed: {error}"),
-            Self::Refused { code, message } if message.is_empty() => write!(f, "{code}"),
-            Self::Refused { code, message } => write!(f, "{code}: {message}"),
-        }
-    }
-}
-
-impl std::error::Error for RequestError {}

@@ -4,8 +4,6 @@
 #[rustfmt::skip]
 mod run_generated;
 
-use std::fmt;
-
 use flatbuffers::{FlatBufferBuilder, ForwardsUOffset, InvalidFlatbuffer, Vector, WIPOffset};
 
 use crate::host::Host;
@@ -44,27 +42,20 @@ pub struct Run {
 }
 
 /// Why bytes are no run.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum RunFileError {
     /// It is a file of another kind.
+    #[error("it is no result file of corelane perf")]
     OfAnotherKind,
     /// It begins as a run, and is damaged.
-    Damaged(InvalidFlatbuffer),
+    #[error("it is damaged: {}", first_line(.0))]
+    Damaged(#[source] InvalidFlatbuffer),
 }
 
-impl fmt::Display for RunFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OfAnotherKind => f.write_str("it is no result file of corelane perf"),
-            Self::Damaged(error) => {
-                let text = error.to_string();
-                write!(f, "it is damaged: {}", text.lines().next().unwrap_or_default().trim_end_matches(['.', ' ']))
-            }
-        }
-    }
+/// The verifier's message, without the trace that follows it.
+fn first_line(error: &InvalidFlatbuffer) -> String {
+    error.to_string().lines().next().unwrap_or_default().trim_end_matches(['.', ' ']).to_owned()
 }
-
-impl std::error::Error for RunFileError {}
 
 impl Run {
     /// A run of this program on this machine.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use axum::Router;
-use corelane_console::{Login, Registry, Shards, random_password};
+use corelane_console::{CallError, Login, Registry, Shards, random_password};
 use corelane_core::config::{ConfigError, ListenerSecurity};
 use corelane_server::metrics::queries::MetricsClient;
 use corelane_tls::Parts;
@@ -192,8 +192,8 @@ fn calls_on(runtime: Handle, router: Router) -> Registry {
         Box::pin(async move {
             match call.join_next().await {
                 Some(Ok(Ok(response))) => Ok(response),
-                Some(Err(error)) if error.is_panic() => Err(PANICKED.to_owned()),
-                _ => Err("the schema registry has stopped".to_owned()),
+                Some(Err(error)) if error.is_panic() => Err(CallError::Panicked(PANICKED)),
+                _ => Err(CallError::RegistryStopped),
             }
         })
     })

@@ -1,7 +1,6 @@
 //! The limit on wrong passwords. The console and the registry of a process share it, since they take the same passwords.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -33,14 +32,9 @@ pub struct Attempt {
 }
 
 /// A login is refused before its password is checked.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("Too many failed logins. Try again in a minute.")]
 pub struct TooManyAttempts;
-
-impl fmt::Display for TooManyAttempts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Too many failed logins. Try again in a minute.")
-    }
-}
 
 #[derive(Debug, Default)]
 struct Recent {

@@ -1,6 +1,5 @@
 //! How a cluster is reached, and how a user logs in there.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -36,24 +35,15 @@ pub struct SessionLogin {
 }
 
 /// Why a user is not logged in.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum LoginError {
     /// The broker refuses the login, for this reason.
+    #[error("{0}")]
     Refused(String),
     /// The broker could not be asked.
+    #[error(transparent)]
     Unavailable(RequestError),
 }
-
-impl fmt::Display for LoginError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(reason) => f.write_str(reason),
-            Self::Unavailable(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for LoginError {}
 
 impl Cluster {
     /// The cluster of these brokers, without TLS or a login.

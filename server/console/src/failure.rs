@@ -14,7 +14,8 @@ use crate::text::visible;
 pub(crate) type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// The reason why a request, or a part of a page, has no result.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{message}")]
 pub(crate) struct Failure {
     pub(crate) status: StatusCode,
     message: String,
@@ -68,12 +69,6 @@ pub(crate) fn check(code: ErrorCode, message: Option<&KafkaString>) -> Result<()
 /// The result for the one item of a request.
 pub(crate) fn only<T>(results: Vec<T>) -> Result<T> {
     results.into_iter().next().ok_or_else(|| Failure::unavailable("The broker's response is empty."))
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
 }
 
 /// The response is plain text. The guard makes a page of it if the browser wants one.

@@ -64,8 +64,20 @@ pub enum Login {
     Password(String),
 }
 
-/// A result that is not there yet. The error is a sentence for the user.
-pub type Pending<T> = Pin<Box<dyn Future<Output = Result<T, String>> + Send>>;
+/// Why a call to the registry or the shards has no result. The console shows the text to the user.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub enum CallError {
+    #[error("shard {0} does not answer; try again")]
+    ShardUnresponsive(usize),
+    #[error("the schema registry has stopped")]
+    RegistryStopped,
+    /// The handler panicked. The server supplies the message that it uses for all panics.
+    #[error("{0}")]
+    Panicked(&'static str),
+}
+
+/// The future result of a call to the registry or the shards.
+pub type Pending<T> = Pin<Box<dyn Future<Output = Result<T, CallError>> + Send>>;
 
 /// Makes one call to the REST API of a schema registry.
 pub type Registry = Arc<dyn Fn(Request) -> Pending<Response> + Send + Sync>;

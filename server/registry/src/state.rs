@@ -11,6 +11,21 @@ use crate::record::{Guid, Key, Record, Reference, SchemaValue};
 /// An estimate of the memory that an entry needs besides its texts, with its places in the indexes.
 const ENTRY_BYTES: usize = 1024;
 
+/// Why a record of the topic was skipped, or applied only in part. The text is logged for the operator.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplyError {
+    #[error("it is skipped because it is not understood: {0}")]
+    Malformed(#[from] serde_json::Error),
+    #[error("it is skipped because contexts are not supported")]
+    Context,
+    #[error("it is skipped because its key and its value name different versions")]
+    KeyMismatch,
+    #[error("it is skipped because it has no version")]
+    MissingVersion,
+    #[error("its id {0} stays that of an earlier, different schema")]
+    IdTaken(i32),
+}
+
 /// One version of a subject.
 #[derive(Debug)]
 pub(crate) struct Version {
@@ -106,13 +121,12 @@ impl State {
         others.map(|(_, text)| text.clone()).chain([key.text()]).map(|key| Record { key, value: None }).collect()
     }
 
-    /// Applies the next record. The error says what the operator should know about it.
-    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
-        let malformed = |error: serde_json::Error| format!("it is skipped because it is not understood: {error}");
+    /// Applies the next record.
+    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), ApplyError> {
         let spelling = String::from_utf8_lossy(key);
-        let key: Key = serde_json::from_slice(key).map_err(malformed)?;
+        let key: Key = serde_json::from_slice(key)?;
         if key.subject().is_some_and(|subject| subject.starts_with(":.")) {
-            return Err("it is skipped because contexts are not supported".to_owned());
+            return Err(ApplyError::Context);
         }
         if spelling != key.text() {
             self.note_spelling(&key, &spelling, value.is_some());
@@ -125,21 +139,21 @@ impl State {
             (Key::Schema { .. }, Some(value)) => {
                 // Even the id of a record that is not understood must not be given out again.
                 self.id_max = self.id_max.max(number(value, "id").unwrap_or(0));
-                let value: SchemaValue = serde_json::from_slice(value).map_err(malformed)?;
+                let value: SchemaValue = serde_json::from_slice(value)?;
                 if value.key() != key {
-                    return Err("it is skipped because its key and its value name different versions".to_owned());
+                    return Err(ApplyError::KeyMismatch);
                 }
                 let version = self.insert(value);
                 if !self.fits_id(&version) {
-                    return Err(format!("its id {} stays that of an earlier, different schema", version.id));
+                    return Err(ApplyError::IdTaken(version.id));
                 }
             }
             (Key::Config { .. } | Key::Mode { .. }, value) => {
-                value.map(serde_json::from_slice::<Settings>).transpose().map_err(malformed)?;
+                value.map(serde_json::from_slice::<Settings>).transpose()?;
                 self.set(key, value.map(|value| String::from_utf8_lossy(value).into_owned()));
             }
             (Key::DeleteSubject { subject }, Some(value)) => {
-                self.soft_delete(subject, number(value, "version").ok_or("it is skipped because it has no version")?);
+                self.soft_delete(subject, number(value, "version").ok_or(ApplyError::MissingVersion)?);
             }
             (Key::ClearSubject { subject }, Some(_)) => self.clear(subject.as_deref()),
             (Key::Noop {}, Some(value)) => self.id_max = self.id_max.max(number(value, "maxId").unwrap_or(0)),

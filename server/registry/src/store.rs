@@ -166,7 +166,7 @@ impl Snapshot {
                 && self.warnings < WARNINGS_MAX
             {
                 self.warnings += 1;
-                tracing::warn!(%offset, ?reason, "the schema registry cannot fully use a record of its topic");
+                tracing::warn!(%offset, reason = ?reason.to_string(), "the schema registry cannot fully use a record of its topic");
             }
         }
         self.end = header.last_offset().plus(1);

@@ -11,7 +11,6 @@
 mod requests;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 
 use super::admin::{find_coordinator, learn_coordinator};
 use super::assignor::{Assignment, Assignor, Subscription, decode_assignment, decode_subscription, difference};
@@ -89,24 +88,15 @@ pub enum MemberEvent {
 }
 
 /// Why a member cannot take part any longer.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
     /// The coordinator said this to the request named.
+    #[error("{0}: {1}")]
     Refused(&'static str, ErrorCode),
     /// A request failed in a way that does not go away.
+    #[error(transparent)]
     Request(RequestError),
 }
-
-impl fmt::Display for MemberError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(request, code) => write!(f, "{request}: {code}"),
-            Self::Request(error) => write!(f, "{error}"),
-        }
-    }
-}
-
-impl std::error::Error for MemberError {}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {

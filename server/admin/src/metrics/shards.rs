@@ -1,17 +1,17 @@
 //! The counters of each shard, for the console.
 
-use corelane_console::ShardTotals;
+use corelane_console::{CallError, ShardTotals};
 use corelane_server::metrics::queries::{MetricsClient, MetricsQuery};
 use corelane_server::metrics::report::ShardReport;
 
 use super::scrape::ask;
 
 /// Asks all shards now. The console computes rates from two answers, so a cached one would not do.
-pub(crate) async fn shard_totals(asker: MetricsClient) -> Result<Vec<ShardTotals>, String> {
+pub(crate) async fn shard_totals(asker: MetricsClient) -> Result<Vec<ShardTotals>, CallError> {
     let asked: Vec<_> = (0..asker.shards()).map(|shard| ask(&asker, shard, MetricsQuery::Report)).collect();
     let mut shards = Vec::new();
     for report in asked {
-        shards.push(totals(*report.await.map_err(|shard| format!("shard {shard} does not answer; try again"))?));
+        shards.push(totals(*report.await.map_err(CallError::ShardUnresponsive)?));
     }
     Ok(shards)
 }

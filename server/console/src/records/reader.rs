@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
         }
         let topic = self.topic.name.raw().into();
         FetchedBatch::open_within(topic, PartitionIndex(partition), batch, Offset(from), BATCH_BYTES_MAX)
-            .map_err(|reason| unreadable(partition, base, &reason))
+            .map_err(|reason| unreadable(partition, base, &reason.to_string()))
     }
 
     /// The batch whose first visible record is the one at an offset.
