@@ -14,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use corelane_core::limits::{HEALTH_INTERVAL_MS, SHARD_ANSWER_MS_MAX};
 use corelane_server::metrics::queries::{Health, MetricsClient, MetricsQuery, Phase};
+use serde::Serialize;
 
 /// What a shard said last.
 #[derive(Clone, Copy)]
@@ -118,17 +119,44 @@ pub(crate) fn routes(watch: Watch) -> Router {
         .with_state(watch)
 }
 
+#[derive(Serialize)]
+#[serde(tag = "status", rename_all = "lowercase")]
+enum Liveness {
+    Alive,
+    Stuck { shard: usize },
+}
+
+#[derive(Serialize)]
+struct Readiness {
+    status: &'static str,
+    logs_left: usize,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct StrimziState {
+    broker_state: u8,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovery_state: Option<RecoveryState>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RecoveryState {
+    remaining_logs_to_recover: usize,
+}
+
 async fn alive(State(watch): State<Watch>) -> Response {
     match watch.stuck_shard() {
-        None => json(StatusCode::OK, r#"{"status":"alive"}"#.to_owned()),
-        Some(shard) => json(StatusCode::SERVICE_UNAVAILABLE, format!(r#"{{"status":"stuck","shard":{shard}}}"#)),
+        None => json(StatusCode::OK, &Liveness::Alive),
+        Some(shard) => json(StatusCode::SERVICE_UNAVAILABLE, &Liveness::Stuck { shard }),
     }
 }
 
 async fn ready(State(watch): State<Watch>) -> Response {
     let status = watch.status();
     let code = if status.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    json(code, format!(r#"{{"status":"{}","logs_left":{}}}"#, status.name(), status.unopened_logs))
+    json(code, &Readiness { status: status.name(), logs_left: status.unopened_logs })
 }
 
 /// Strimzi's readiness probe: whether the broker has got as far as to serve.
@@ -139,15 +167,14 @@ async fn strimzi_ready(State(watch): State<Watch>) -> StatusCode {
 /// What Strimzi asks before it restarts a broker: one in state 2 is left alone.
 async fn strimzi_state(State(watch): State<Watch>) -> Response {
     let status = watch.status();
-    let number = status.number();
-    let recovery = match number {
-        2 => format!(r#","recoveryState":{{"remainingLogsToRecover":{}}}"#, status.unopened_logs),
-        _ => String::new(),
-    };
-    json(StatusCode::OK, format!(r#"{{"brokerState":{number}{recovery}}}"#))
+    let broker_state = status.number();
+    let recovery_state =
+        (broker_state == 2).then_some(RecoveryState { remaining_logs_to_recover: status.unopened_logs });
+    json(StatusCode::OK, &StrimziState { broker_state, recovery_state })
 }
 
-fn json(code: StatusCode, text: String) -> Response {
+fn json(code: StatusCode, body: &impl Serialize) -> Response {
+    let text = serde_json::to_string(body).expect("numbers and strings have a JSON form");
     (code, [(CONTENT_TYPE, "application/json")], text + "\n").into_response()
 }
 

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use corelane_formats::Format;
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
 /// A record to append. Without a value it is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,18 +58,26 @@ impl Key {
 
     /// The key exactly as Confluent writes it, since compaction compares bytes.
     pub(crate) fn text(&self) -> String {
-        let subject = self.subject().map(|name| format!(r#""subject":{},"#, json!(name))).unwrap_or_default();
-        let kind = match self {
-            Self::Schema { version, .. } => {
-                return format!(r#"{{"keytype":"SCHEMA",{subject}"version":{version},"magic":1}}"#);
-            }
-            Self::Config { .. } => "CONFIG",
-            Self::Mode { .. } => "MODE",
-            Self::DeleteSubject { .. } => "DELETE_SUBJECT",
-            Self::ClearSubject { .. } => "CLEAR_SUBJECT",
-            Self::Noop {} => "NOOP",
+        /// The fields are in Confluent's order.
+        #[derive(Serialize)]
+        struct Fields<'a> {
+            keytype: &'static str,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            subject: Option<&'a str>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            version: Option<i32>,
+            magic: u8,
+        }
+
+        let (keytype, version, magic) = match self {
+            Self::Schema { version, .. } => ("SCHEMA", Some(*version), 1),
+            Self::Config { .. } => ("CONFIG", None, 0),
+            Self::Mode { .. } => ("MODE", None, 0),
+            Self::DeleteSubject { .. } => ("DELETE_SUBJECT", None, 0),
+            Self::ClearSubject { .. } => ("CLEAR_SUBJECT", None, 0),
+            Self::Noop {} => ("NOOP", None, 0),
         };
-        format!(r#"{{"keytype":"{kind}",{subject}"magic":0}}"#)
+        to_json(&Fields { keytype, subject: self.subject(), version, magic })
     }
 
     pub(crate) fn with(&self, value: &impl Serialize) -> Record {
