@@ -12,10 +12,10 @@ use crate::payload::Text;
 use crate::reader::{GroupReader, ReadError};
 use crate::report::{Report, Window, pace};
 use crate::slo::Measured;
-use crate::workers::{self, Placement, PlacementError, Slot, Watch};
+use crate::workers::{self, Placement, PlacementError, Sampler, Slot};
 
 /// Milliseconds after which a consumer looks whether the others have read the rest.
-const LOOK_MS: u64 = 100;
+const CHECK_INTERVAL_MS: u64 = 100;
 /// Shortest time for which reading rests: each costs a system call.
 const REST_MIN: Duration = Duration::from_millis(5);
 /// Bytes of a value that can be checked.
@@ -183,14 +183,14 @@ pub fn run(load: &ConsumerLoad, mut interim: impl FnMut(&Consumed, &Consumed)) -
         rebalance_ns: AtomicU64::new(0),
     };
     let begun = Instant::now();
-    let (mut so_far, mut told) = (Report::new(), Consumed::default());
-    let watch = Watch::new(load.interval, |report: &Report| {
+    let (mut so_far, mut reported) = (Report::new(), Consumed::default());
+    let sampler = Sampler::new(load.interval, |report: &Report| {
         so_far.append(report);
         let total = shared.consumed(&so_far);
-        interim(&total, &total.since(&told));
-        told = total;
+        interim(&total, &total.since(&reported));
+        reported = total;
     });
-    let (course, ends) = workers::run(&load.placement, load.consumers, watch, |slot| consume(&shared, slot))?;
+    let (course, ends) = workers::run(&load.placement, load.consumers, sampler, |slot| consume(&shared, slot))?;
     let mut traffic = Traffic::default();
     ends.iter().for_each(|(_, its_traffic)| traffic.add(its_traffic));
     let last_at = ends.iter().map(|(read_until, _)| *read_until).max().unwrap_or(begun);
@@ -219,7 +219,7 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), C
         }
         if let Some(rest) = shared.rest() {
             // Not longer, or the group would miss its heartbeats.
-            thread::sleep(rest.min(Duration::from_millis(LOOK_MS)));
+            thread::sleep(rest.min(Duration::from_millis(CHECK_INTERVAL_MS)));
             last_record = driver.now();
             continue;
         }
@@ -227,7 +227,7 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), C
         if shared.is_over() || now >= gives_up {
             break;
         }
-        reader.wait(&mut driver, Some(gives_up.min(now.plus_ms(LOOK_MS))));
+        reader.wait(&mut driver, Some(gives_up.min(now.plus_ms(CHECK_INTERVAL_MS))));
     }
     let read_until = Instant::now();
     let deadline = driver.now().plus_ms(LEAVE_MS);

@@ -22,14 +22,14 @@ use corelane_core::base::{Monotonic, PartitionIndex};
 use crate::driver::{Cluster, Driver, Waker};
 use crate::payload::RecordHeaders;
 use crate::report::{Report, pace, wall_clock};
-use crate::workers::{Course, Placement, PlacementError, Watch};
+use crate::workers::{Course, Placement, PlacementError, Sampler};
 
 /// Bytes that the number of a record takes at the start of its value.
 pub const NUMBER_BYTES: usize = 8;
 /// Readers that a load can have.
 pub const READERS_MAX: usize = 64;
 /// Milliseconds after which the reader looks whether it is still wanted.
-const LOOK_MS: u64 = 100;
+const CHECK_INTERVAL_MS: u64 = 100;
 
 /// What to send and to wait for.
 #[derive(Clone, Debug)]
@@ -130,7 +130,7 @@ pub fn run(load: &EndToEndLoad, interim: impl FnMut(&Report)) -> Result<Arrived,
             });
         }
         let outcome = match load.placement.settle(0) {
-            Ok(()) => write(load, &mut driver, &arrivals, Watch::new(load.interval, interim)),
+            Ok(()) => write(load, &mut driver, &arrivals, Sampler::new(load.interval, interim)),
             Err(error) => Err(error.into()),
         };
         is_over.store(true, Ordering::Release);
@@ -194,7 +194,7 @@ fn read(
         }
         consumer.advance(driver.now(), &mut driver.client);
         let now = driver.now();
-        let due = [consumer.poll_timeout(now), Some(now.plus_ms(LOOK_MS))];
+        let due = [consumer.poll_timeout(now), Some(now.plus_ms(CHECK_INTERVAL_MS))];
         driver.turn(due.into_iter().flatten().min());
     }
     Ok(())
@@ -262,7 +262,7 @@ fn write(
     load: &EndToEndLoad,
     driver: &mut Driver,
     arrivals: &Receiver<Arrival>,
-    mut watch: Watch<impl FnMut(&Report)>,
+    mut sampler: Sampler<impl FnMut(&Report)>,
 ) -> Result<Arrived, EndToEndError> {
     let mut producer = Producer::new(load.producer);
     driver.client.want_topic(&load.topic);
@@ -289,8 +289,8 @@ fn write(
         while let Ok(arrival) = arrivals.try_recv() {
             come.take(arrival)?;
         }
-        if Instant::now() >= watch.due() {
-            watch.look(std::mem::replace(&mut come.window, Report::new()));
+        if Instant::now() >= sampler.due() {
+            sampler.sample(std::mem::replace(&mut come.window, Report::new()));
         }
         let mut next_due = None;
         while let Some(begun) = come.begun.filter(|_| sent < all) {
@@ -309,7 +309,7 @@ fn write(
             // Without linger no batch gets full, so the producer would stay with one partition.
             let topic = driver.client.cluster().topic(&load.topic).and_then(|topic| topic.as_ref().ok());
             let partitions = topic.filter(|_| key.is_none()).map_or(&[][..], |topic| &topic.partitions);
-            let partition = sent.checked_rem(partitions.len() as u64).map(|place| partitions[place as usize].index);
+            let partition = sent.checked_rem(partitions.len() as u64).map(|index| partitions[index as usize].index);
             match producer.append(driver.now(), &driver.client, &load.topic, partition, &record, sent as u32) {
                 Ok(_) => come.awaited.insert(sent, Awaited { due, readers }),
                 Err(AppendError::BufferFull | AppendError::TopicUnknown) => break,
@@ -339,13 +339,13 @@ fn write(
                 Monotonic(now.0.saturating_add(wait_ns))
             });
             // The last arrivals of an open load wake nobody.
-            let look = now.plus_ms(if sent < all { LOOK_MS } else { 1 });
+            let look = now.plus_ms(if sent < all { CHECK_INTERVAL_MS } else { 1 });
             driver.turn([producer.poll_timeout(now), paced, Some(look)].into_iter().flatten().min());
         }
     }
     let Arrivals { window, mut steady, span, .. } = come;
     steady.seconds = span.map_or(0.0, |(first, last)| (last - first).as_secs_f64());
-    Ok(Arrived { course: watch.end(window), steady })
+    Ok(Arrived { course: sampler.end(window), steady })
 }
 
 /// The value of a record: its number, and bytes that tell a cut or shifted value.

@@ -18,7 +18,7 @@ use corelane_core::record::Header;
 use crate::driver::{Cluster, Driver, Traffic};
 use crate::payload::{RecordMaker, RecordSpec, Text};
 use crate::report::{Report, pace, wall_clock};
-use crate::workers::{self, Course, Placement, PlacementError, Slot, Watch};
+use crate::workers::{self, Course, Placement, PlacementError, Sampler, Slot};
 
 /// Time that a topic which is not there has to appear: a broker may create it when it is named.
 const TOPIC_APPEARS_MS: u64 = 5_000;
@@ -27,7 +27,7 @@ const BURST_RECORDS_MAX: u64 = 1_000;
 /// Bytes of their values beyond which a producer makes no more in one go: a broker has worked off more than that by then.
 const BURST_BYTES_MAX: usize = 64 * 1024;
 /// Milliseconds after which a thread looks whether another one has failed.
-const LOOK_MS: u64 = 100;
+const CHECK_INTERVAL_MS: u64 = 100;
 
 /// What to send.
 #[derive(Clone, Debug)]
@@ -111,9 +111,9 @@ pub struct Produced {
 /// What kept a record from being acknowledged.
 pub fn run(load: &ProducerLoad, interim: impl FnMut(&Report)) -> Result<Produced, LoadError> {
     let text = Arc::new(Text::of(&load.spec));
-    let watch = Watch::new(load.interval, interim);
+    let sampler = Sampler::new(load.interval, interim);
     let threads = load.threads.min(usize::try_from(load.producers).unwrap_or(usize::MAX));
-    let (course, shares) = workers::run(&load.placement, threads, watch, |slot| produce(load, &text, slot, threads))?;
+    let (course, shares) = workers::run(&load.placement, threads, sampler, |slot| produce(load, &text, slot, threads))?;
     let (mut steady, mut traffic) = (Report::new(), Traffic::default());
     for (its_steady, its_traffic) in shares.iter().flatten() {
         steady.merge(its_steady);
@@ -171,7 +171,7 @@ fn produce(
         // From behind, so that those which have ended leave the numbers of the others as they are.
         for &index in ready.iter().rev() {
             let Some(share) = shares.get_mut(index) else { continue };
-            if let Some(end) = share.turn(slot, start, burst_max)? {
+            if let Some(end) = share.step(slot, start, burst_max)? {
                 ended.push(end);
                 shares.remove(index);
             }
@@ -233,7 +233,7 @@ impl<'a> Share<'a> {
 
     /// Takes in what was answered and sends what is due, at most `burst_max` records. Gives what it came to once all of it is
     /// acknowledged.
-    fn turn(
+    fn step(
         &mut self,
         slot: &Slot<'_>,
         start: Monotonic,
@@ -250,13 +250,13 @@ impl<'a> Share<'a> {
         self.count_deliveries(slot)?;
         let load = self.load;
         let unacknowledged_max = load.unacknowledged_max.unwrap_or(usize::MAX);
-        let is_cut_short = self.send_due(start, burst_max, unacknowledged_max)?;
+        let is_burst_full = self.send_due(start, burst_max, unacknowledged_max)?;
         let is_sent = self.number >= load.records;
         if is_sent {
             self.producer.flush();
         }
         if let Some(transaction) = &mut self.transaction {
-            transaction.turn(self.driver.now(), is_sent, &mut self.producer)?;
+            transaction.step(self.driver.now(), is_sent, &mut self.producer)?;
         }
         let now = self.driver.now();
         let is_open = self.transaction.as_ref().is_some_and(|transaction| transaction.due.is_some());
@@ -274,9 +274,9 @@ impl<'a> Share<'a> {
         let may_send = !is_sent && self.underway.count < unacknowledged_max && !is_ending;
         let ends_at = self.transaction.as_ref().and_then(|transaction| transaction.due).filter(|_| !is_ending);
         let next_due = load.rate.filter(|_| may_send).map(|rate| due_at(start, self.number, rate));
-        let more_now = load.rate.is_none() && may_send && is_cut_short;
+        let more_now = load.rate.is_none() && may_send && is_burst_full;
         let wake = [of_client, self.producer.poll_timeout(now), next_due, more_now.then_some(now), ends_at];
-        let look = now.plus_ms(LOOK_MS);
+        let look = now.plus_ms(CHECK_INTERVAL_MS);
         self.wake = wake.into_iter().flatten().fold(look, Monotonic::min);
         Ok(None)
     }
@@ -355,7 +355,11 @@ fn wait_until_initialized(driver: &mut Driver, producer: &mut Producer) -> Resul
     while !producer.is_initialized() {
         producer.advance(driver.now(), &mut driver.client);
         let now = driver.now();
-        driver.turn(Some(producer.poll_timeout(now).map_or(now.plus_ms(LOOK_MS), |at| at.min(now.plus_ms(LOOK_MS)))));
+        driver.turn(Some(
+            producer
+                .poll_timeout(now)
+                .map_or(now.plus_ms(CHECK_INTERVAL_MS), |at| at.min(now.plus_ms(CHECK_INTERVAL_MS))),
+        ));
         while let Some((id, result)) = driver.poll_answer() {
             let _ = producer.handle_answer(driver.now(), &mut driver.client, id, result);
         }
@@ -386,7 +390,7 @@ impl Transaction {
     }
 
     /// Commits it when it is time, or nothing more comes, and takes note of what became of that.
-    fn turn(&mut self, now: Monotonic, is_last: bool, producer: &mut Producer) -> Result<(), LoadError> {
+    fn step(&mut self, now: Monotonic, is_last: bool, producer: &mut Producer) -> Result<(), LoadError> {
         if !self.is_ending && self.due.is_some_and(|due| is_last || due <= now) {
             self.is_ending = true;
             producer.end_transaction(true);

@@ -84,9 +84,9 @@ pub struct Course {
 }
 
 /// Looks at a load while it runs.
-pub(crate) struct Watch<F> {
+pub(crate) struct Sampler<F> {
     begun: Instant,
-    looked: Instant,
+    sampled_at: Instant,
     course: Course,
     interval: Duration,
     /// What was done since the last interim report.
@@ -94,24 +94,24 @@ pub(crate) struct Watch<F> {
     interim: F,
 }
 
-impl<F: FnMut(&Report)> Watch<F> {
+impl<F: FnMut(&Report)> Sampler<F> {
     /// Calls `interim` every `interval` with what was done since.
     pub(crate) fn new(interval: Duration, interim: F) -> Self {
         let now = Instant::now();
         let course = Course { total: Report::new(), windows: Vec::new() };
-        Self { begun: now, looked: now, course, interval, pending: Report::new(), interim }
+        Self { begun: now, sampled_at: now, course, interval, pending: Report::new(), interim }
     }
 
     /// When to look next.
     pub(crate) fn due(&self) -> Instant {
-        self.looked + SAMPLE.min(self.interval)
+        self.sampled_at + SAMPLE.min(self.interval)
     }
 
     /// Takes in what was done since the last look.
-    pub(crate) fn look(&mut self, mut done: Report) {
+    pub(crate) fn sample(&mut self, mut done: Report) {
         let now = Instant::now();
-        done.seconds = (now - self.looked).as_secs_f64();
-        self.looked = now;
+        done.seconds = (now - self.sampled_at).as_secs_f64();
+        self.sampled_at = now;
         self.course.total.append(&done);
         self.course.windows.push(Window::of(&done, (now - self.begun).as_secs_f64()));
         self.pending.append(&done);
@@ -123,7 +123,7 @@ impl<F: FnMut(&Report)> Watch<F> {
 
     /// The load has ended.
     pub(crate) fn end(mut self, rest: Report) -> Course {
-        self.look(rest);
+        self.sample(rest);
         self.course
     }
 }
@@ -132,7 +132,7 @@ impl<F: FnMut(&Report)> Watch<F> {
 pub(crate) fn run<T: Send, E: Send + From<PlacementError>>(
     placement: &Placement,
     count: usize,
-    mut watch: Watch<impl FnMut(&Report)>,
+    mut sampler: Sampler<impl FnMut(&Report)>,
     work: impl Fn(&Slot<'_>) -> Result<T, E> + Sync,
 ) -> Result<(Course, Vec<T>), E> {
     let reports: Vec<Mutex<Report>> = (0..count).map(|_| Mutex::new(Report::new())).collect();
@@ -163,14 +163,14 @@ pub(crate) fn run<T: Send, E: Send + From<PlacementError>>(
         drop(sender);
         let mut results = Vec::new();
         loop {
-            match ended.recv_timeout(watch.due().saturating_duration_since(Instant::now())) {
+            match ended.recv_timeout(sampler.due().saturating_duration_since(Instant::now())) {
                 Ok(Ok(result)) => results.push(result),
                 Ok(Err(error)) => {
                     is_over.store(true, Ordering::Relaxed);
                     return Err(error);
                 }
-                Err(RecvTimeoutError::Timeout) => watch.look(take()),
-                Err(RecvTimeoutError::Disconnected) => return Ok((watch.end(take()), results)),
+                Err(RecvTimeoutError::Timeout) => sampler.sample(take()),
+                Err(RecvTimeoutError::Disconnected) => return Ok((sampler.end(take()), results)),
             }
         }
     })
@@ -193,19 +193,19 @@ mod tests {
 
     #[test]
     fn what_all_threads_do_is_counted_once() {
-        let (mut interims, looks) = (0, AtomicU32::new(0));
-        let watch = Watch::new(Duration::from_millis(20), |report: &Report| {
+        let (mut interims, samples) = (0, AtomicU32::new(0));
+        let sampler = Sampler::new(Duration::from_millis(20), |report: &Report| {
             interims += report.records;
-            looks.fetch_add(1, Ordering::Relaxed);
+            samples.fetch_add(1, Ordering::Relaxed);
         });
-        let (course, results) = run(&Placement::default(), 3, watch, |slot| {
+        let (course, results) = run(&Placement::default(), 3, sampler, |slot| {
             for _ in 0..100 {
                 slot.report().add(10, Duration::from_micros(50));
                 thread::sleep(Duration::from_millis(1));
             }
             // The second interim report from now on has all of it, however long the machine does something else.
-            let before = looks.load(Ordering::Relaxed);
-            while looks.load(Ordering::Relaxed) < before + 2 {
+            let before = samples.load(Ordering::Relaxed);
+            while samples.load(Ordering::Relaxed) < before + 2 {
                 thread::sleep(Duration::from_millis(1));
             }
             Ok::<_, Failed>(slot.index)
@@ -220,8 +220,8 @@ mod tests {
 
     #[test]
     fn one_that_fails_ends_all() {
-        let watch = Watch::new(Duration::from_secs(1), |_: &Report| ());
-        let result = run(&Placement::default(), 2, watch, |slot| {
+        let sampler = Sampler::new(Duration::from_secs(1), |_: &Report| ());
+        let result = run(&Placement::default(), 2, sampler, |slot| {
             if slot.index == 1 {
                 return Err(Failed("no".to_owned()));
             }
@@ -236,12 +236,12 @@ mod tests {
     #[test]
     fn a_processor_that_is_not_there_is_named() {
         for cpu in [1_023, 100_000] {
-            let watch = Watch::new(Duration::from_secs(1), |_: &Report| ());
-            let error = run(&Placement(vec![cpu]), 1, watch, |_| Ok::<(), Failed>(())).unwrap_err();
+            let sampler = Sampler::new(Duration::from_secs(1), |_: &Report| ());
+            let error = run(&Placement(vec![cpu]), 1, sampler, |_| Ok::<(), Failed>(())).unwrap_err();
             assert!(error.0.contains(&format!("processor {cpu}:")), "{error:?}");
         }
-        let watch = Watch::new(Duration::from_secs(1), |_: &Report| ());
+        let sampler = Sampler::new(Duration::from_secs(1), |_: &Report| ());
         let on = |_: &Slot<'_>| Ok::<_, Failed>(affinity::get_thread_affinity().unwrap());
-        assert_eq!(run(&Placement(vec![0]), 2, watch, on).unwrap().1, vec![vec![0]; 2]);
+        assert_eq!(run(&Placement(vec![0]), 2, sampler, on).unwrap().1, vec![vec![0]; 2]);
     }
 }

@@ -65,7 +65,7 @@ fn load(criterion: &mut Criterion) {
     group.finish();
 }
 
-fn ask(coordinator: &mut GroupCoordinator, request: Request) -> Answer {
+fn call(coordinator: &mut GroupCoordinator, request: Request) -> Answer {
     let context = RequestContext {
         version: 4,
         client_id: "bench".into(),
@@ -89,18 +89,18 @@ fn requests(criterion: &mut Criterion) {
     for groups in [1, 10_000] {
         let (mut coordinator, _) = GroupLoader::new(GroupSettings::default(), std::sync::Arc::default()).finish(START);
         for number in 0..groups {
-            ask(&mut coordinator, commit(number));
+            call(&mut coordinator, commit(number));
         }
         assert_eq!(coordinator.group_count(), groups);
-        let Answer::OffsetCommit(answer) = ask(&mut coordinator, commit(0)) else { panic!("another answer") };
+        let Answer::OffsetCommit(answer) = call(&mut coordinator, commit(0)) else { panic!("another answer") };
         assert_eq!(answer.topics[0].partitions[0].error_code, ErrorCode::NONE);
         group.bench_function(BenchmarkId::new("commit", groups), |bencher| {
-            bencher.iter(|| black_box(ask(&mut coordinator, commit(groups / 2))));
+            bencher.iter(|| black_box(call(&mut coordinator, commit(groups / 2))));
         });
         let beat =
             || HeartbeatRequest { group_id: "application-0".into(), member_id: "m".into(), ..Default::default() };
         group.bench_function(BenchmarkId::new("heartbeat", groups), |bencher| {
-            bencher.iter(|| black_box(ask(&mut coordinator, Request::Heartbeat(beat()))));
+            bencher.iter(|| black_box(call(&mut coordinator, Request::Heartbeat(beat()))));
         });
     }
     group.finish();

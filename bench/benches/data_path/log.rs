@@ -47,8 +47,8 @@ fn indexes(criterion: &mut Criterion) {
             assert_eq!(index.offsets().walk_start(*offset), start);
         }
         group.bench_function(BenchmarkId::new("offset", entries), |bencher| {
-            let ask = |offset: &Offset| index.offsets().walk_start(*offset).0;
-            bencher.iter(|| black_box(&wanted).iter().map(ask).fold(0, u64::wrapping_add));
+            let look_up = |offset: &Offset| index.offsets().walk_start(*offset).0;
+            bencher.iter(|| black_box(&wanted).iter().map(look_up).fold(0, u64::wrapping_add));
         });
 
         let wanted: Vec<_> = scattered(LOOKUPS, entries).into_iter().map(|number| NOW + number as i64).collect();
@@ -58,8 +58,8 @@ fn indexes(criterion: &mut Criterion) {
             assert_eq!(index.times().walk_start(*timestamp), start);
         }
         group.bench_function(BenchmarkId::new("time", entries), |bencher| {
-            let ask = |timestamp: &Timestamp| index.times().walk_start(*timestamp).0;
-            bencher.iter(|| black_box(&wanted).iter().map(ask).fold(0, i64::wrapping_add));
+            let look_up = |timestamp: &Timestamp| index.times().walk_start(*timestamp).0;
+            bencher.iter(|| black_box(&wanted).iter().map(look_up).fold(0, i64::wrapping_add));
         });
     }
     group.finish();
@@ -79,9 +79,9 @@ fn producer_check(criterion: &mut Criterion) {
             states.append(&header(producer, 0), Offset(producer as i64), NOW);
         }
         assert_eq!(states.len(), producers);
-        let asked = scattered(LOOKUPS, producers);
-        let next: Vec<_> = asked.iter().map(|producer| header(*producer, 1)).collect();
-        let repeated: Vec<_> = asked.iter().map(|producer| header(*producer, 0)).collect();
+        let producer_ids = scattered(LOOKUPS, producers);
+        let next: Vec<_> = producer_ids.iter().map(|producer| header(*producer, 1)).collect();
+        let repeated: Vec<_> = producer_ids.iter().map(|producer| header(*producer, 0)).collect();
         let missing = header(0, 2);
         assert!(matches!(states.check(&missing), ProducerVerdict::Reject(_)));
         for (name, headers, appends) in [("next", next, LOOKUPS), ("duplicate", repeated, 0)] {

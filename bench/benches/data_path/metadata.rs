@@ -23,21 +23,21 @@ pub(crate) fn benches(criterion: &mut Criterion) {
         let epochs: i64 = wanted.iter().map(|(topic, partition)| i64::from(leader_epoch(*topic, *partition).0)).sum();
 
         let by_name: Vec<_> = wanted.iter().map(|(topic, partition)| (name(*topic), index(*partition))).collect();
-        let ask_by_name = |wanted: &[(String, PartitionIndex)]| -> i64 {
+        let look_up_by_name = |wanted: &[(String, PartitionIndex)]| -> i64 {
             wanted.iter().map(|(name, index)| epoch_of(image.topic(name), *index)).sum()
         };
-        assert_eq!(ask_by_name(&by_name), epochs);
+        assert_eq!(look_up_by_name(&by_name), epochs);
         group.bench_function(BenchmarkId::new("by name, topics", topics), |bencher| {
-            bencher.iter(|| ask_by_name(black_box(&by_name)));
+            bencher.iter(|| look_up_by_name(black_box(&by_name)));
         });
 
         let by_id: Vec<_> = wanted.iter().map(|(topic, partition)| (id(*topic), index(*partition))).collect();
-        let ask_by_id = |wanted: &[(TopicId, PartitionIndex)]| -> i64 {
+        let look_up_by_id = |wanted: &[(TopicId, PartitionIndex)]| -> i64 {
             wanted.iter().map(|(id, index)| epoch_of(image.topic_by_id(*id), *index)).sum()
         };
-        assert_eq!(ask_by_id(&by_id), epochs);
+        assert_eq!(look_up_by_id(&by_id), epochs);
         group.bench_function(BenchmarkId::new("by id, topics", topics), |bencher| {
-            bencher.iter(|| ask_by_id(black_box(&by_id)));
+            bencher.iter(|| look_up_by_id(black_box(&by_id)));
         });
     }
     group.finish();

@@ -37,7 +37,7 @@ enum State {
     /// The coordinator is being looked for.
     Finding(RequestId),
     /// The request is under way.
-    Asked(RequestId),
+    InFlight(RequestId),
 }
 
 /// One request, until it has an answer.
@@ -46,7 +46,7 @@ pub struct AdminCall<R: Request> {
     request: R,
     destination: Destination,
     /// The error that the whole answer is about, if it has one.
-    verdict: fn(&R::Response) -> ErrorCode,
+    error_code_of: fn(&R::Response) -> ErrorCode,
     version_max: i16,
     /// Time for each answer, if it is not that of the client's settings.
     timeout_ms: Option<u64>,
@@ -66,13 +66,13 @@ impl<R: Request + Send + 'static> AdminCall<R> {
         destination: Destination,
         request: R,
         deadline: Monotonic,
-        verdict: fn(&R::Response) -> ErrorCode,
+        error_code_of: fn(&R::Response) -> ErrorCode,
     ) -> Self {
         let state = State::Due(Monotonic::default());
         Self {
             request,
             destination,
-            verdict,
+            error_code_of,
             version_max: i16::MAX,
             timeout_ms: None,
             deadline,
@@ -115,7 +115,7 @@ impl<R: Request + Send + 'static> AdminCall<R> {
         };
         let options =
             SendOptions { version_max: self.version_max, timeout_ms: self.timeout_ms, ..SendOptions::default() };
-        self.state = State::Asked(client.send_with(now, target, self.request.clone(), options));
+        self.state = State::InFlight(client.send_with(now, target, self.request.clone(), options));
     }
 
     /// When [`advance`](Self::advance) is to be called if no answer comes before.
@@ -123,7 +123,7 @@ impl<R: Request + Send + 'static> AdminCall<R> {
     pub fn poll_timeout(&self) -> Option<Monotonic> {
         match self.state {
             State::Due(at) => Some(at),
-            State::Finding(_) | State::Asked(_) => None,
+            State::Finding(_) | State::InFlight(_) => None,
         }
     }
 
@@ -139,8 +139,8 @@ impl<R: Request + Send + 'static> AdminCall<R> {
         result: Result<Answer, RequestError>,
     ) -> Result<Option<AdminResult<R>>, Result<Answer, RequestError>> {
         match self.state {
-            State::Finding(asked) if asked == id => Ok(self.handle_coordinator(now, client, result)),
-            State::Asked(asked) if asked == id => Ok(self.handle_own(now, client, result)),
+            State::Finding(pending) if pending == id => Ok(self.handle_coordinator(now, client, result)),
+            State::InFlight(pending) if pending == id => Ok(self.handle_own(now, client, result)),
             _ => Err(result),
         }
     }
@@ -157,7 +157,9 @@ impl<R: Request + Send + 'static> AdminCall<R> {
                 self.state = State::Due(now);
                 None
             }
-            Err(error @ RequestError::Refused { code, .. }) => self.again(now, client, code).then_some(Err(error)),
+            Err(error @ RequestError::Refused { code, .. }) => {
+                self.retry_or_finish(now, client, code).then_some(Err(error))
+            }
             Err(error) => Some(Err(error)),
         }
     }
@@ -172,13 +174,13 @@ impl<R: Request + Send + 'static> AdminCall<R> {
             Ok(response) => response,
             Err(error) => return Some(Err(error)),
         };
-        let code = (self.verdict)(&response);
-        self.again(now, client, code).then_some(Ok(response))
+        let code = (self.error_code_of)(&response);
+        self.retry_or_finish(now, client, code).then_some(Ok(response))
     }
 
     /// Plans another attempt if `code` asks for one and there is time; true if the call has ended.
-    fn again(&mut self, now: Monotonic, client: &Client, code: ErrorCode) -> bool {
-        let passes = matches!(
+    fn retry_or_finish(&mut self, now: Monotonic, client: &Client, code: ErrorCode) -> bool {
+        let is_retriable = matches!(
             code,
             ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
                 | ErrorCode::COORDINATOR_NOT_AVAILABLE
@@ -188,7 +190,7 @@ impl<R: Request + Send + 'static> AdminCall<R> {
                 | ErrorCode::LEADER_NOT_AVAILABLE
         );
         let at = now.plus_ms(client.config().retry_backoff_ms);
-        if !passes || at > self.deadline {
+        if !is_retriable || at > self.deadline {
             return true;
         }
         if !matches!(code, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS | ErrorCode::CONCURRENT_TRANSACTIONS) {

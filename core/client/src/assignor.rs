@@ -163,8 +163,8 @@ pub fn range_assignment(
         let takers = i32::try_from(wanting.len()).unwrap_or(i32::MAX).max(1);
         let (each, rest) = (count / takers, count % takers);
         let mut next = 0;
-        for (place, member) in (0..).zip(wanting) {
-            let end = next + each + i32::from(place < rest);
+        for (position, member) in (0..).zip(wanting) {
+            let end = next + each + i32::from(position < rest);
             if next < end
                 && let Some(assignment) = assigned.get_mut(member)
             {

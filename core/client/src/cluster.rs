@@ -88,7 +88,7 @@ struct MetadataState {
     /// Something in it is known to be out of date.
     is_stale: bool,
     /// The request that is under way.
-    asked: Option<RequestId>,
+    in_flight: Option<RequestId>,
     /// When it was last answered or failed; it is not asked again at once.
     settled: Option<Monotonic>,
     /// Why it could not be had, last time.
@@ -254,7 +254,7 @@ impl Client {
     /// Takes the next answer, or the reason why there is none. Each request has exactly one.
     pub fn poll_answer(&mut self, now: Monotonic) -> Option<(RequestId, Result<Answer, RequestError>)> {
         while let Some((id, result)) = self.answers.pop_front() {
-            if self.metadata.asked != Some(id) {
+            if self.metadata.in_flight != Some(id) {
                 return Some((id, result));
             }
             self.handle_metadata(now, result);
@@ -284,8 +284,8 @@ impl Client {
     }
 
     fn metadata_due(&self) -> Option<Monotonic> {
-        let MetadataState { wanted, is_stale, asked, settled, .. } = &self.metadata;
-        if wanted.is_empty() || asked.is_some() {
+        let MetadataState { wanted, is_stale, in_flight, settled, .. } = &self.metadata;
+        if wanted.is_empty() || in_flight.is_some() {
             return None;
         }
         match settled {
@@ -295,7 +295,7 @@ impl Client {
         }
     }
 
-    fn ask_for_metadata(&mut self, now: Monotonic) {
+    fn request_metadata(&mut self, now: Monotonic) {
         let topic = |name: &String| MetadataRequestTopic {
             name: Some(KafkaString::copied(name)),
             ..MetadataRequestTopic::default()
@@ -306,11 +306,11 @@ impl Client {
             ..MetadataRequest::default()
         };
         let id = self.send(now, Target::Any, request);
-        self.metadata.asked = Some(id);
+        self.metadata.in_flight = Some(id);
     }
 
     fn handle_metadata(&mut self, now: Monotonic, result: Result<Answer, RequestError>) {
-        self.metadata.asked = None;
+        self.metadata.in_flight = None;
         self.metadata.settled = Some(now);
         let response = result.and_then(|answer| answer.decode::<MetadataRequest>().map_err(RequestError::Malformed));
         match response {
@@ -454,7 +454,7 @@ impl Client {
             self.drop_link(now, id, &ConnectionError::TimedOut);
         }
         if self.metadata_due().is_some_and(|due| due <= now) {
-            self.ask_for_metadata(now);
+            self.request_metadata(now);
         }
     }
 

@@ -198,11 +198,11 @@ impl Connection {
             versions: None,
             features: BTreeMap::new(),
         };
-        connection.ask_for_versions(*ApiVersionsRequest::VERSIONS.end(), deadline);
+        connection.request_versions(*ApiVersionsRequest::VERSIONS.end(), deadline);
         connection
     }
 
-    fn ask_for_versions(&mut self, version: i16, deadline: Monotonic) {
+    fn request_versions(&mut self, version: i16, deadline: Monotonic) {
         let request = ApiVersionsRequest {
             client_software_name: KafkaString::from_static("corelane"),
             client_software_version: KafkaString::from_static(self.software_version),
@@ -285,9 +285,9 @@ impl Connection {
     }
 
     /// Takes the answer to a request of the login.
-    fn handle_login(&mut self, now: Monotonic, asked: InFlight, answer: &Answer) -> Result<(), ConnectionError> {
+    fn handle_login(&mut self, now: Monotonic, sent: InFlight, answer: &Answer) -> Result<(), ConnectionError> {
         let Some(mut login) = self.login.take() else { return Ok(()) };
-        let step = if asked.api == ApiKey::SaslHandshake {
+        let step = if sent.api == ApiKey::SaslHandshake {
             let answer = answer.decode::<SaslHandshakeRequest>().map_err(ConnectionError::Decode)?;
             login.begin(&answer).map(LoginStep::Next)
         } else {
@@ -296,7 +296,7 @@ impl Connection {
         match step.map_err(ConnectionError::Refused)? {
             LoginStep::Next(request) => {
                 let version = self.version_for(&request, i16::MAX).unwrap_or_default();
-                let written = self.write(&request, None, version, true, asked.deadline);
+                let written = self.write(&request, None, version, true, sent.deadline);
                 written.map_err(|error| ConnectionError::Refused(format!("the login cannot be written: {error}")))?;
                 self.login = Some(login);
             }
@@ -349,8 +349,8 @@ impl Connection {
     fn handle_frame(&mut self, now: Monotonic, frame: Bytes) -> Result<(), ConnectionError> {
         let correlation_id = frame.first_chunk::<4>().map_or(-1, |bytes| i32::from_be_bytes(*bytes));
         // A request leaves the queue only when it has its answer: on an error it is still owed one.
-        let asked = self.in_flight.front().filter(|request| request.correlation_id == correlation_id);
-        let Some(&asked @ InFlight { id, api, version, deadline, .. }) = asked else {
+        let sent = self.in_flight.front().filter(|request| request.correlation_id == correlation_id);
+        let Some(&sent @ InFlight { id, api, version, deadline, .. }) = sent else {
             return Err(ConnectionError::Unexpected { correlation_id });
         };
         if api == ApiKey::ApiVersions && id.is_none() {
@@ -365,7 +365,7 @@ impl Connection {
         let answer = Answer { version, body };
         match id {
             Some(id) => self.events.push_back(ConnectionEvent::Answered(id, answer)),
-            None => self.handle_login(now, asked, &answer)?,
+            None => self.handle_login(now, sent, &answer)?,
         }
         Ok(())
     }
@@ -385,7 +385,7 @@ impl Connection {
             response.api_keys.iter().map(|api| (api.api_key, api.min_version..=api.max_version)).collect();
         if refused && version > 0 {
             let theirs = versions.get(&(ApiKey::ApiVersions as i16)).map_or(0, |range| *range.end());
-            self.ask_for_versions(theirs.clamp(0, version - 1), deadline);
+            self.request_versions(theirs.clamp(0, version - 1), deadline);
             return Ok(());
         }
         check(response.error_code).map_err(ConnectionError::Versions)?;

@@ -47,7 +47,7 @@ struct PartitionState {
     /// First offset that cannot be read yet, as last heard.
     end: Option<Offset>,
     /// A request for its first offset is under way.
-    is_asked: bool,
+    is_listing_offsets: bool,
     /// The broker in whose session it is wanted.
     node: Option<NodeId>,
     /// Fetched batches of it are not taken yet.
@@ -76,7 +76,7 @@ pub struct Consumer {
     sessions: BTreeMap<NodeId, FetchSession>,
     /// Partitions that the next [`advance`](Self::advance) looks at, and those that it does from some time on.
     due: BTreeSet<PartitionKey>,
-    resting: BTreeSet<(Monotonic, PartitionKey)>,
+    backing_off: BTreeSet<(Monotonic, PartitionKey)>,
     /// The changes of the metadata that it has seen.
     metadata_changes: u64,
     fetched: VecDeque<FetchedBatch>,
@@ -95,7 +95,7 @@ impl Consumer {
             sent: BTreeMap::new(),
             sessions: BTreeMap::new(),
             due: BTreeSet::new(),
-            resting: BTreeSet::new(),
+            backing_off: BTreeSet::new(),
             metadata_changes: 0,
             fetched: VecDeque::new(),
             errors: VecDeque::new(),
@@ -112,7 +112,7 @@ impl Consumer {
         let state = PartitionState {
             position,
             end: None,
-            is_asked: false,
+            is_listing_offsets: false,
             node: None,
             pending: 0,
             not_before: Monotonic::default(),
@@ -207,7 +207,7 @@ impl Consumer {
     /// When [`advance`](Self::advance) is to be called if no answer comes before.
     #[must_use]
     pub fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
-        self.resting.iter().map(|(at, _)| *at).find(|at| *at > now)
+        self.backing_off.iter().map(|(at, _)| *at).find(|at| *at > now)
     }
 
     /// Asks for what is due by `now`.
@@ -215,8 +215,8 @@ impl Consumer {
         if std::mem::replace(&mut self.metadata_changes, client.cluster().changes()) != self.metadata_changes {
             self.due.extend(self.partitions.keys().cloned());
         }
-        while self.resting.first().is_some_and(|(at, _)| *at <= now) {
-            self.due.extend(self.resting.pop_first().map(|(_, key)| key));
+        while self.backing_off.first().is_some_and(|(at, _)| *at <= now) {
+            self.due.extend(self.backing_off.pop_first().map(|(_, key)| key));
         }
         let mut starts: BTreeMap<NodeId, Vec<(PartitionKey, StartOffset)>> = BTreeMap::new();
         for key in std::mem::take(&mut self.due) {
@@ -239,7 +239,7 @@ impl Consumer {
             }
         }
         for (node, partitions) in starts {
-            self.ask_for_offsets(now, client, node, &partitions);
+            self.list_offsets(now, client, node, &partitions);
         }
         let due: Vec<NodeId> = self.sessions.iter().filter(|(_, it)| it.is_due()).map(|(node, _)| *node).collect();
         for node in due {
@@ -249,9 +249,9 @@ impl Consumer {
 
     /// The leader of a partition that may be asked for now, and how it is named there. Gives up one that cannot be read.
     fn next_request(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey) -> Option<(NodeId, Wanted)> {
-        let state = self.partitions.get_mut(key).filter(|state| !state.is_asked && state.pending == 0)?;
+        let state = self.partitions.get_mut(key).filter(|state| !state.is_listing_offsets && state.pending == 0)?;
         if state.not_before > now {
-            self.resting.insert((state.not_before, key.clone()));
+            self.backing_off.insert((state.not_before, key.clone()));
             return None;
         }
         let error = match client.cluster().topic(&key.0) {
@@ -288,7 +288,7 @@ impl Consumer {
         }
     }
 
-    fn ask_for_offsets(
+    fn list_offsets(
         &mut self,
         now: Monotonic,
         client: &mut Client,
@@ -317,7 +317,7 @@ impl Consumer {
             ..ListOffsetsRequest::default()
         };
         let id = client.send(now, Target::Node(node), request);
-        let partitions = self.mark_asked(wanted.iter().map(|(key, _)| key.clone()));
+        let partitions = self.mark_listing_offsets(wanted.iter().map(|(key, _)| key.clone()));
         self.sent.insert(id, Sent::Offsets { partitions });
     }
 
@@ -330,17 +330,17 @@ impl Consumer {
             ..FetchRequest::default()
         };
         let session = self.sessions.entry(node).or_default();
-        session.ask(&mut request, self.options.partition_bytes_max);
+        session.build_request(&mut request, self.options.partition_bytes_max);
         let version_max = if session.is_by_id() { i16::MAX } else { FETCH_BY_NAME_VERSION_MAX };
         let options = SendOptions { version_max, ..SendOptions::default() };
         self.sent.insert(client.send_with(now, Target::Node(node), request, options), Sent::Fetch { node });
     }
 
-    fn mark_asked(&mut self, keys: impl Iterator<Item = PartitionKey>) -> Vec<PartitionKey> {
+    fn mark_listing_offsets(&mut self, keys: impl Iterator<Item = PartitionKey>) -> Vec<PartitionKey> {
         let keys: Vec<PartitionKey> = keys.collect();
         for key in &keys {
             if let Some(state) = self.partitions.get_mut(key) {
-                state.is_asked = true;
+                state.is_listing_offsets = true;
             }
         }
         keys
@@ -362,7 +362,7 @@ impl Consumer {
             Sent::Offsets { partitions } => {
                 for key in &partitions {
                     if let Some(state) = self.partitions.get_mut(key) {
-                        state.is_asked = false;
+                        state.is_listing_offsets = false;
                     }
                 }
                 self.handle_offsets(now, client, &partitions, result);
@@ -377,15 +377,15 @@ impl Consumer {
         &mut self,
         now: Monotonic,
         client: &mut Client,
-        asked: &[PartitionKey],
+        requested: &[PartitionKey],
         result: Result<Answer, RequestError>,
     ) {
         let response =
             match result.and_then(|answer| answer.decode::<ListOffsetsRequest>().map_err(RequestError::Malformed)) {
                 Ok(response) => response,
-                Err(error) => return self.handle_failure(now, client, asked, &error),
+                Err(error) => return self.handle_failure(now, client, requested, &error),
             };
-        for key in asked {
+        for key in requested {
             let of_topic = response.topics.iter().find(|topic| topic.name == *key.0);
             let part = of_topic.and_then(|topic| topic.partitions.iter().find(|p| p.partition_index == key.1.0));
             let code = part.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |part| part.error_code);
@@ -425,7 +425,7 @@ impl Consumer {
         for topic in response.responses {
             let Some(name) = session.name_of(&topic) else { continue };
             let parts = topic.partitions.into_iter().map(|part| ((Arc::clone(&name), part.partition_index), part));
-            news.extend(parts.filter(|(key, _)| session.takes(key)));
+            news.extend(parts.filter(|(key, _)| session.accepts(key)));
         }
         if let Some((key, _)) = news.iter().rfind(|(_, part)| part.records.as_ref().is_some_and(|it| !it.is_empty())) {
             session.last_served = Some(key.clone());
@@ -451,12 +451,12 @@ impl Consumer {
             return;
         }
         let is_here = |key: &&PartitionKey| self.partitions.get(*key).is_some_and(|state| state.node == Some(node));
-        let asked: Vec<PartitionKey> = session.asked().filter(is_here).cloned().collect();
+        let requested: Vec<PartitionKey> = session.sent_partitions().filter(is_here).cloned().collect();
         match failure {
-            Ok(code) => asked.iter().for_each(|key| self.handle_error(now, client, key, code)),
-            Err(error) => self.handle_failure(now, client, &asked, &error),
+            Ok(code) => requested.iter().for_each(|key| self.handle_error(now, client, key, code)),
+            Err(error) => self.handle_failure(now, client, &requested, &error),
         }
-        self.due.extend(asked);
+        self.due.extend(requested);
     }
 
     fn handle_partition(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey, part: PartitionData) {
@@ -538,9 +538,15 @@ impl Consumer {
     }
 
     /// The request has no answer.
-    fn handle_failure(&mut self, now: Monotonic, client: &mut Client, asked: &[PartitionKey], error: &RequestError) {
+    fn handle_failure(
+        &mut self,
+        now: Monotonic,
+        client: &mut Client,
+        requested: &[PartitionKey],
+        error: &RequestError,
+    ) {
         client.refresh_metadata();
-        for key in asked {
+        for key in requested {
             if !error.is_retriable() {
                 self.give_up(key, ConsumerError::Request(error.clone()));
             } else if let Some(state) = self.partitions.get_mut(key) {

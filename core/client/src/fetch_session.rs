@@ -29,7 +29,7 @@ pub(crate) struct FetchSession {
     pub(crate) is_in_flight: bool,
     wanted: BTreeMap<PartitionKey, Wanted>,
     /// What the broker was asked for and not told to forget.
-    asked: BTreeMap<PartitionKey, Wanted>,
+    sent: BTreeMap<PartitionKey, Wanted>,
     /// Partitions for which the two may differ.
     changed: BTreeSet<PartitionKey>,
     /// The names of the topics in the session. It names them by id unless one has none.
@@ -61,19 +61,19 @@ impl FetchSession {
     }
 
     /// The partitions of the request in flight, and of those before it in the session.
-    pub(crate) fn asked(&self) -> impl Iterator<Item = &PartitionKey> {
-        self.asked.keys()
+    pub(crate) fn sent_partitions(&self) -> impl Iterator<Item = &PartitionKey> {
+        self.sent.keys()
     }
 
     /// Whether the response in flight continues a partition from where it is wanted now. If not, the session is over: it would
     /// not tell again what the response says.
-    pub(crate) fn takes(&mut self, key: &PartitionKey) -> bool {
-        let place = |wanted: &Wanted| (wanted.topic_id, wanted.offset);
-        let takes = self.asked.get(key).is_some_and(|asked| self.wanted.get(key).map(place) == Some(place(asked)));
-        if !takes {
+    pub(crate) fn accepts(&mut self, key: &PartitionKey) -> bool {
+        let position = |wanted: &Wanted| (wanted.topic_id, wanted.offset);
+        let accepts = self.sent.get(key).is_some_and(|sent| self.wanted.get(key).map(position) == Some(position(sent)));
+        if !accepts {
             self.requester.truncate_fully_and_start_at();
         }
-        takes
+        accepts
     }
 
     /// The name of a topic in a response.
@@ -82,18 +82,18 @@ impl FetchSession {
     }
 
     /// Fills in the partitions of the next request.
-    pub(crate) fn ask(&mut self, request: &mut FetchRequest, partition_bytes_max: i32) {
+    pub(crate) fn build_request(&mut self, request: &mut FetchRequest, partition_bytes_max: i32) {
         let id_of = |all: &BTreeMap<PartitionKey, Wanted>, key| all.get(key).map(|wanted| wanted.topic_id);
         // A session keeps one way to name topics, and one id for each.
         let needs_another = |key| {
             id_of(&self.wanted, key).is_some_and(|id| {
-                id_of(&self.asked, key).is_some_and(|asked| asked != id) || id == Uuid::ZERO && self.is_by_id()
+                id_of(&self.sent, key).is_some_and(|sent| sent != id) || id == Uuid::ZERO && self.is_by_id()
             })
         };
         if self.requester.is_next_full() || self.changed.iter().any(needs_another) {
             self.requester.truncate_fully_and_start_at();
             self.changed = self.wanted.keys().cloned().collect();
-            self.asked.clear();
+            self.sent.clear();
             self.names.clear();
         }
         self.requester.fill_in(request);
@@ -103,14 +103,14 @@ impl FetchSession {
         changed.rotate_left(served);
         for key in changed {
             match self.wanted.get(&key) {
-                Some(wanted) if self.asked.insert(key.clone(), *wanted) != Some(*wanted) => {
+                Some(wanted) if self.sent.insert(key.clone(), *wanted) != Some(*wanted) => {
                     self.names.entry(wanted.topic_id).or_insert_with(|| Arc::clone(&key.0));
                     add(&mut request.topics, &key, wanted, partition_bytes_max);
                 }
                 Some(_) => {}
                 None => {
-                    if let Some(asked) = self.asked.remove(&key) {
-                        forget(&mut request.forgotten_topics_data, &key, asked.topic_id);
+                    if let Some(sent) = self.sent.remove(&key) {
+                        forget(&mut request.forgotten_topics_data, &key, sent.topic_id);
                     }
                 }
             }
@@ -153,8 +153,8 @@ mod tests {
         let mut session = FetchSession { last_served: Some(key(1)), ..FetchSession::default() };
         (0..4).for_each(|index| session.set(&key(index), Some(wanted)));
         let mut request = FetchRequest::default();
-        session.ask(&mut request, 1);
-        let asked = request.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition);
-        assert_eq!(asked.collect::<Vec<_>>(), [2, 3, 0, 1]);
+        session.build_request(&mut request, 1);
+        let sent = request.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition);
+        assert_eq!(sent.collect::<Vec<_>>(), [2, 3, 0, 1]);
     }
 }

@@ -41,7 +41,7 @@ enum Identity {
     /// To be asked for once nothing is in flight.
     Wanted,
     /// Asked for.
-    Asked(RequestId),
+    Requested(RequestId),
     /// Could not be had; asked for again at that time.
     Failed(Monotonic),
     /// Here.
@@ -308,7 +308,7 @@ impl Producer {
         match self.identity {
             Identity::Unneeded => return Some(Sending::All(None)),
             Identity::Known(identity) => return Some(Sending::All(Some(identity))),
-            Identity::Asked(_) => return None,
+            Identity::Requested(_) => return None,
             // The coordinator gives it.
             _ if self.transactions.is_some() => return None,
             Identity::Failed(at) if at > now => return None,
@@ -324,7 +324,7 @@ impl Producer {
                 transaction_timeout_ms: i32::MAX,
                 ..InitProducerIdRequest::default()
             };
-            self.identity = Identity::Asked(client.send(now, Target::Any, request));
+            self.identity = Identity::Requested(client.send(now, Target::Any, request));
         }
         None
     }
@@ -443,7 +443,7 @@ impl Producer {
         id: RequestId,
         result: Result<Answer, RequestError>,
     ) -> Result<(), Result<Answer, RequestError>> {
-        if self.identity == Identity::Asked(id) {
+        if self.identity == Identity::Requested(id) {
             self.handle_identity(now, client, result);
             return Ok(());
         }

@@ -23,8 +23,8 @@ pub fn cooperative_sticky_assignment(
     partition_counts: &BTreeMap<String, i32>,
 ) -> BTreeMap<String, Assignment> {
     let mut table = Table::new(members, partition_counts);
-    table.keep_claims(members);
-    table.hand_out_the_rest();
+    table.keep_owned(members);
+    table.assign_unowned();
     for _ in 0..BALANCING_ROUNDS_MAX {
         if !table.balance() {
             break;
@@ -96,15 +96,16 @@ impl Table {
 
     /// A claim of a later generation beats one of an earlier. Two of the same generation cannot both be right, so neither
     /// counts.
-    fn keep_claims(&mut self, members: &BTreeMap<String, Subscription>) {
-        let mut claims: BTreeMap<(&String, PartitionIndex), (i32, Option<usize>)> = BTreeMap::new();
+    fn keep_owned(&mut self, members: &BTreeMap<String, Subscription>) {
+        let mut previous_owners: BTreeMap<(&String, PartitionIndex), (i32, Option<usize>)> = BTreeMap::new();
         for (number, subscription) in members.values().enumerate() {
             for (topic, indexes) in &subscription.owned {
                 for index in indexes.iter().filter(|_| subscription.topics.contains(topic)) {
-                    let claim = claims.entry((topic, *index)).or_insert((subscription.generation, Some(number)));
-                    match subscription.generation.cmp(&claim.0) {
-                        std::cmp::Ordering::Greater => *claim = (subscription.generation, Some(number)),
-                        std::cmp::Ordering::Equal if claim.1 != Some(number) => claim.1 = None,
+                    let owner =
+                        previous_owners.entry((topic, *index)).or_insert((subscription.generation, Some(number)));
+                    match subscription.generation.cmp(&owner.0) {
+                        std::cmp::Ordering::Greater => *owner = (subscription.generation, Some(number)),
+                        std::cmp::Ordering::Equal if owner.1 != Some(number) => owner.1 = None,
                         _ => {}
                     }
                 }
@@ -112,13 +113,13 @@ impl Table {
         }
         for partition in 0..self.partitions.len() {
             let (topic, index) = &self.partitions[partition];
-            if let Some((_, Some(member))) = claims.get(&(topic, *index)) {
+            if let Some((_, Some(member))) = previous_owners.get(&(topic, *index)) {
                 self.give(partition, *member);
             }
         }
     }
 
-    fn hand_out_the_rest(&mut self) {
+    fn assign_unowned(&mut self) {
         for partition in 0..self.partitions.len() {
             let least = self.pool(partition).first().copied();
             if let Some((_, member)) = least.filter(|_| self.owners[partition].is_none()) {
@@ -145,11 +146,11 @@ impl Table {
     }
 
     fn into_assignments(self, members: &BTreeMap<String, Subscription>) -> BTreeMap<String, Assignment> {
-        let claims = |member: &String, (topic, index): &Partition| {
+        let owns = |member: &String, (topic, index): &Partition| {
             let owned = members.get(member).and_then(|subscription| subscription.owned.get(topic));
             owned.is_some_and(|indexes| indexes.binary_search(index).is_ok())
         };
-        let claimed: BTreeSet<(&String, PartitionIndex)> = members
+        let owned: BTreeSet<(&String, PartitionIndex)> = members
             .values()
             .flat_map(|subscription| &subscription.owned)
             .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)))
@@ -158,7 +159,7 @@ impl Table {
             members.keys().map(|member| (member.clone(), Assignment::new())).collect();
         for (partition, owner) in self.partitions.iter().zip(&self.owners) {
             let Some(member) = owner.and_then(|owner| self.names.get(owner)) else { continue };
-            if claimed.contains(&(&partition.0, partition.1)) && !claims(member, partition) {
+            if owned.contains(&(&partition.0, partition.1)) && !owns(member, partition) {
                 continue;
             }
             if let Some(assignment) = assignments.get_mut(member) {
@@ -203,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_claims_the_later_counts() {
+    fn of_two_owners_the_later_generation_wins() {
         let counts = [("t".to_owned(), 2)].into();
         let both = [("t", 0), ("t", 1)];
         let members = group(&[("a", subscription(&["t"], &both, 3)), ("b", subscription(&["t"], &both[..1], 4))]);

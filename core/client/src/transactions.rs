@@ -41,7 +41,7 @@ pub(crate) type PartitionName = (SharedName, PartitionIndex);
 
 /// The open question.
 #[derive(Debug)]
-enum Asked {
+enum InFlight {
     Nothing,
     Coordinator(RequestId),
     Identity(RequestId),
@@ -66,11 +66,11 @@ pub(crate) struct Transactions {
     coordinator: Option<NodeId>,
     identity: Option<ProducerIdentity>,
     /// The broker has partitions take part.
-    is_new: bool,
-    asked: Asked,
+    is_transaction_v2: bool,
+    in_flight: InFlight,
     not_before: Monotonic,
     /// Partitions that take part; where the broker adds them, those that were written to.
-    taking_part: BTreeSet<PartitionName>,
+    added_partitions: BTreeSet<PartitionName>,
     /// The end that is wanted: commit, or abort.
     ending: Option<bool>,
     ends: VecDeque<Result<(), RequestError>>,
@@ -82,10 +82,10 @@ impl Transactions {
             options,
             coordinator: None,
             identity: None,
-            is_new: false,
-            asked: Asked::Nothing,
+            is_transaction_v2: false,
+            in_flight: InFlight::Nothing,
             not_before: Monotonic(0),
-            taking_part: BTreeSet::new(),
+            added_partitions: BTreeSet::new(),
             ending: None,
             ends: VecDeque::new(),
         }
@@ -102,19 +102,19 @@ impl Transactions {
 
     /// Last version of Produce that goes with these transactions.
     pub(crate) fn produce_version_max(&self) -> i16 {
-        if self.is_new { i16::MAX } else { PRODUCE_ADDED_VERSION_MAX }
+        if self.is_transaction_v2 { i16::MAX } else { PRODUCE_ADDED_VERSION_MAX }
     }
 
     /// Whether batches of a partition may be sent.
     pub(crate) fn may_send(&self, partition: &PartitionName) -> bool {
-        self.is_new || self.taking_part.contains(partition)
+        self.is_transaction_v2 || self.added_partitions.contains(partition)
     }
 
     /// Batches of these partitions are being sent.
     pub(crate) fn sent(&mut self, partitions: &[PartitionName]) {
         for partition in partitions {
-            if !self.taking_part.contains(partition) {
-                self.taking_part.insert(partition.clone());
+            if !self.added_partitions.contains(partition) {
+                self.added_partitions.insert(partition.clone());
             }
         }
     }
@@ -133,28 +133,28 @@ impl Transactions {
 
     /// When something is to be asked again.
     pub(crate) fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
-        (matches!(self.asked, Asked::Nothing) && self.not_before > now).then_some(self.not_before)
+        (matches!(self.in_flight, InFlight::Nothing) && self.not_before > now).then_some(self.not_before)
     }
 
     /// Asks what is to be asked now. `unknown` are partitions with something to send that do not take part; `is_idle` that
     /// all that was sent is answered.
     pub(crate) fn advance(&mut self, now: Monotonic, client: &mut Client, unknown: Vec<PartitionName>, is_idle: bool) {
-        if !matches!(self.asked, Asked::Nothing) || self.not_before > now {
+        if !matches!(self.in_flight, InFlight::Nothing) || self.not_before > now {
             return;
         }
         let ends = self.ending.filter(|_| is_idle);
-        if ends.is_some() && self.taking_part.is_empty() {
+        if ends.is_some() && self.added_partitions.is_empty() {
             // Nobody knows of it.
             self.ending = None;
             return self.ends.push_back(Ok(()));
         }
-        let adds = !self.is_new && !unknown.is_empty();
+        let adds = !self.is_transaction_v2 && !unknown.is_empty();
         if self.identity.is_some() && ends.is_none() && !adds {
             return;
         }
         let Some(node) = self.coordinator else {
             let id = find_coordinator_of(now, client, TRANSACTION, &self.options.transactional_id);
-            self.asked = Asked::Coordinator(id);
+            self.in_flight = InFlight::Coordinator(id);
             return;
         };
         let Some(identity) = self.identity else {
@@ -163,13 +163,13 @@ impl Transactions {
                 transaction_timeout_ms: self.options.timeout_ms,
                 ..InitProducerIdRequest::default()
             };
-            self.asked = Asked::Identity(client.send(now, Target::Node(node), request));
+            self.in_flight = InFlight::Identity(client.send(now, Target::Node(node), request));
             return;
         };
         if adds {
             let request = self.adding(identity, &unknown);
             let options = SendOptions { version_max: ADD_VERSION_MAX, ..SendOptions::default() };
-            self.asked = Asked::Adding(client.send_with(now, Target::Node(node), request, options), unknown);
+            self.in_flight = InFlight::Adding(client.send_with(now, Target::Node(node), request, options), unknown);
         } else if let Some(committed) = ends {
             let request = EndTxnRequest {
                 transactional_id: self.transactional_id(),
@@ -177,9 +177,9 @@ impl Transactions {
                 producer_epoch: identity.epoch.0,
                 committed,
             };
-            let version_max = if self.is_new { i16::MAX } else { END_KEEPS_EPOCH_VERSION_MAX };
+            let version_max = if self.is_transaction_v2 { i16::MAX } else { END_KEEPS_EPOCH_VERSION_MAX };
             let options = SendOptions { version_max, ..SendOptions::default() };
-            self.asked = Asked::End(client.send_with(now, Target::Node(node), request, options));
+            self.in_flight = InFlight::End(client.send_with(now, Target::Node(node), request, options));
         }
     }
 
@@ -210,24 +210,25 @@ impl Transactions {
         id: RequestId,
         result: Result<Answer, RequestError>,
     ) -> Result<Learned, Result<Answer, RequestError>> {
-        let is_it = match &self.asked {
-            Asked::Nothing => false,
-            Asked::Coordinator(asked) | Asked::Identity(asked) | Asked::Adding(asked, _) | Asked::End(asked) => {
-                *asked == id
-            }
+        let is_it = match &self.in_flight {
+            InFlight::Nothing => false,
+            InFlight::Coordinator(sent)
+            | InFlight::Identity(sent)
+            | InFlight::Adding(sent, _)
+            | InFlight::End(sent) => *sent == id,
         };
         if !is_it {
             return Err(result);
         }
-        let learned = match std::mem::replace(&mut self.asked, Asked::Nothing) {
-            Asked::Nothing => Ok(Learned::Nothing),
-            Asked::Coordinator(_) => learn_coordinator(client, result).map(|node| {
+        let learned = match std::mem::replace(&mut self.in_flight, InFlight::Nothing) {
+            InFlight::Nothing => Ok(Learned::Nothing),
+            InFlight::Coordinator(_) => learn_coordinator(client, result).map(|node| {
                 self.coordinator = Some(node);
                 Learned::Nothing
             }),
-            Asked::Identity(_) => self.handle_identity(client, result),
-            Asked::Adding(_, partitions) => self.handle_added(result, partitions),
-            Asked::End(_) => self.handle_end(result),
+            InFlight::Identity(_) => self.handle_identity(client, result),
+            InFlight::Adding(_, partitions) => self.handle_added(result, partitions),
+            InFlight::End(_) => self.handle_end(result),
         };
         Ok(learned.unwrap_or_else(|error| self.handle_error(now, client, error)))
     }
@@ -243,7 +244,7 @@ impl Transactions {
         let identity = ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch };
         self.identity = Some(identity);
         // The coordinator was asked, so its versions are known.
-        self.is_new = client.feature_level(FEATURE) >= LEVEL_THAT_ADDS;
+        self.is_transaction_v2 = client.feature_level(FEATURE) >= LEVEL_THAT_ADDS;
         Ok(Learned::Identity(identity))
     }
 
@@ -259,7 +260,7 @@ impl Transactions {
         // Those that were not tried say nothing of the reason.
         let first = codes.filter(|code| !code.is_none() && *code != ErrorCode::OPERATION_NOT_ATTEMPTED).min();
         check(first.unwrap_or_default()).map_err(refused)?;
-        self.taking_part.extend(partitions);
+        self.added_partitions.extend(partitions);
         Ok(Learned::Nothing)
     }
 
@@ -267,10 +268,10 @@ impl Transactions {
         let decode = |answer: Answer| answer.decode::<EndTxnRequest>().map_err(RequestError::Malformed);
         let response = result.and_then(decode)?;
         check(response.error_code).map_err(refused)?;
-        self.taking_part.clear();
+        self.added_partitions.clear();
         self.ending = None;
         self.ends.push_back(Ok(()));
-        if self.is_new && response.producer_id >= ProducerId(0) {
+        if self.is_transaction_v2 && response.producer_id >= ProducerId(0) {
             let identity = ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch };
             self.identity = Some(identity);
             return Ok(Learned::Identity(identity));

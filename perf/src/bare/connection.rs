@@ -67,11 +67,11 @@ impl Connection {
         }
         // Of a long frame exactly what is missing: what is not taken need not be moved.
         let end = if needed > INBOX_BYTES { grown } else { self.inbox.len() };
-        let Some(room) = self.inbox.get_mut(self.filled..end).filter(|room| !room.is_empty()) else {
+        let Some(free_space) = self.inbox.get_mut(self.filled..end).filter(|free_space| !free_space.is_empty()) else {
             // Requests behind a fetch that waits; they are looked at when it is answered.
             return Ok(());
         };
-        match self.socket.read(room) {
+        match self.socket.read(free_space) {
             Ok(0) => Err(End::Gone),
             Ok(length) => {
                 self.filled += length;

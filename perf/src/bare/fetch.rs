@@ -8,7 +8,7 @@ use corelane_core::protocol::messages::fetch_response::{FetchableTopicResponse, 
 use corelane_core::protocol::messages::{FetchRequest, FetchResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
-use super::requests::Asked;
+use super::requests::RequestContext;
 use super::topics::Topics;
 
 /// Longest wait, whatever is asked for.
@@ -18,7 +18,7 @@ const ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// A fetch. It holds nothing of the frame that it came in: that would keep the frame's memory.
 pub(super) struct Poll {
-    pub(super) asked: Asked,
+    pub(super) context: RequestContext,
     pub(super) deadline: Instant,
     bytes_min: usize,
     bytes_max: usize,
@@ -41,7 +41,7 @@ struct Wanted {
 
 impl Poll {
     /// Takes over what is asked for.
-    pub(super) fn new(asked: Asked, request: &FetchRequest, topics: &mut Topics) -> Self {
+    pub(super) fn new(context: RequestContext, request: &FetchRequest, topics: &mut Topics) -> Self {
         let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(WAIT_MS_MAX);
         let wanted = request.topics.iter().map(|topic| {
             let number = topics.named(&topic.topic);
@@ -55,7 +55,7 @@ impl Poll {
             WantedTopic { number, name, partitions: partitions.collect() }
         });
         Self {
-            asked,
+            context,
             deadline: Instant::now() + Duration::from_millis(wait_ms),
             bytes_min: usize::try_from(request.min_bytes).unwrap_or(0),
             bytes_max: usize::try_from(request.max_bytes).unwrap_or(0).min(ANSWER_BYTES_MAX),

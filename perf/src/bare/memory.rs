@@ -10,14 +10,14 @@ const BLOCK_BYTES: usize = 1024 * 1024;
 
 /// Where a batch begins.
 #[derive(Clone, Copy)]
-struct Place {
+struct IndexEntry {
     base_offset: i64,
     position: usize,
 }
 
 /// A block that is full.
 struct Block {
-    places: Vec<Place>,
+    entries: Vec<IndexEntry>,
     bytes: Bytes,
 }
 
@@ -25,7 +25,7 @@ struct Block {
 pub(super) struct Ring {
     full: VecDeque<Block>,
     full_bytes: usize,
-    places: Vec<Place>,
+    entries: Vec<IndexEntry>,
     bytes: BytesMut,
     /// The memory of a block that went.
     spare: Option<BytesMut>,
@@ -38,7 +38,7 @@ impl Ring {
         Self {
             full: VecDeque::new(),
             full_bytes: 0,
-            places: Vec::new(),
+            entries: Vec::new(),
             bytes: BytesMut::new(),
             spare: None,
             bytes_max: bytes_max.max(1),
@@ -47,8 +47,8 @@ impl Ring {
 
     /// Offset of the oldest batch.
     pub(super) fn first_offset(&self) -> Option<i64> {
-        let places = self.full.front().map_or(&self.places, |block| &block.places);
-        places.first().map(|place| place.base_offset)
+        let entries = self.full.front().map_or(&self.entries, |block| &block.entries);
+        entries.first().map(|entry| entry.base_offset)
     }
 
     /// Keeps a batch: its stamped front and the rest of it.
@@ -56,12 +56,12 @@ impl Ring {
         let batch_bytes = front.len() + rest.len();
         let block_bytes = BLOCK_BYTES.min(self.bytes_max);
         if self.bytes.len() + batch_bytes > block_bytes && !self.bytes.is_empty() {
-            self.turn_over();
+            self.roll();
         }
         if self.bytes.capacity() == 0 {
             self.bytes = self.spare.take().unwrap_or_else(|| BytesMut::with_capacity(block_bytes.max(batch_bytes)));
         }
-        self.places.push(Place { base_offset, position: self.bytes.len() });
+        self.entries.push(IndexEntry { base_offset, position: self.bytes.len() });
         self.bytes.extend_from_slice(front);
         self.bytes.extend_from_slice(rest);
         while self.full_bytes + self.bytes.len() > self.bytes_max {
@@ -75,9 +75,9 @@ impl Ring {
         }
     }
 
-    fn turn_over(&mut self) {
-        let (places, bytes) = (std::mem::take(&mut self.places), std::mem::take(&mut self.bytes));
-        let block = Block { places, bytes: bytes.freeze() };
+    fn roll(&mut self) {
+        let (entries, bytes) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.bytes));
+        let block = Block { entries, bytes: bytes.freeze() };
         self.full_bytes += block.bytes.len();
         self.full.push_back(block);
     }
@@ -88,22 +88,22 @@ impl Ring {
     /// # Errors
     /// `offset` lies before the oldest batch.
     pub(super) fn read(&self, offset: i64, bytes_max: usize) -> Result<Bytes, ErrorCode> {
-        let after = self.full.partition_point(|block| first(&block.places) <= offset);
-        let in_open = first(&self.places) <= offset;
+        let after = self.full.partition_point(|block| first(&block.entries) <= offset);
+        let in_open = first(&self.entries) <= offset;
         let block = after.checked_sub(1).and_then(|index| self.full.get(index));
-        let (places, length) = match block {
-            _ if in_open => (&self.places, self.bytes.len()),
-            Some(block) => (&block.places, block.bytes.len()),
+        let (entries, length) = match block {
+            _ if in_open => (&self.entries, self.bytes.len()),
+            Some(block) => (&block.entries, block.bytes.len()),
             None => return Err(ErrorCode::OFFSET_OUT_OF_RANGE),
         };
-        let begin = places.partition_point(|place| place.base_offset <= offset).saturating_sub(1);
-        let start = places.get(begin).map_or(length, |place| place.position);
+        let begin = entries.partition_point(|entry| entry.base_offset <= offset).saturating_sub(1);
+        let start = entries.get(begin).map_or(length, |entry| entry.position);
         let limit = start.saturating_add(bytes_max);
         let end = if length <= limit {
             length
         } else {
-            let beyond = places.partition_point(|place| place.position <= limit);
-            let end = places.get(beyond.saturating_sub(1).max(begin + 1)).map_or(length, |place| place.position);
+            let beyond = entries.partition_point(|entry| entry.position <= limit);
+            let end = entries.get(beyond.saturating_sub(1).max(begin + 1)).map_or(length, |entry| entry.position);
             end.max(start)
         };
         Ok(match block {
@@ -113,8 +113,8 @@ impl Ring {
     }
 }
 
-fn first(places: &[Place]) -> i64 {
-    places.first().map_or(i64::MAX, |place| place.base_offset)
+fn first(entries: &[IndexEntry]) -> i64 {
+    entries.first().map_or(i64::MAX, |entry| entry.base_offset)
 }
 
 #[cfg(test)]

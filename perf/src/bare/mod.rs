@@ -34,7 +34,7 @@ use rustix::fd::OwnedFd;
 
 use connection::{Connection, End};
 use fetch::Poll;
-use requests::{Asked, Cluster, decode};
+use requests::{Cluster, RequestContext, decode};
 use topics::Topics;
 
 /// Connections at once; one more is closed where it is accepted.
@@ -159,7 +159,7 @@ impl Bare {
     ///
     /// # Errors
     /// The kernel refuses to wait.
-    pub fn run(mut self, mut complain: impl FnMut(&str)) -> io::Result<()> {
+    pub fn run(mut self, mut log_fault: impl FnMut(&str)) -> io::Result<()> {
         let mut events = Vec::with_capacity(EVENTS_MAX);
         loop {
             let now = Instant::now();
@@ -171,20 +171,20 @@ impl Bare {
             for event in events.drain(..) {
                 let (data, flags) = (event.data, event.flags);
                 match data.u64() {
-                    LISTENER => self.accept(&mut complain)?,
+                    LISTENER => self.accept(&mut log_fault)?,
                     STOP => {
                         if matches!(self.stop.read(&mut [0]), Ok(1)) {
                             return Ok(());
                         }
                     }
-                    slot => self.handle(usize::try_from(slot).unwrap_or(usize::MAX), flags, &mut complain),
+                    slot => self.handle(usize::try_from(slot).unwrap_or(usize::MAX), flags, &mut log_fault),
                 }
             }
-            self.end_waits(&mut complain);
+            self.end_waits(&mut log_fault);
         }
     }
 
-    fn accept(&mut self, complain: &mut impl FnMut(&str)) -> io::Result<()> {
+    fn accept(&mut self, log_fault: &mut impl FnMut(&str)) -> io::Result<()> {
         loop {
             let (socket, peer) = match self.listener.accept() {
                 Ok(accepted) => accepted,
@@ -193,7 +193,7 @@ impl Bare {
                 Err(error) => return Err(error),
             };
             if self.connections.len() - self.free.len() >= CONNECTIONS_MAX {
-                complain(&format!("{peer} is connection {CONNECTIONS_MAX} + 1, and closed"));
+                log_fault(&format!("{peer} is connection {CONNECTIONS_MAX} + 1, and closed"));
                 continue;
             }
             let slot = self.free.pop().unwrap_or_else(|| {
@@ -205,14 +205,14 @@ impl Bare {
                 continue;
             };
             epoll::add(&self.epoll, &connection.socket, EventData::new_u64(slot as u64), EventFlags::IN)?;
-            if let Some(place) = self.connections.get_mut(slot) {
-                *place = Some(connection);
+            if let Some(entry) = self.connections.get_mut(slot) {
+                *entry = Some(connection);
             }
         }
     }
 
     /// What the kernel tells of a connection.
-    fn handle(&mut self, slot: usize, flags: EventFlags, complain: &mut impl FnMut(&str)) {
+    fn handle(&mut self, slot: usize, flags: EventFlags, log_fault: &mut impl FnMut(&str)) {
         let Some(connection) = self.connections.get_mut(slot).and_then(Option::as_mut) else { return };
         let received = if flags.contains(EventFlags::IN) {
             connection.receive()
@@ -222,19 +222,19 @@ impl Bare {
             Ok(())
         };
         match received.and_then(|()| connection.send()) {
-            Ok(()) => self.turn(slot, complain),
-            Err(end) => self.close(slot, end, complain),
+            Ok(()) => self.process(slot, log_fault),
+            Err(end) => self.close(slot, end, log_fault),
         }
     }
 
     /// Serves what a connection has sent, and what that makes possible for others: they get theirs first.
-    fn turn(&mut self, slot: usize, complain: &mut impl FnMut(&str)) {
+    fn process(&mut self, slot: usize, log_fault: &mut impl FnMut(&str)) {
         let mut slots = VecDeque::from([slot]);
         while let Some(slot) = slots.pop_front() {
             let mut woken = Vec::new();
             let served = self.serve(slot, &mut woken);
             for waiting in woken {
-                if self.answer_wait(waiting, false, complain) {
+                if self.answer_wait(waiting, false, log_fault) {
                     slots.push_back(waiting);
                 }
             }
@@ -248,7 +248,7 @@ impl Bare {
                     }
                     self.watch(slot);
                 }
-                Err(end) => self.close(slot, end, complain),
+                Err(end) => self.close(slot, end, log_fault),
             }
         }
     }
@@ -279,7 +279,7 @@ impl Bare {
     }
 
     /// Answers the fetch of a connection that waits, if it can be; true if it was.
-    fn answer_wait(&mut self, slot: usize, is_over: bool, complain: &mut impl FnMut(&str)) -> bool {
+    fn answer_wait(&mut self, slot: usize, is_over: bool, log_fault: &mut impl FnMut(&str)) -> bool {
         let Some(connection) = self.connections.get_mut(slot).and_then(Option::as_mut) else { return false };
         let Some(poll) = &connection.poll else { return false };
         let Some(response) = poll.answer(&mut self.topics, is_over) else {
@@ -287,7 +287,7 @@ impl Bare {
             return false;
         };
         self.deadlines.remove(&(poll.deadline, slot));
-        let answer = poll.asked.answer(&response);
+        let answer = poll.context.answer(&response);
         connection.poll = None;
         let sent = answer.and_then(|answer| {
             connection.answer(answer);
@@ -296,20 +296,20 @@ impl Bare {
         match sent {
             Ok(()) => true,
             Err(end) => {
-                self.close(slot, end, complain);
+                self.close(slot, end, log_fault);
                 false
             }
         }
     }
 
     /// Answers the fetches that have waited long enough.
-    fn end_waits(&mut self, complain: &mut impl FnMut(&str)) {
+    fn end_waits(&mut self, log_fault: &mut impl FnMut(&str)) {
         while let Some((deadline, slot)) = self.deadlines.first().copied()
             && deadline <= Instant::now()
         {
             self.deadlines.pop_first();
-            if self.answer_wait(slot, true, complain) {
-                self.turn(slot, complain);
+            if self.answer_wait(slot, true, log_fault) {
+                self.process(slot, log_fault);
             }
         }
     }
@@ -329,14 +329,14 @@ impl Bare {
         let _ = epoll::modify(&self.epoll, &connection.socket, EventData::new_u64(slot as u64), flags);
     }
 
-    fn close(&mut self, slot: usize, end: End, complain: &mut impl FnMut(&str)) {
+    fn close(&mut self, slot: usize, end: End, log_fault: &mut impl FnMut(&str)) {
         let Some(connection) = self.connections.get_mut(slot).and_then(Option::take) else { return };
         self.free.push(slot);
         if let Some(poll) = &connection.poll {
             self.deadlines.remove(&(poll.deadline, slot));
         }
         if let End::Fault(what) = end {
-            complain(&format!("{} {what}; its connection is closed", connection.peer));
+            log_fault(&format!("{} {what}; its connection is closed", connection.peer));
         }
     }
 }
@@ -350,16 +350,16 @@ fn serve(
     cluster: &mut Cluster,
     woken: &mut Vec<usize>,
 ) -> Result<(), End> {
-    let asked = Asked::read(reader)?;
-    let answer = match asked.api {
-        ApiKey::Produce => match produce::serve(decode(asked, reader)?, topics, woken)? {
-            Some(response) => asked.answer(&response)?,
+    let context = RequestContext::read(reader)?;
+    let answer = match context.api {
+        ApiKey::Produce => match produce::serve(decode(context, reader)?, topics, woken)? {
+            Some(response) => context.answer(&response)?,
             None => return Ok(()),
         },
         ApiKey::Fetch => {
-            let poll = Poll::new(asked, &decode(asked, reader)?, topics);
+            let poll = Poll::new(context, &decode(context, reader)?, topics);
             match poll.answer(topics, poll.deadline <= Instant::now()) {
-                Some(response) => asked.answer(&response)?,
+                Some(response) => context.answer(&response)?,
                 None => {
                     poll.watch(topics, slot);
                     connection.poll = Some(poll);
@@ -367,7 +367,7 @@ fn serve(
                 }
             }
         }
-        _ => cluster.serve(asked, reader, topics)?,
+        _ => cluster.serve(context, reader, topics)?,
     };
     connection.answer(answer);
     Ok(())

@@ -56,13 +56,13 @@ const EARLIEST: i64 = -2;
 
 /// What a request is, and so how its answer looks.
 #[derive(Clone, Copy)]
-pub(super) struct Asked {
+pub(super) struct RequestContext {
     pub(super) api: ApiKey,
     pub(super) version: i16,
     correlation_id: i32,
 }
 
-impl Asked {
+impl RequestContext {
     /// Reads the header in front of a request; `reader` then stands before its body.
     pub(super) fn read(reader: &mut Reader) -> Result<Self, End> {
         let mut ahead = reader.clone();
@@ -73,11 +73,11 @@ impl Asked {
         let oldest = if *api == ApiKey::Produce { OLDEST_PRODUCE } else { *versions.start() };
         let served = oldest..=*versions.end();
         let header = RequestHeader::decode(reader, api.request_header_version(version)).map_err(malformed)?;
-        let asked = Self { api: *api, version, correlation_id: header.correlation_id };
+        let context = Self { api: *api, version, correlation_id: header.correlation_id };
         if !served.contains(&version) && *api != ApiKey::ApiVersions {
             return Err(End::Fault(format!("asks for {} in version {version}, not {served:?}", api.name())));
         }
-        Ok(asked)
+        Ok(context)
     }
 
     /// The frame of the answer.
@@ -93,8 +93,8 @@ impl Asked {
 }
 
 /// Reads the body of a request.
-pub(super) fn decode<M: Message>(asked: Asked, reader: &mut Reader) -> Result<M, End> {
-    M::decode(reader, asked.version).map_err(malformed)
+pub(super) fn decode<M: Message>(context: RequestContext, reader: &mut Reader) -> Result<M, End> {
+    M::decode(reader, context.version).map_err(malformed)
 }
 
 fn malformed(error: impl std::fmt::Display) -> End {
@@ -113,20 +113,25 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Serves everything but produce and fetch.
-    pub(super) fn serve(&mut self, asked: Asked, reader: &mut Reader, topics: &mut Topics) -> Result<Vec<Bytes>, End> {
-        match asked.api {
-            ApiKey::Metadata => asked.answer(&self.metadata(&decode(asked, reader)?, asked.version, topics)),
-            ApiKey::ListOffsets => asked.answer(&list_offsets(decode(asked, reader)?, asked.version, topics)),
-            ApiKey::CreateTopics => asked.answer(&create_topics(decode(asked, reader)?, topics)),
-            ApiKey::InitProducerId => asked.answer(&self.init_producer_id(&decode(asked, reader)?)),
-            ApiKey::FindCoordinator => asked.answer(&self.find_coordinator(decode(asked, reader)?)),
-            ApiKey::JoinGroup => asked.answer(&self.join_group(decode(asked, reader)?, asked.version)),
-            ApiKey::SyncGroup => asked.answer(&sync_group(decode(asked, reader)?)),
-            ApiKey::Heartbeat => asked.answer(&HeartbeatResponse::default()),
-            ApiKey::LeaveGroup => asked.answer(&leave_group(decode(asked, reader)?)),
-            ApiKey::OffsetFetch => asked.answer(&offset_fetch(decode(asked, reader)?)),
-            ApiKey::OffsetCommit => asked.answer(&offset_commit(decode(asked, reader)?)),
-            _ => api_versions(asked),
+    pub(super) fn serve(
+        &mut self,
+        context: RequestContext,
+        reader: &mut Reader,
+        topics: &mut Topics,
+    ) -> Result<Vec<Bytes>, End> {
+        match context.api {
+            ApiKey::Metadata => context.answer(&self.metadata(&decode(context, reader)?, context.version, topics)),
+            ApiKey::ListOffsets => context.answer(&list_offsets(decode(context, reader)?, context.version, topics)),
+            ApiKey::CreateTopics => context.answer(&create_topics(decode(context, reader)?, topics)),
+            ApiKey::InitProducerId => context.answer(&self.init_producer_id(&decode(context, reader)?)),
+            ApiKey::FindCoordinator => context.answer(&self.find_coordinator(decode(context, reader)?)),
+            ApiKey::JoinGroup => context.answer(&self.join_group(decode(context, reader)?, context.version)),
+            ApiKey::SyncGroup => context.answer(&sync_group(decode(context, reader)?)),
+            ApiKey::Heartbeat => context.answer(&HeartbeatResponse::default()),
+            ApiKey::LeaveGroup => context.answer(&leave_group(decode(context, reader)?)),
+            ApiKey::OffsetFetch => context.answer(&offset_fetch(decode(context, reader)?)),
+            ApiKey::OffsetCommit => context.answer(&offset_commit(decode(context, reader)?)),
+            _ => api_versions(context),
         }
     }
 
@@ -194,15 +199,15 @@ fn list_offsets(request: ListOffsetsRequest, version: i16, topics: &mut Topics) 
     let mut answers = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let number = topics.named(&topic.name);
-        let partitions = topic.partitions.iter().map(|asked| {
-            let partition = number.and_then(|number| topics.partition(number, asked.partition_index));
-            let offset = partition.and_then(|partition| match asked.timestamp {
+        let partitions = topic.partitions.iter().map(|requested| {
+            let partition = number.and_then(|number| topics.partition(number, requested.partition_index));
+            let offset = partition.and_then(|partition| match requested.timestamp {
                 LATEST => Ok(partition.next_offset()),
                 EARLIEST => Ok(partition.first_offset()),
                 _ => Err(ErrorCode::UNSUPPORTED_VERSION),
             });
             ListOffsetsPartitionResponse {
-                partition_index: asked.partition_index,
+                partition_index: requested.partition_index,
                 error_code: offset.err().unwrap_or_default(),
                 offset: Offset(offset.unwrap_or(-1)),
                 leader_epoch: if version >= VERSION_WITH_LEADER_EPOCH { LEADER_EPOCH } else { LeaderEpoch::NONE },
@@ -231,17 +236,17 @@ fn create_topics(request: CreateTopicsRequest, topics: &mut Topics) -> CreateTop
     CreateTopicsResponse { topics: answers.collect(), ..Default::default() }
 }
 
-fn api_versions(asked: Asked) -> Result<Vec<Bytes>, End> {
+fn api_versions(context: RequestContext) -> Result<Vec<Bytes>, End> {
     let api_keys = LISTED.iter().map(|(api, versions)| ApiVersion {
         api_key: *api as i16,
         min_version: *versions.start(),
         max_version: *versions.end(),
     });
     let mut response = ApiVersionsResponse { api_keys: api_keys.collect(), ..Default::default() };
-    if ApiKey::ApiVersions.versions().contains(&asked.version) {
-        return asked.answer(&response);
+    if ApiKey::ApiVersions.versions().contains(&context.version) {
+        return context.answer(&response);
     }
     // In version 0, which every client can read.
     response.error_code = ErrorCode::UNSUPPORTED_VERSION;
-    Asked { version: 0, ..asked }.answer(&response)
+    RequestContext { version: 0, ..context }.answer(&response)
 }

@@ -272,16 +272,16 @@ fn bad_input_ends_its_connection_and_no_other() {
     let mut bystander = bare.link();
     assert_eq!(listed(&mut bystander, 0, -1), 0);
     let good = frame(ApiKey::Fetch, VERSION, 1, &fetch_request(0, 0, 0));
-    let mut cut = good.clone();
-    cut.truncate(good.len() - 20);
-    cut[..4].copy_from_slice(&u32::try_from(good.len() - 24).unwrap().to_be_bytes());
+    let mut truncated = good.clone();
+    truncated.truncate(good.len() - 20);
+    truncated[..4].copy_from_slice(&u32::try_from(good.len() - 24).unwrap().to_be_bytes());
     let cases = [
         (vec![0xff; 4], "a request of -1 bytes"),
         (vec![0x7f; 4], "a request of 2139062143 bytes"),
         (vec![0, 0, 0, 1, 0], "is none"),
         (frame(ApiKey::DescribeGroups, 0, 1, &MetadataRequest::default()), "API 15"),
         (frame(ApiKey::Produce, 2, 1, &produce_request(0, Bytes::new(), 1)), "version 2"),
-        (cut, "is none"),
+        (truncated, "is none"),
     ];
     for (bytes, expected) in cases {
         let mut socket = bare.socket();

@@ -180,13 +180,13 @@ impl Partition {
 fn write_at(file: &File, front: &[u8], rest: &[u8], position: u64) -> std::io::Result<()> {
     let mut done = 0;
     while done < front.len() + rest.len() {
-        let place = position + done as u64;
-        let room = APPEND_BYTES_MAX - (place % APPEND_BYTES_MAX as u64) as usize;
+        let write_position = position + done as u64;
+        let chunk_bytes = APPEND_BYTES_MAX - (write_position % APPEND_BYTES_MAX as u64) as usize;
         let front_left = front.get(done..).unwrap_or_default();
         let rest_left = rest.get(done.saturating_sub(front.len())..).unwrap_or_default();
-        let (now, _) = front_left.split_at(front_left.len().min(room));
-        let (then, _) = rest_left.split_at(rest_left.len().min(room - now.len()));
-        match rustix::io::pwritev(file, &[IoSlice::new(now), IoSlice::new(then)], place)? {
+        let (front_part, _) = front_left.split_at(front_left.len().min(chunk_bytes));
+        let (rest_part, _) = rest_left.split_at(rest_left.len().min(chunk_bytes - front_part.len()));
+        match rustix::io::pwritev(file, &[IoSlice::new(front_part), IoSlice::new(rest_part)], write_position)? {
             0 => return Err(std::io::ErrorKind::WriteZero.into()),
             written => done += written,
         }

@@ -12,7 +12,7 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 
 use super::GroupLoad;
 use super::link::Link;
-use super::member::{Order, REBALANCE_TIMEOUT_MS, RETRY, Shown, find_coordinator, refused};
+use super::member::{MemberStatus, Order, REBALANCE_TIMEOUT_MS, RETRY, find_coordinator, refused};
 
 /// The first version in which members make their ids.
 const VERSION: i16 = 1;
@@ -23,16 +23,16 @@ pub(super) struct ConsumerMember<'a> {
     load: &'a GroupLoad,
     group: KafkaString,
     topic: KafkaString,
-    shown: &'a Shown,
+    status: &'a MemberStatus,
     requests: &'a AtomicU64,
     link: Link,
     id: KafkaString,
     lives: u32,
     epoch: i32,
-    has: Vec<TopicPartitions>,
+    assignment: Vec<TopicPartitions>,
     interval: Duration,
     /// What it has is told with the next heartbeat: it has let go of some.
-    tells: bool,
+    reports_assignment: bool,
     /// It was told to come back and is not a member yet.
     returns: bool,
 }
@@ -43,7 +43,7 @@ impl<'a> ConsumerMember<'a> {
         load: &'a GroupLoad,
         (group, number): (&str, usize),
         topic: &str,
-        shown: &'a Shown,
+        status: &'a MemberStatus,
         requests: &'a AtomicU64,
     ) -> io::Result<Self> {
         let group = KafkaString::from(group.to_owned());
@@ -52,15 +52,15 @@ impl<'a> ConsumerMember<'a> {
             load,
             group,
             topic: topic.to_owned().into(),
-            shown,
+            status,
             requests,
             link,
             id: format!("member-{number}").into(),
             lives: 0,
             epoch: 0,
-            has: Vec::new(),
+            assignment: Vec::new(),
             interval: load.heartbeat_interval,
-            tells: false,
+            reports_assignment: false,
             returns: false,
         })
     }
@@ -69,7 +69,7 @@ impl<'a> ConsumerMember<'a> {
     pub(super) fn run(mut self, orders: &Receiver<Order>) -> io::Result<()> {
         self.beat()?;
         loop {
-            let due = Instant::now() + if self.tells { Duration::ZERO } else { self.interval };
+            let due = Instant::now() + if self.reports_assignment { Duration::ZERO } else { self.interval };
             match orders.recv_timeout(due.saturating_duration_since(Instant::now())) {
                 Err(RecvTimeoutError::Timeout) => self.beat()?,
                 Ok(Order::ComeBack) => {
@@ -99,7 +99,10 @@ impl<'a> ConsumerMember<'a> {
                 ..request
             };
         }
-        ConsumerGroupHeartbeatRequest { topic_partitions: self.tells.then(|| self.has.clone()), ..request }
+        ConsumerGroupHeartbeatRequest {
+            topic_partitions: self.reports_assignment.then(|| self.assignment.clone()),
+            ..request
+        }
     }
 
     fn beat(&mut self) -> io::Result<()> {
@@ -108,41 +111,41 @@ impl<'a> ConsumerMember<'a> {
         match answer.error_code {
             ErrorCode::NONE => {}
             ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID => {
-                self.show(-1);
-                (self.epoch, self.has, self.tells) = (0, Vec::new(), true);
+                self.publish_status(-1);
+                (self.epoch, self.assignment, self.reports_assignment) = (0, Vec::new(), true);
                 return Ok(());
             }
             error => return self.recover(error),
         }
-        self.tells = false;
+        self.reports_assignment = false;
         self.epoch = answer.member_epoch;
         self.interval = Duration::from_millis(u64::try_from(answer.heartbeat_interval_ms).unwrap_or(1));
         if let Some(assignment) = answer.assignment {
-            let has = assignment
+            let assignment = assignment
                 .topic_partitions
                 .into_iter()
                 .map(|topic| TopicPartitions { topic_id: topic.topic_id, partitions: topic.partitions });
-            self.has = has.collect();
+            self.assignment = assignment.collect();
             // A consumer acknowledges what it was told as soon as it has let go, or taken on.
-            self.tells = true;
+            self.reports_assignment = true;
         }
-        self.show(self.epoch);
+        self.publish_status(self.epoch);
         if std::mem::take(&mut self.returns) {
-            self.shown.returns.fetch_add(1, Ordering::Release);
+            self.status.returns.fetch_add(1, Ordering::Release);
         }
         Ok(())
     }
 
     /// Has the others see how far it is, and how many partitions it has.
-    fn show(&self, epoch: i32) {
-        let count: usize = self.has.iter().map(|topic| topic.partitions.len()).sum();
-        self.shown.size.store(i32::try_from(count).unwrap_or(i32::MAX), Ordering::Release);
-        self.shown.generation.store(epoch, Ordering::Release);
+    fn publish_status(&self, epoch: i32) {
+        let count: usize = self.assignment.iter().map(|topic| topic.partitions.len()).sum();
+        self.status.size.store(i32::try_from(count).unwrap_or(i32::MAX), Ordering::Release);
+        self.status.generation.store(epoch, Ordering::Release);
     }
 
     fn leave(&mut self) -> io::Result<()> {
-        (self.has, self.tells) = (Vec::new(), false);
-        self.show(-1);
+        (self.assignment, self.reports_assignment) = (Vec::new(), false);
+        self.publish_status(-1);
         let request = ConsumerGroupHeartbeatRequest {
             group_id: self.group.clone(),
             member_id: self.id.clone(),
@@ -165,7 +168,7 @@ impl<'a> ConsumerMember<'a> {
             }
             error => return Err(refused("ConsumerGroupHeartbeat", error)),
         }
-        self.tells = true;
+        self.reports_assignment = true;
         Ok(())
     }
 

@@ -43,7 +43,7 @@ pub(super) enum Order {
 
 /// What the others see of a member: the generation or epoch that it has its assignment in, or -1.
 #[derive(Debug)]
-pub(super) struct Shown {
+pub(super) struct MemberStatus {
     pub(super) generation: AtomicI32,
     /// How many members that generation has; only its leader knows, all others show 0. In the consumer protocol, how many
     /// partitions the member has.
@@ -52,7 +52,7 @@ pub(super) struct Shown {
     pub(super) returns: AtomicU32,
 }
 
-impl Default for Shown {
+impl Default for MemberStatus {
     fn default() -> Self {
         Self { generation: AtomicI32::new(-1), size: AtomicI32::new(0), returns: AtomicU32::new(0) }
     }
@@ -62,7 +62,7 @@ impl Default for Shown {
 pub(super) struct Member<'a> {
     pub(super) load: &'a GroupLoad,
     pub(super) group: KafkaString,
-    pub(super) shown: &'a Shown,
+    pub(super) status: &'a MemberStatus,
     pub(super) requests: &'a AtomicU64,
     link: Link,
     id: KafkaString,
@@ -80,12 +80,12 @@ impl<'a> Member<'a> {
     pub(super) fn connect(
         load: &'a GroupLoad,
         group: &str,
-        shown: &'a Shown,
+        status: &'a MemberStatus,
         requests: &'a AtomicU64,
     ) -> io::Result<Self> {
         let group = KafkaString::from(group.to_owned());
         let link = find_coordinator(load, &group, requests)?;
-        Ok(Self { load, group, shown, requests, link, id: KafkaString::default(), generation: -1 })
+        Ok(Self { load, group, status, requests, link, id: KafkaString::default(), generation: -1 })
     }
 
     /// Joins, and stays until it is told to leave.
@@ -101,7 +101,7 @@ impl<'a> Member<'a> {
                 Ok(Order::ComeBack) => {
                     self.leave()?;
                     self.join()?;
-                    self.shown.returns.fetch_add(1, Ordering::Release);
+                    self.status.returns.fetch_add(1, Ordering::Release);
                 }
                 Ok(Order::Leave) | Err(RecvTimeoutError::Disconnected) => return self.leave(),
             }
@@ -111,7 +111,7 @@ impl<'a> Member<'a> {
     /// Gets into a generation and its assignment, however many tries that takes.
     fn join(&mut self) -> io::Result<()> {
         loop {
-            self.shown.generation.store(-1, Ordering::Release);
+            self.status.generation.store(-1, Ordering::Release);
             let request = JoinGroupRequest {
                 group_id: self.group.clone(),
                 session_timeout_ms: self.load.session_timeout_ms,
@@ -154,8 +154,8 @@ impl<'a> Member<'a> {
             let synced = self.call(SYNC_GROUP_VERSION, &request)?;
             match synced.error_code {
                 ErrorCode::NONE => {
-                    self.shown.size.store(size, Ordering::Release);
-                    self.shown.generation.store(self.generation, Ordering::Release);
+                    self.status.size.store(size, Ordering::Release);
+                    self.status.generation.store(self.generation, Ordering::Release);
                     return Ok(());
                 }
                 error => self.recover("SyncGroup", error)?,
@@ -177,7 +177,7 @@ impl<'a> Member<'a> {
     }
 
     fn leave(&mut self) -> io::Result<()> {
-        self.shown.generation.store(-1, Ordering::Release);
+        self.status.generation.store(-1, Ordering::Release);
         let member = MemberIdentity { member_id: std::mem::take(&mut self.id), ..Default::default() };
         let request = LeaveGroupRequest { group_id: self.group.clone(), members: vec![member], ..Default::default() };
         match self.call(LEAVE_GROUP_VERSION, &request)?.error_code {

@@ -21,14 +21,14 @@ use corelane_core::protocol::messages::MetadataRequest;
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 pub use link::Access;
 use link::Link;
-use member::{Member, Order, Shown};
+use member::{Member, MemberStatus, Order};
 
 /// Stack of a member's thread.
 const STACK_BYTES: usize = 256 * 1024;
 const CLIENT_ID: &str = "corelane-perf";
 const METADATA_VERSION: i16 = 9;
 /// How often the groups are looked at.
-const LOOK_INTERVAL: Duration = Duration::from_millis(2);
+const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
 /// What to put on.
 #[derive(Clone, Debug)]
@@ -78,19 +78,19 @@ pub struct GroupReport {
 /// A member lost its connection or was refused for good, or a phase took longer than it may.
 pub fn run(load: &GroupLoad, stable: impl FnOnce()) -> io::Result<GroupReport> {
     let names: Vec<String> = (0..load.groups).map(|group| format!("{}{group}", load.prefix)).collect();
-    let shown: Vec<Vec<Shown>> =
-        names.iter().map(|_| std::iter::repeat_with(Shown::default).take(load.members).collect()).collect();
+    let status: Vec<Vec<MemberStatus>> =
+        names.iter().map(|_| std::iter::repeat_with(MemberStatus::default).take(load.members).collect()).collect();
     let partitions = load.topic.as_deref().map(|topic| partitions_of(load, topic)).transpose()?;
-    let is_stable = |group: &[Shown]| is_stable(group, partitions);
+    let is_stable = |group: &[MemberStatus]| is_stable(group, partitions);
     let requests = AtomicU64::new(0);
     let failure = Mutex::new(None);
     // One after another, before anything is timed: a broker resets some of thousands that are opened at once.
     let mut lives: Vec<Vec<Life<'_>>> = Vec::new();
-    for (name, shown) in names.iter().zip(&shown) {
-        let of_group = shown.iter().enumerate();
+    for (name, status) in names.iter().zip(&status) {
+        let of_group = status.iter().enumerate();
         lives.push(
             of_group
-                .map(|(number, shown)| connect(load, (name, number), shown, &requests))
+                .map(|(number, status)| connect(load, (name, number), status, &requests))
                 .collect::<Result<_, _>>()?,
         );
     }
@@ -121,27 +121,27 @@ pub fn run(load: &GroupLoad, stable: impl FnOnce()) -> io::Result<GroupReport> {
                 if begun.elapsed() > load.patience {
                     return Err(io::Error::new(io::ErrorKind::TimedOut, format!("not everybody {what} in time")));
                 }
-                thread::sleep(LOOK_INTERVAL);
+                thread::sleep(CHECK_INTERVAL);
             }
             Ok(begun.elapsed())
         };
-        wait("joined", &|| shown.iter().all(|group| is_stable(group)))?;
+        wait("joined", &|| status.iter().all(|group| is_stable(group)))?;
         let joined = begun.elapsed();
         stable();
 
-        let generations: Vec<i32> = shown.iter().map(|group| generation(group)).collect();
+        let generations: Vec<i32> = status.iter().map(|group| generation(group)).collect();
         for group in &orders {
             order(&group[..1], Order::ComeBack);
         }
-        let again = |(group, before): (&Vec<Shown>, &i32)| is_stable(group) && generation(group) > *before;
-        let rolled = wait("came back", &|| shown.iter().zip(&generations).all(again))?;
+        let again = |(group, before): (&Vec<MemberStatus>, &i32)| is_stable(group) && generation(group) > *before;
+        let rolled = wait("came back", &|| status.iter().zip(&generations).all(again))?;
 
         let restarting = Instant::now();
         let restarts: Vec<Restart<'_>> =
-            shown.iter().zip(&orders).map(|(shown, orders)| Restart::of(shown, orders)).collect();
+            status.iter().zip(&orders).map(|(status, orders)| Restart::of(status, orders)).collect();
         // Each goes on, also when another has not come to its end.
-        wait("was restarted", &|| restarts.iter().filter(|restart| !restart.go_on()).count() == 0)?;
-        let settled = wait("settled after the restart", &|| shown.iter().all(|group| is_stable(group)))?;
+        wait("was restarted", &|| restarts.iter().filter(|restart| !restart.advance()).count() == 0)?;
+        let settled = wait("settled after the restart", &|| status.iter().all(|group| is_stable(group)))?;
         let restarted = restarting.elapsed();
 
         let leaving = Instant::now();
@@ -168,16 +168,16 @@ type Life<'a> = Box<dyn FnOnce(&Receiver<Order>) -> io::Result<()> + Send + 'a>;
 fn connect<'a>(
     load: &'a GroupLoad,
     (name, number): (&str, usize),
-    shown: &'a Shown,
+    status: &'a MemberStatus,
     requests: &'a AtomicU64,
 ) -> io::Result<Life<'a>> {
     Ok(match load.topic.as_deref() {
         None => {
-            let member = Member::connect(load, name, shown, requests)?;
+            let member = Member::connect(load, name, status, requests)?;
             Box::new(|orders| member.run(orders))
         }
         Some(topic) => {
-            let member = ConsumerMember::connect(load, (name, number), topic, shown, requests)?;
+            let member = ConsumerMember::connect(load, (name, number), topic, status, requests)?;
             Box::new(|orders| member.run(orders))
         }
     })
@@ -185,32 +185,32 @@ fn connect<'a>(
 
 /// The rolling restart of one group.
 struct Restart<'a> {
-    shown: &'a [Shown],
+    status: &'a [MemberStatus],
     orders: &'a [Sender<Order>],
     /// How often each had come back before.
     returns: Vec<u32>,
     /// How many were told to.
-    told: Cell<usize>,
+    restarted: Cell<usize>,
 }
 
 impl<'a> Restart<'a> {
-    fn of(shown: &'a [Shown], orders: &'a [Sender<Order>]) -> Self {
-        let returns = shown.iter().map(|member| member.returns.load(Ordering::Acquire)).collect();
-        Self { shown, orders, returns, told: Cell::new(0) }
+    fn of(status: &'a [MemberStatus], orders: &'a [Sender<Order>]) -> Self {
+        let returns = status.iter().map(|member| member.returns.load(Ordering::Acquire)).collect();
+        Self { status, orders, returns, restarted: Cell::new(0) }
     }
 
     /// Tells the next member if the one before is back; whether all are.
-    fn go_on(&self) -> bool {
-        let told = self.told.get();
-        let is_back = |member: usize| self.shown[member].returns.load(Ordering::Acquire) > self.returns[member];
-        if told > 0 && !is_back(told - 1) {
+    fn advance(&self) -> bool {
+        let restarted = self.restarted.get();
+        let is_back = |member: usize| self.status[member].returns.load(Ordering::Acquire) > self.returns[member];
+        if restarted > 0 && !is_back(restarted - 1) {
             return false;
         }
-        if told == self.orders.len() {
+        if restarted == self.orders.len() {
             return true;
         }
-        order(&self.orders[told..=told], Order::ComeBack);
-        self.told.set(told + 1);
+        order(&self.orders[restarted..=restarted], Order::ComeBack);
+        self.restarted.set(restarted + 1);
         false
     }
 }
@@ -222,12 +222,12 @@ fn order(members: &[Sender<Order>], order: Order) {
     }
 }
 
-fn generation(group: &[Shown]) -> i32 {
+fn generation(group: &[MemberStatus]) -> i32 {
     group.first().map_or(-1, |member| member.generation.load(Ordering::Acquire))
 }
 
 /// Whether a group is stable; `partitions` are those that its members share in the consumer protocol.
-fn is_stable(group: &[Shown], partitions: Option<usize>) -> bool {
+fn is_stable(group: &[MemberStatus], partitions: Option<usize>) -> bool {
     let first = generation(group);
     let same = group.iter().all(|member| member.generation.load(Ordering::Acquire) == first);
     let sizes = group.iter().map(|member| usize::try_from(member.size.load(Ordering::Acquire)).unwrap_or(0));

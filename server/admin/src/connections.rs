@@ -30,7 +30,7 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 /// One host and port at which HTTP is served.
 pub(crate) struct Endpoint {
     listeners: Vec<TcpListener>,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     /// The first of the addresses that it listens on.
     pub(crate) address: SocketAddr,
     pub(crate) tls: Option<TlsAcceptor>,
@@ -49,9 +49,9 @@ impl Endpoint {
                 format!("{name}{host}:{port} cannot be listened on: {error}; name another one"),
             )
         })?;
-        let (room, response_time_max) =
+        let (permits, response_time_max) =
             (Arc::new(Semaphore::new(connections_max)), Duration::from_millis(SCRAPE_MS_MAX));
-        Ok(Self { listeners, room, address, tls: None, has_login: false, error: plain_error, response_time_max })
+        Ok(Self { listeners, permits, address, tls: None, has_login: false, error: plain_error, response_time_max })
     }
 
     /// Serves the connections of all its addresses, for ever.
@@ -73,7 +73,7 @@ impl Endpoint {
     }
 
     async fn accept(self: Arc<Self>, listener: tokio::net::TcpListener, router: Router) {
-        while let Ok(permit) = Arc::clone(&self.room).acquire_owned().await {
+        while let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await {
             match listener.accept().await {
                 Ok((stream, peer)) => {
                     let (this, router) = (Arc::clone(&self), router.clone());

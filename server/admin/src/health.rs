@@ -22,7 +22,7 @@ struct LastAnswer {
     at: Instant,
     health: Health,
     /// A question is on its way.
-    is_asked: bool,
+    is_query_pending: bool,
 }
 
 /// What all shards said last.
@@ -31,13 +31,13 @@ pub(crate) struct Watch(Arc<Mutex<Vec<LastAnswer>>>);
 
 impl Watch {
     /// Asks the shards from now on, again and again.
-    pub(crate) fn begin(asker: MetricsClient) -> Self {
-        let unknown = LastAnswer { at: Instant::now(), health: Health::default(), is_asked: false };
-        let watch = Self(Arc::new(Mutex::new(vec![unknown; asker.shards()])));
+    pub(crate) fn begin(client: MetricsClient) -> Self {
+        let unknown = LastAnswer { at: Instant::now(), health: Health::default(), is_query_pending: false };
+        let watch = Self(Arc::new(Mutex::new(vec![unknown; client.shards()])));
         let this = watch.clone();
         tokio::spawn(async move {
             loop {
-                (0..asker.shards()).for_each(|shard| this.ask(&asker, shard));
+                (0..client.shards()).for_each(|shard| this.query(&client, shard));
                 tokio::time::sleep(Duration::from_millis(HEALTH_INTERVAL_MS)).await;
             }
         });
@@ -48,14 +48,15 @@ impl Watch {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn ask(&self, asker: &MetricsClient, shard: usize) {
-        if std::mem::replace(&mut self.answers()[shard].is_asked, true) {
+    fn query(&self, client: &MetricsClient, shard: usize) {
+        if std::mem::replace(&mut self.answers()[shard].is_query_pending, true) {
             return;
         }
         let this = self.clone();
-        let reply = move |health| this.answers()[shard] = LastAnswer { at: Instant::now(), health, is_asked: false };
-        if !asker.send(shard, MetricsQuery::Health(Box::new(reply))) {
-            self.answers()[shard].is_asked = false;
+        let reply =
+            move |health| this.answers()[shard] = LastAnswer { at: Instant::now(), health, is_query_pending: false };
+        if !client.send(shard, MetricsQuery::Health(Box::new(reply))) {
+            self.answers()[shard].is_query_pending = false;
         }
     }
 
@@ -189,7 +190,7 @@ mod tests {
         let answer = |(age_ms, health): &(u64, Health)| LastAnswer {
             at: now - Duration::from_millis(*age_ms),
             health: *health,
-            is_asked: false,
+            is_query_pending: false,
         };
         Watch(Arc::new(Mutex::new(answers.iter().map(answer).collect())))
     }
@@ -220,9 +221,9 @@ mod tests {
 
     #[test]
     fn a_shard_that_does_not_answer_is_asked_once() {
-        let (asker, _pushes, _questions) = queries(1);
+        let (client, _pushes, _queries) = queries(1);
         let watch = watch(&[(0, Health::default())]);
-        (0..100).for_each(|_| watch.ask(&asker, 0));
-        assert!(watch.answers()[0].is_asked, "the first question is still on its way");
+        (0..100).for_each(|_| watch.query(&client, 0));
+        assert!(watch.answers()[0].is_query_pending, "the first question is still on its way");
     }
 }

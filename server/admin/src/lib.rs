@@ -33,13 +33,14 @@ pub use self::web::{Web, WebOptions};
 ///
 /// # Errors
 /// The address cannot be listened on.
-pub fn start(address: &(String, u16), asker: MetricsClient, pushes: Receiver<ClientPush>) -> io::Result<()> {
+pub fn start(address: &(String, u16), metrics_client: MetricsClient, pushes: Receiver<ClientPush>) -> io::Result<()> {
     let endpoint = Endpoint::bind("corelane.admin.address=", address, ADMIN_CONNECTIONS_MAX)?;
     let (runtime, telemetry) = (panics::runtime("admin")?, telemetry::routes(pushes)?);
     panics::spawn("corelane-admin", move || {
         runtime.block_on(async {
-            let watch = Watch::begin(asker.clone());
-            let router = Router::new().merge(metrics::routes(asker, watch.clone())).merge(health::routes(watch));
+            let watch = Watch::begin(metrics_client.clone());
+            let router =
+                Router::new().merge(metrics::routes(metrics_client, watch.clone())).merge(health::routes(watch));
             endpoint.serve(router.merge(telemetry)).await;
         });
     })

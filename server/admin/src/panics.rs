@@ -28,10 +28,10 @@ pub fn install_panic_hook() {
         }
         // The message may quote a request, so it is cut and escaped.
         let message = format!("{:.PANIC_MESSAGE_CHARACTERS_MAX$}", info.payload_as_str().unwrap_or_default());
-        let place = info.location().map(ToString::to_string).unwrap_or_default();
+        let location = info.location().map(ToString::to_string).unwrap_or_default();
         let thread = thread::current();
         let name = thread.name().unwrap_or_default();
-        let _ = writeln!(io::stderr(), "corelane: thread {name} panicked at {place} and goes on: {message:?}");
+        let _ = writeln!(io::stderr(), "corelane: thread {name} panicked at {location} and goes on: {message:?}");
     }));
 }
 

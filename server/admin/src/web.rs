@@ -149,7 +149,9 @@ impl Web {
                 login: self.console_login,
                 attempts,
                 registry,
-                shards: shards.map(|asker| -> Shards { Arc::new(move || Box::pin(shard_totals(asker.clone()))) }),
+                shards: shards.map(|metrics_client| -> Shards {
+                    Arc::new(move || Box::pin(shard_totals(metrics_client.clone())))
+                }),
                 search_bytes_per_second,
                 is_https: https.is_some(),
             }));

@@ -79,7 +79,7 @@ impl Attempts {
         let mut recent = lock(&self.0);
         recent.counted.retain(|old| now.duration_since(old.at) < ATTEMPT_TIME_MAX);
         if !recent.counted.iter().any(|old| old.is_same_guess(&entry)) {
-            if !recent.has_room_for(pair) {
+            if !recent.allows(pair) {
                 return Err(TooManyAttempts);
             }
             recent.counted.push(entry);
@@ -108,12 +108,12 @@ impl Attempt {
 }
 
 impl Recent {
-    fn has_room_for(&self, pair: Pair) -> bool {
+    fn allows(&self, pair: Pair) -> bool {
         let count = |is_counted: &dyn Fn(Pair) -> bool| self.counted.iter().filter(|old| is_counted(old.pair)).count();
-        let has_shared_room = count(&|old| old.name == pair.name) < ATTEMPTS_OF_EITHER_MAX
+        let is_below_shared_limits = count(&|old| old.name == pair.name) < ATTEMPTS_OF_EITHER_MAX
             && count(&|old| old.address == pair.address) < ATTEMPTS_OF_EITHER_MAX
             && self.counted.len() < ATTEMPTS_MAX;
-        count(&|old| old == pair) < ATTEMPTS_OF_PAIR_MAX && (has_shared_room || self.known.contains(&pair))
+        count(&|old| old == pair) < ATTEMPTS_OF_PAIR_MAX && (is_below_shared_limits || self.known.contains(&pair))
     }
 }
 

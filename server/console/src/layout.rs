@@ -72,7 +72,7 @@ pub(crate) struct Pager {
 
 impl Pager {
     /// Keeps only the rows of the requested page.
-    pub(crate) fn cut<T>(input: &Input, rows: &mut Vec<T>) -> Result<Self> {
+    pub(crate) fn paginate<T>(input: &Input, rows: &mut Vec<T>) -> Result<Self> {
         let total = rows.len();
         let pages = total.div_ceil(PAGE_ROWS_MAX).max(1);
         let page = input.optional_number("page")?.map_or(1, NonZeroUsize::get).min(pages);

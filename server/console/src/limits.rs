@@ -46,7 +46,7 @@ pub(crate) const BATCH_BYTES_MAX: usize = 32 << 20;
 /// Time after which a step of a scan begins no further read.
 pub(crate) const STEP_TIME_MAX: Duration = Duration::from_millis(300);
 /// Time for which a reader computes without a pause.
-pub(crate) const TURN_TIME_MAX: Duration = Duration::from_micros(500);
+pub(crate) const TIME_SLICE_MAX: Duration = Duration::from_micros(500);
 /// Rows that one step returns.
 pub(crate) const STEP_ROWS_MAX: usize = 500;
 /// Rows that wait for their place in the merged order.

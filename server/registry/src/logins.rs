@@ -25,7 +25,7 @@ pub(crate) struct Logins {
     /// Oldest first.
     recent: Mutex<VecDeque<Login>>,
     attempts: Attempts,
-    turns: Semaphore,
+    permits: Semaphore,
 }
 
 struct Login {
@@ -44,7 +44,7 @@ impl Logins {
             shared,
             recent: Mutex::default(),
             attempts,
-            turns: Semaphore::new(LOGIN_ATTEMPTS_MAX),
+            permits: Semaphore::new(LOGIN_ATTEMPTS_MAX),
         }
     }
 
@@ -76,7 +76,7 @@ impl Logins {
         if let Some(client) = self.find(&credentials) {
             return Ok(client);
         }
-        let _turn = self.turns.acquire().await;
+        let _permit = self.permits.acquire().await;
         if let Some(client) = self.find(&credentials) {
             return Ok(client);
         }

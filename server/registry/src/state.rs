@@ -183,13 +183,13 @@ impl State {
     }
 
     fn insert(&mut self, value: SchemaValue) -> Arc<Version> {
-        let place = self.with_id(value.id).position(|it| it.version == value.version && it.subject == value.subject);
+        let position = self.with_id(value.id).position(|it| it.version == value.version && it.subject == value.subject);
         self.remove(&value.subject, value.version);
         let version = Arc::new(Version { guid: value.guid(), value, digests: Default::default() });
         self.size_bytes += version.size_bytes();
         self.guids.insert((version.guid, version.id));
         let with_id = self.ids.entry(version.id).or_default();
-        with_id.insert(place.unwrap_or(with_id.len()), Arc::clone(&version));
+        with_id.insert(position.unwrap_or(with_id.len()), Arc::clone(&version));
         self.subjects.entry(version.subject.clone()).or_default().insert(version.version, Arc::clone(&version));
         version
     }

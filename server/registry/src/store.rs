@@ -61,7 +61,7 @@ impl Store {
     /// Runs a request as the client's user, and returns the body of the response once its changes are stored.
     pub(crate) async fn run(&self, client: &Client, request: Request) -> Result<String> {
         let (topic, request) = (Topic { name: &self.topic, client }, Arc::new(request));
-        let mut turn = None;
+        let mut write_guard = None;
         loop {
             let snapshot = retrying(|| self.catch_up(topic)).await?;
             let position = snapshot.as_ref().map(|snapshot| (snapshot.leader, snapshot.end));
@@ -74,9 +74,9 @@ impl Store {
                 retrying(|| topic.create()).await?;
                 continue;
             };
-            if turn.is_none() {
+            if write_guard.is_none() {
                 retrying(|| topic.check_compacted()).await?;
-                turn = Some(self.writer.lock().await);
+                write_guard = Some(self.writer.lock().await);
             }
             // Deciding and waiting take time. A last look narrows the race with programs that append unconditionally.
             let is_current = retrying(|| self.catch_up(topic)).await?.map(|now| (now.leader, now.end)) == position;

@@ -150,12 +150,12 @@ pub struct GroupMember {
     next_heartbeat: Monotonic,
     next_commit: Monotonic,
     /// When the coordinator was last heard to count us in.
-    heard: Monotonic,
+    last_contact: Monotonic,
 
     /// What a leader was told of all members, until it has handed the partitions out.
     to_assign: Option<BTreeMap<String, Subscription>>,
     /// Partitions of the topics that the members wanted when a leader handed them out.
-    handed_out: Option<BTreeMap<String, i32>>,
+    assigned_counts: Option<BTreeMap<String, i32>>,
     /// What the group has agreed on.
     assignor: Assignor,
     /// Partitions that it reads.
@@ -191,9 +191,9 @@ impl GroupMember {
             not_before: Monotonic::default(),
             next_heartbeat: Monotonic::default(),
             next_commit: Monotonic::default(),
-            heard: Monotonic::default(),
+            last_contact: Monotonic::default(),
             to_assign: None,
-            handed_out: None,
+            assigned_counts: None,
             assignor: Assignor::Range,
             assigned: Assignment::new(),
             coming: Assignment::new(),
@@ -266,7 +266,7 @@ impl GroupMember {
     /// When [`advance`](Self::advance) is to be called if no answer comes before.
     #[must_use]
     pub fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
-        let session_end = self.heard.plus_ms(self.options.session_timeout_ms.into());
+        let session_end = self.last_contact.plus_ms(self.options.session_timeout_ms.into());
         let mut times = vec![self.not_before];
         if self.is_at_risk() {
             times.push(session_end);
@@ -296,7 +296,7 @@ impl GroupMember {
         for topic in &self.options.topics {
             client.want_topic(topic);
         }
-        if self.is_at_risk() && self.heard.plus_ms(self.options.session_timeout_ms.into()) <= now {
+        if self.is_at_risk() && self.last_contact.plus_ms(self.options.session_timeout_ms.into()) <= now {
             // The coordinator has let us go by now, and others read these partitions.
             self.lose(now, client);
         }
@@ -314,7 +314,7 @@ impl GroupMember {
             Phase::Stable => {
                 let topics_changed =
                     |counts: &BTreeMap<String, i32>| partition_counts(client, counts.keys()) != *counts;
-                if self.rejoins || self.handed_out.as_ref().is_some_and(topics_changed) {
+                if self.rejoins || self.assigned_counts.as_ref().is_some_and(topics_changed) {
                     self.release();
                     return self.advance(now, client);
                 }
@@ -332,7 +332,7 @@ impl GroupMember {
                 }
                 self.commit(now, client, node);
             }
-            Phase::Leave if !self.is_waiting(Sent::Leave) => self.say_goodbye(now, client, node),
+            Phase::Leave if !self.is_waiting(Sent::Leave) => self.leave_group(now, client, node),
             _ => {}
         }
     }
@@ -357,7 +357,7 @@ impl GroupMember {
             self.phase = Phase::Ended;
             return Ok(());
         }
-        let outcome = self.take_in(now, client, sent, result);
+        let outcome = self.apply_response(now, client, sent, result);
         if outcome != Ok(ErrorCode::NONE) && sent == Sent::Commit {
             // What was read meanwhile stands, the rest is to be committed again.
             let committing = std::mem::take(&mut self.committing);
@@ -374,7 +374,7 @@ impl GroupMember {
     }
 
     /// What an answer changes, and the error code that it carries.
-    fn take_in(
+    fn apply_response(
         &mut self,
         now: Monotonic,
         client: &mut Client,
@@ -389,7 +389,7 @@ impl GroupMember {
             Sent::Join => decode::<JoinGroupRequest>(result).map(|response| self.handle_join(now, response)),
             Sent::Sync => decode::<SyncGroupRequest>(result).and_then(|response| {
                 if self.phase == Phase::Sync && response.error_code.is_none() {
-                    self.change_over(&decode_assignment(response.assignment).map_err(RequestError::Malformed)?);
+                    self.apply_assignment(&decode_assignment(response.assignment).map_err(RequestError::Malformed)?);
                 }
                 Ok(response.error_code)
             }),
@@ -398,7 +398,7 @@ impl GroupMember {
             }
             Sent::Heartbeat => decode::<HeartbeatRequest>(result).map(|response| {
                 if response.error_code.is_none() {
-                    self.heard = now;
+                    self.last_contact = now;
                 }
                 response.error_code
             }),
@@ -445,7 +445,7 @@ impl GroupMember {
         self.not_before = now.plus_ms(client.config().retry_backoff_ms);
         if sent == Sent::Join {
             // Up to now the coordinator counted us in.
-            self.heard = now;
+            self.last_contact = now;
         }
         // An unreachable cluster is told to somebody who has not got in yet, or wants to get out.
         if sent == Sent::Find && matches!(self.phase, Phase::Join | Phase::LastCommit | Phase::Leave) {
@@ -464,7 +464,7 @@ impl GroupMember {
         }
         self.member_id = KafkaString::copied(&response.member_id);
         self.generation = response.generation_id;
-        self.heard = now;
+        self.last_contact = now;
         let name = response.protocol_name.as_deref().unwrap_or_default();
         if let Some(assignor) = self.options.assignors.iter().find(|assignor| assignor.name() == name) {
             self.assignor = *assignor;
@@ -478,7 +478,7 @@ impl GroupMember {
     }
 
     /// Gives back what the new assignment lacks, and goes on to what it adds.
-    fn change_over(&mut self, next: &Assignment) {
+    fn apply_assignment(&mut self, next: &Assignment) {
         let given_back = difference(&self.assigned, next);
         self.coming = difference(next, &self.assigned);
         self.assigned = difference(&self.assigned, &given_back);
@@ -504,7 +504,7 @@ impl GroupMember {
         }
         self.events.push_back(MemberEvent::Assigned(partitions));
         self.phase = if std::mem::take(&mut self.leaves) { Phase::LastCommit } else { Phase::Stable };
-        self.heard = now;
+        self.last_contact = now;
         self.next_heartbeat = now.plus_ms(self.options.heartbeat_interval_ms);
         self.next_commit = now.plus_ms(self.options.commit_interval_ms);
         if self.assignor == Assignor::CooperativeSticky {
@@ -543,7 +543,7 @@ impl GroupMember {
             self.events.push_back(MemberEvent::Revoked);
             self.assigned.clear();
         }
-        self.handed_out = None;
+        self.assigned_counts = None;
         self.rejoins = false;
         self.next_commit = Monotonic::default();
         self.phase = Phase::Release;
@@ -557,7 +557,7 @@ impl GroupMember {
         self.assigned.clear();
         self.coming.clear();
         self.rejoins = false;
-        self.handed_out = None;
+        self.assigned_counts = None;
         self.uncommitted.clear();
         self.committing.clear();
     }

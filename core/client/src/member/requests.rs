@@ -104,7 +104,7 @@ impl GroupMember {
                 };
                 assignments.push(SyncGroupRequestAssignment { member_id: KafkaString::from(member), assignment });
             }
-            self.handed_out = Some(counts);
+            self.assigned_counts = Some(counts);
         }
         let request = SyncGroupRequest {
             group_id: self.group(),
@@ -182,7 +182,7 @@ impl GroupMember {
     }
 
     /// A member with a name of its own does not leave: it is expected back under that name.
-    pub(super) fn say_goodbye(&mut self, now: Monotonic, client: &mut Client, node: NodeId) {
+    pub(super) fn leave_group(&mut self, now: Monotonic, client: &mut Client, node: NodeId) {
         if self.options.instance_id.is_some() {
             self.phase = Phase::Ended;
             return;

@@ -7,14 +7,14 @@ use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use corelane_core::protocol::{ApiKey, KafkaString};
 
-fn verdict(response: &DeleteGroupsResponse) -> ErrorCode {
+fn error_code_of(response: &DeleteGroupsResponse) -> ErrorCode {
     response.results.first().map_or(ErrorCode::NONE, |result| result.error_code)
 }
 
 fn delete(world: &mut World, timeout_ms: u64) -> AdminResult<DeleteGroupsRequest> {
     let request = DeleteGroupsRequest { groups_names: vec![KafkaString::from("g")] };
     let deadline = world.now.plus_ms(timeout_ms);
-    let mut call = AdminCall::new(Destination::Group("g".to_owned()), request, deadline, verdict);
+    let mut call = AdminCall::new(Destination::Group("g".to_owned()), request, deadline, error_code_of);
     for _ in 0..10_000 {
         call.advance(world.now, &mut world.client);
         let answers = world.exchange();
@@ -32,14 +32,14 @@ fn delete(world: &mut World, timeout_ms: u64) -> AdminResult<DeleteGroupsRequest
     panic!("the call does not end");
 }
 
-fn asked(world: &World, api: ApiKey) -> usize {
+fn request_count(world: &World, api: ApiKey) -> usize {
     world.broker.seen.iter().filter(|(seen, _)| *seen == api).count()
 }
 
 #[test]
 fn a_coordinator_is_found_and_asked_again_while_it_changes() {
     let mut world = World::new(FakeBroker::new(1));
-    assert_eq!(verdict(&delete(&mut world, 1_000).unwrap()), ErrorCode::NONE);
+    assert_eq!(error_code_of(&delete(&mut world, 1_000).unwrap()), ErrorCode::NONE);
     assert_eq!(world.client.cluster().brokers[&NodeId(1)].to_string(), "broker:9092");
 
     for (code, looked) in [
@@ -48,24 +48,24 @@ fn a_coordinator_is_found_and_asked_again_while_it_changes() {
         (ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, 1),
     ] {
         let mut world = World::new(FakeBroker::new(1).fault(ApiKey::DeleteGroups, Fault::Refuse(code)));
-        assert_eq!(verdict(&delete(&mut world, 1_000).unwrap()), ErrorCode::NONE, "{code}");
+        assert_eq!(error_code_of(&delete(&mut world, 1_000).unwrap()), ErrorCode::NONE, "{code}");
         assert_eq!(
-            (asked(&world, ApiKey::DeleteGroups), asked(&world, ApiKey::FindCoordinator)),
+            (request_count(&world, ApiKey::DeleteGroups), request_count(&world, ApiKey::FindCoordinator)),
             (2, looked),
             "{code}"
         );
     }
     let missing = Fault::Refuse(ErrorCode::COORDINATOR_NOT_AVAILABLE);
     let mut world = World::new(FakeBroker::new(1).fault(ApiKey::FindCoordinator, missing));
-    assert_eq!(verdict(&delete(&mut world, 1_000).unwrap()), ErrorCode::NONE);
+    assert_eq!(error_code_of(&delete(&mut world, 1_000).unwrap()), ErrorCode::NONE);
 }
 
 #[test]
 fn what_does_not_pass_is_told_at_once_and_what_passes_not_for_ever() {
     let refused = Fault::Refuse(ErrorCode::NON_EMPTY_GROUP);
     let mut world = World::new(FakeBroker::new(1).fault(ApiKey::DeleteGroups, refused));
-    assert_eq!(verdict(&delete(&mut world, 1_000).unwrap()), ErrorCode::NON_EMPTY_GROUP);
-    assert_eq!(asked(&world, ApiKey::DeleteGroups), 1);
+    assert_eq!(error_code_of(&delete(&mut world, 1_000).unwrap()), ErrorCode::NON_EMPTY_GROUP);
+    assert_eq!(request_count(&world, ApiKey::DeleteGroups), 1);
 
     let mut broker = FakeBroker::new(1);
     for _ in 0..100 {
@@ -73,9 +73,9 @@ fn what_does_not_pass_is_told_at_once_and_what_passes_not_for_ever() {
     }
     let mut world = World::new(broker);
     let before = world.now;
-    assert_eq!(verdict(&delete(&mut world, 1_000).unwrap()), ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+    assert_eq!(error_code_of(&delete(&mut world, 1_000).unwrap()), ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
     assert!(world.now.since_ns(before) / 1_000_000 <= 1_000);
-    assert_eq!(asked(&world, ApiKey::DeleteGroups), 11);
+    assert_eq!(request_count(&world, ApiKey::DeleteGroups), 11);
 }
 
 #[test]
@@ -84,6 +84,6 @@ fn a_change_whose_answer_was_lost_is_not_repeated() {
         let mut world = World::new(FakeBroker::new(1).fault(ApiKey::DeleteGroups, fault));
         let error = delete(&mut world, 10_000).unwrap_err();
         assert!(matches!(error, RequestError::Connection { .. }), "{error}");
-        assert_eq!(asked(&world, ApiKey::DeleteGroups), 1);
+        assert_eq!(request_count(&world, ApiKey::DeleteGroups), 1);
     }
 }

@@ -10,14 +10,14 @@ use corelane_core::test_support::seeds;
 
 #[test]
 fn an_old_broker_is_asked_for_its_versions_in_one_that_it_has() {
-    for (api_versions_max, asked) in [(4, vec![4]), (3, vec![4, 3]), (0, vec![4, 0])] {
+    for (api_versions_max, expected) in [(4, vec![4]), (3, vec![4, 3]), (0, vec![4, 0])] {
         let mut broker = FakeBroker::new(1);
         broker.api_versions_max = api_versions_max;
         broker.versions.insert(ApiKey::Metadata as i16, (4, 7));
         let mut world = World::new(broker);
         world.connect();
         let versions = world.broker.seen.iter().filter(|(api, _)| *api == ApiKey::ApiVersions);
-        assert_eq!(versions.map(|(_, version)| *version).collect::<Vec<_>>(), asked);
+        assert_eq!(versions.map(|(_, version)| *version).collect::<Vec<_>>(), expected);
         assert_eq!(world.broker.seen.last(), Some(&(ApiKey::Metadata, 7)), "the highest that both have");
     }
 }
@@ -113,13 +113,13 @@ fn damaged_answers_end_requests_and_nothing_else() {
         let mut producer = Producer::new(ProducerOptions::default());
         let mut consumer = Consumer::new(ConsumerOptions::default());
         consumer.assign(TOPIC, PartitionIndex(0), StartOffset::Earliest);
-        let (mut asked, mut answered) = (0, 0);
+        let (mut sent, mut answered) = (0, 0);
         for _ in 0..40 {
             let _ = world.append(&mut producer, Some(0), b"value");
             producer.advance(world.now, &mut world.client);
             consumer.advance(world.now, &mut world.client);
             world.client.send(world.now, Target::Any, ListOffsetsRequest::default());
-            asked += 1;
+            sent += 1;
             for (id, result) in world.exchange() {
                 let now = world.now;
                 let Err(result) = producer.handle_answer(now, &mut world.client, id, result) else { continue };
@@ -138,6 +138,6 @@ fn damaged_answers_end_requests_and_nothing_else() {
             let Err(_) = consumer.handle_answer(world.now, &mut world.client, id, result) else { continue };
             answered += 1;
         }
-        assert_eq!(answered, asked, "seed {seed}");
+        assert_eq!(answered, sent, "seed {seed}");
     }
 }

@@ -99,7 +99,7 @@ impl FakeBroker {
             Some(Fault::Hang) => return Ok(None),
             _ => {}
         }
-        let refusal = match fault {
+        let injected_error = match fault {
             Some(Fault::Refuse(code)) => Some(code),
             _ => None,
         };
@@ -125,7 +125,7 @@ impl FakeBroker {
                 let request = InitProducerIdRequest::decode(&mut reader, version).unwrap();
                 assert_eq!(request.transactional_id, None);
                 self.next_producer += 1;
-                let error_code = refusal.unwrap_or_default();
+                let error_code = injected_error.unwrap_or_default();
                 InitProducerIdResponse {
                     error_code,
                     producer_id: ProducerId(self.next_producer),
@@ -136,7 +136,7 @@ impl FakeBroker {
             }
             ApiKey::Produce => {
                 let request = ProduceRequest::decode(&mut reader, version).unwrap();
-                let response = self.produce(&request, refusal);
+                let response = self.produce(&request, injected_error);
                 if request.acks == 0 {
                     return Ok(None);
                 }
@@ -148,9 +148,9 @@ impl FakeBroker {
             }
             ApiKey::Fetch => {
                 let request = FetchRequest::decode(&mut reader, version).unwrap();
-                self.fetch(&request, refusal).encode(&mut writer, version).unwrap();
+                self.fetch(&request, injected_error).encode(&mut writer, version).unwrap();
             }
-            other if self.group.serve(other, version, &mut reader, &mut writer, refusal) => {}
+            other if self.group.serve(other, version, &mut reader, &mut writer, injected_error) => {}
             other => panic!("{other:?} is not asked by the client"),
         }
         reader.finish().unwrap();
@@ -164,8 +164,8 @@ impl FakeBroker {
     pub(super) fn refuse_api_versions(&self, writer: &mut Writer) {
         let only = ApiVersion { api_key: 18, min_version: 0, max_version: self.api_versions_max };
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
-        let refusal = ApiVersionsResponse { error_code, api_keys: vec![only], ..Default::default() };
-        refusal.encode(writer, 0).unwrap();
+        let response = ApiVersionsResponse { error_code, api_keys: vec![only], ..Default::default() };
+        response.encode(writer, 0).unwrap();
     }
 
     pub(super) fn api_versions(&self) -> ApiVersionsResponse {
@@ -215,14 +215,14 @@ impl FakeBroker {
         &mut self.partitions[usize::try_from(index).unwrap()]
     }
 
-    pub(super) fn produce(&mut self, request: &ProduceRequest, refusal: Option<ErrorCode>) -> ProduceResponse {
+    pub(super) fn produce(&mut self, request: &ProduceRequest, injected_error: Option<ErrorCode>) -> ProduceResponse {
         let mut responses = Vec::new();
         for topic in &request.topic_data {
             let is_known = topic.name == TOPIC || topic.topic_id == TOPIC_UUID;
             let mut answers = Vec::new();
             for data in &topic.partition_data {
                 let (partition, records) = (self.partition(data.index), data.records.clone().unwrap());
-                let outcome = match refusal.or_else(|| (!is_known).then_some(ErrorCode::UNKNOWN_TOPIC_ID)) {
+                let outcome = match injected_error.or_else(|| (!is_known).then_some(ErrorCode::UNKNOWN_TOPIC_ID)) {
                     // What was stored before is not refused for good when it comes again.
                     Some(code) if code.is_retriable() || !partition.is_known(records.clone()) => Err(code),
                     _ => partition.append(records),
@@ -247,15 +247,15 @@ impl FakeBroker {
         let mut topics = Vec::new();
         for topic in &request.topics {
             let mut answers = Vec::new();
-            for asked in &topic.partitions {
-                let partition = self.partition(asked.partition_index);
-                let offset = match asked.timestamp {
+            for requested in &topic.partitions {
+                let partition = self.partition(requested.partition_index);
+                let offset = match requested.timestamp {
                     -1 => partition.end,
                     -2 => partition.start,
                     timestamp => partition.first_at(timestamp),
                 };
                 answers.push(ListOffsetsPartitionResponse {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     offset: Offset(offset),
                     ..Default::default()
                 });
@@ -265,24 +265,25 @@ impl FakeBroker {
         ListOffsetsResponse { topics, ..Default::default() }
     }
 
-    pub(super) fn fetch(&mut self, request: &FetchRequest, refusal: Option<ErrorCode>) -> FetchResponse {
+    pub(super) fn fetch(&mut self, request: &FetchRequest, injected_error: Option<ErrorCode>) -> FetchResponse {
         let mut responses = Vec::new();
         for topic in &request.topics {
             let mut answers = Vec::new();
-            for asked in &topic.partitions {
-                let max_bytes = usize::try_from(asked.partition_max_bytes).unwrap();
+            for requested in &topic.partitions {
+                let max_bytes = usize::try_from(requested.partition_max_bytes).unwrap();
                 let is_deleted = self.is_deleted;
-                let partition = self.partition(asked.partition);
-                let in_range = (partition.start..=partition.end).contains(&asked.fetch_offset);
-                let code = match refusal {
+                let partition = self.partition(requested.partition);
+                let in_range = (partition.start..=partition.end).contains(&requested.fetch_offset);
+                let code = match injected_error {
                     Some(code) => code,
                     None if is_deleted => ErrorCode::UNKNOWN_TOPIC_ID,
                     None if in_range => ErrorCode::NONE,
                     None => ErrorCode::OFFSET_OUT_OF_RANGE,
                 };
-                let records = if code.is_none() { partition.read(asked.fetch_offset, max_bytes) } else { Vec::new() };
+                let records =
+                    if code.is_none() { partition.read(requested.fetch_offset, max_bytes) } else { Vec::new() };
                 answers.push(PartitionData {
-                    partition_index: PartitionIndex(asked.partition),
+                    partition_index: PartitionIndex(requested.partition),
                     error_code: code,
                     high_watermark: Offset(partition.end),
                     last_stable_offset: Offset(partition.end),

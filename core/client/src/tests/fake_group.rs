@@ -48,9 +48,9 @@ impl FakeGroup {
         version: i16,
         reader: &mut Reader,
         writer: &mut Writer,
-        refusal: Option<ErrorCode>,
+        injected_error: Option<ErrorCode>,
     ) -> bool {
-        let error_code = refusal.unwrap_or_default();
+        let error_code = injected_error.unwrap_or_default();
         match api {
             ApiKey::FindCoordinator => {
                 FindCoordinatorRequest::decode(reader, version).unwrap();
@@ -61,7 +61,7 @@ impl FakeGroup {
             }
             ApiKey::JoinGroup => {
                 let request = JoinGroupRequest::decode(reader, version).unwrap();
-                self.join(request, refusal).encode(writer, version).unwrap();
+                self.join(request, injected_error).encode(writer, version).unwrap();
             }
             ApiKey::SyncGroup => {
                 let request = SyncGroupRequest::decode(reader, version).unwrap();
@@ -75,7 +75,7 @@ impl FakeGroup {
             ApiKey::Heartbeat => {
                 let request = HeartbeatRequest::decode(reader, version).unwrap();
                 self.heartbeats += 1;
-                let code = refusal.unwrap_or(self.standing(&request.member_id, request.generation_id));
+                let code = injected_error.unwrap_or(self.standing(&request.member_id, request.generation_id));
                 let response = HeartbeatResponse { error_code: code, ..Default::default() };
                 response.encode(writer, version).unwrap();
             }
@@ -119,8 +119,8 @@ impl FakeGroup {
         }
     }
 
-    fn join(&mut self, request: JoinGroupRequest, refusal: Option<ErrorCode>) -> JoinGroupResponse {
-        if let Some(code) = refusal {
+    fn join(&mut self, request: JoinGroupRequest, injected_error: Option<ErrorCode>) -> JoinGroupResponse {
+        if let Some(code) = injected_error {
             return JoinGroupResponse { error_code: code, ..Default::default() };
         }
         if request.member_id.is_empty() {

@@ -211,8 +211,8 @@ fn a_member_survives_faults_and_tells_what_does_not_pass() {
         play(&mut world, &mut member, 2_000);
         member.consumed(TOPIC, PartitionIndex(0), Offset(3), LeaderEpoch(0));
         play(&mut world, &mut member, 20_000);
-        let refusal = matches!(member.error(), Some(MemberError::Refused(_, ErrorCode::GROUP_AUTHORIZATION_FAILED)));
-        assert!(refusal && member.is_ended(), "{api:?}");
+        let is_refused = matches!(member.error(), Some(MemberError::Refused(_, ErrorCode::GROUP_AUTHORIZATION_FAILED)));
+        assert!(is_refused && member.is_ended(), "{api:?}");
     }
 }
 

@@ -225,8 +225,8 @@ fn a_topic_that_appears_later_is_found() {
     }
     assert!(world.append(&mut producer, None, b"a").is_ok());
     // One question each 100 ms, not a storm.
-    let asked = world.broker.seen.iter().filter(|(api, _)| *api == ApiKey::Metadata).count();
-    assert_eq!((asked, world.now.0 / 1_000_000), (4, 300));
+    let requests = world.broker.seen.iter().filter(|(api, _)| *api == ApiKey::Metadata).count();
+    assert_eq!((requests, world.now.0 / 1_000_000), (4, 300));
 }
 
 #[test]

@@ -46,12 +46,12 @@ pub(crate) const SAMPLES: [(Format, &str, &str); 4] = [
 /// Replaces, removes or inserts pieces. The new ones come from the input itself, which keeps many results valid.
 fn mutate<T: Clone>(pieces: &[T], edits: &[(Index, Index, u8)]) -> Vec<T> {
     let mut result = pieces.to_vec();
-    for (place, source, how) in edits {
-        let (place, piece) = (place.index(result.len()), source.get(pieces).clone());
+    for (position, source, how) in edits {
+        let (position, piece) = (position.index(result.len()), source.get(pieces).clone());
         match how % 4 {
-            0 => drop(result.remove(place)),
-            1 => result.insert(place, piece),
-            _ => result[place] = piece,
+            0 => drop(result.remove(position)),
+            1 => result.insert(position, piece),
+            _ => result[position] = piece,
         }
     }
     result

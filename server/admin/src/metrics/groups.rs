@@ -11,7 +11,7 @@ use corelane_core::limits::{METRICS_GROUP_NAME_BYTES_MAX, METRICS_GROUP_PARTITIO
 
 use super::names::{self as n, Metric};
 use super::page::Page;
-use super::scrape::{Reports, index_of, places};
+use super::scrape::{Reports, index_of, locate_partitions};
 
 /// How far a group is in a partition.
 #[derive(Clone, Copy)]
@@ -47,8 +47,8 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
     let (mut shown, mut left_out) = (Vec::new(), groups.len() - named.len());
     for positions in &committed {
         // A group that does not fit must not hide the smaller ones behind it.
-        let room = METRICS_GROUP_PARTITIONS_MAX - shown.len();
-        match with_uncommitted(reports, positions, room) {
+        let capacity = METRICS_GROUP_PARTITIONS_MAX - shown.len();
+        match with_uncommitted(reports, positions, capacity) {
             Some(positions) => shown.extend(positions),
             None => left_out += 1,
         }
@@ -102,11 +102,11 @@ fn has_short_name(group: &str) -> bool {
 /// How far each group is in the existing partitions for which it has committed an offset.
 fn committed_positions<'a>(reports: &Reports, groups: &[&'a GroupProgress]) -> Vec<Vec<Position<'a>>> {
     let Some(first) = reports.shards.first() else { return Vec::new() };
-    let places = places(&reports.shards);
+    let locations = locate_partitions(&reports.shards);
     let of_group = |group: &&'a GroupProgress| {
         let positions = group.committed.iter().filter_map(|(topic, index, offset)| {
             first.catalog.image.topic(topic)?.partition(*index)?;
-            let end = index_of(&places, &reports.shards, topic, *index).map(|(_, log)| log.high_watermark);
+            let end = index_of(&locations, &reports.shards, topic, *index).map(|(_, log)| log.high_watermark);
             // The commit may be newer than what the partition's shard told.
             let lag = end.map(|end| end.0.saturating_sub(offset.0).max(0));
             Some(Position { group: &group.group, topic, index: *index, committed: Some(*offset), lag })
@@ -117,11 +117,11 @@ fn committed_positions<'a>(reports: &Reports, groups: &[&'a GroupProgress]) -> V
 }
 
 /// The positions of one group in all partitions of its topics. `None` if these are more than `room`.
-fn with_uncommitted<'a>(reports: &Reports, committed: &[Position<'a>], room: usize) -> Option<Vec<Position<'a>>> {
+fn with_uncommitted<'a>(reports: &Reports, committed: &[Position<'a>], capacity: usize) -> Option<Vec<Position<'a>>> {
     let image = &reports.shards.first()?.catalog.image;
     let names: BTreeSet<(&str, &str)> = committed.iter().map(|it| (it.group, it.topic)).collect();
     let topics = || names.iter().filter_map(|&(group, topic)| Some((group, topic, image.topic(topic)?)));
-    if topics().map(|(.., known)| known.partition_count()).sum::<usize>() > room {
+    if topics().map(|(.., known)| known.partition_count()).sum::<usize>() > capacity {
         return None;
     }
     let mut all: BTreeMap<_, _> = committed.iter().map(|it| ((it.topic, it.index), *it)).collect();

@@ -36,13 +36,13 @@ struct Metrics {
     watch: Watch,
 }
 
-pub(crate) fn routes(asker: MetricsClient, watch: Watch) -> Router {
-    let scraper = Arc::new(Scraper::new(asker));
+pub(crate) fn routes(metrics_client: MetricsClient, watch: Watch) -> Router {
+    let scraper = Arc::new(Scraper::new(metrics_client));
     Router::new().route("/metrics", get(metrics)).with_state(Metrics { scraper, watch })
 }
 
-async fn metrics(State(metrics): State<Metrics>, Query(asked): Query<Vec<(String, String)>>) -> Response {
-    let names = asked.iter().find(|(name, _)| name == "names").map(|(_, value)| value.as_str());
+async fn metrics(State(metrics): State<Metrics>, Query(parameters): Query<Vec<(String, String)>>) -> Response {
+    let names = parameters.iter().find(|(name, _)| name == "names").map(|(_, value)| value.as_str());
     let dialect = match names {
         None => Dialect::Jmx,
         Some("confluent") => Dialect::Confluent,

@@ -9,10 +9,10 @@ use super::names::{Kind, Metric};
 /// Bounds of a histogram's buckets in nanoseconds: from 50 µs, each twice the one before, to 26 s.
 const BUCKETS_NS: [u64; 20] = {
     let mut bounds = [50_000; 20];
-    let mut place = 1;
-    while place < bounds.len() {
-        bounds[place] = bounds[place - 1] * 2;
-        place += 1;
+    let mut index = 1;
+    while index < bounds.len() {
+        bounds[index] = bounds[index - 1] * 2;
+        index += 1;
     }
     bounds
 };
@@ -97,8 +97,8 @@ impl Samples<'_> {
             let _ = writeln!(self.text, "# HELP {} {}\n# TYPE {0} {kind}", self.name, self.metric.help);
         }
         let _ = write!(self.text, "{}{suffix}", self.name);
-        for (place, (name, value)) in labels.iter().enumerate() {
-            let _ = write!(self.text, "{}{name}=\"", if place == 0 { '{' } else { ',' });
+        for (index, (name, value)) in labels.iter().enumerate() {
+            let _ = write!(self.text, "{}{name}=\"", if index == 0 { '{' } else { ',' });
             let _ = write!(Escaped(self.text), "{value}");
             self.text.push('"');
         }

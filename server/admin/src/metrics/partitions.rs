@@ -13,7 +13,7 @@ use corelane_server::metrics::report::PartitionReport;
 
 use super::names::{self as n, Metric};
 use super::page::Page;
-use super::scrape::{Reports, places};
+use super::scrape::{Reports, locate_partitions};
 
 /// A partition of which this broker has a replica.
 #[derive(Clone, Copy)]
@@ -151,7 +151,7 @@ pub(super) fn write(page: &mut Page, reports: &Reports) -> usize {
 /// All replicas of this broker, by topic and partition.
 fn replicas(reports: &Reports) -> Vec<Replica<'_>> {
     let Some(first) = reports.shards.first() else { return Vec::new() };
-    let (catalog, places) = (&first.catalog, places(&reports.shards));
+    let (catalog, locations) = (&first.catalog, locate_partitions(&reports.shards));
     let node = catalog.broker.node_id;
     let unopened: BTreeSet<PartitionKey> = reports.shards.iter().flat_map(|shard| &shard.unopened).copied().collect();
     let partitions = catalog.image.topics().flat_map(|topic| topic.partitions().map(move |it| (topic, it)));
@@ -162,7 +162,7 @@ fn replicas(reports: &Reports) -> Vec<Replica<'_>> {
             topic: &topic.name,
             index,
             partition,
-            log: places.get(&key).map(|(_, log)| *log),
+            log: locations.get(&key).map(|(_, log)| *log),
             is_unopened: unopened.contains(&key),
             min_isr: catalog.min_insync_replicas(topic.id),
             is_led: partition.leader == Some(node),

@@ -52,7 +52,7 @@ impl Stat {
         // The second field is the name of the program, and may have anything in it. The third is number 0 here.
         let (_, rest) = text.rsplit_once(')')?;
         let fields: Vec<&str> = rest.split_whitespace().collect();
-        let number = |place: usize| fields.get(place)?.parse::<u64>().ok();
+        let number = |index: usize| fields.get(index)?.parse::<u64>().ok();
         Some(Self { cpu_ticks: number(11)? + number(12)?, started_ticks: number(19)?, resident_pages: number(21)? })
     }
 }

@@ -104,18 +104,18 @@ mod tests {
             Totals { at, worked_ns: worked_seconds * 1_000_000_000, shards: 2, times }
         };
         let mut window = Window::new(start);
-        let mut tell = |now: Totals| {
+        let mut scrape = |now: Totals| {
             let Recent { idle_share, times } = window.recent(&now);
             window.keep(now);
             (idle_share, times.get("Fetch").map(|times| times.len()))
         };
         // Two shards, one of which works all the time.
-        assert_eq!(tell(totals(10, 10, Some(1_000))), (0.5, Some(1)));
-        assert_eq!(tell(totals(40, 40, Some(1_000))), (0.5, Some(2)));
+        assert_eq!(scrape(totals(10, 10, Some(1_000))), (0.5, Some(1)));
+        assert_eq!(scrape(totals(40, 40, Some(1_000))), (0.5, Some(2)));
         // Then nobody does.
-        assert_eq!(tell(totals(80, 40, None)), (0.75, Some(2)));
-        assert_eq!(tell(totals(100, 40, None)), (1.0 - 30.0 / 180.0, Some(1)), "since second 10");
-        assert_eq!(tell(totals(150, 40, None)), (1.0 - 30.0 / 280.0, Some(1)));
-        assert_eq!(tell(totals(200, 40, None)), (1.0, None), "since second 80");
+        assert_eq!(scrape(totals(80, 40, None)), (0.75, Some(2)));
+        assert_eq!(scrape(totals(100, 40, None)), (1.0 - 30.0 / 180.0, Some(1)), "since second 10");
+        assert_eq!(scrape(totals(150, 40, None)), (1.0 - 30.0 / 280.0, Some(1)));
+        assert_eq!(scrape(totals(200, 40, None)), (1.0, None), "since second 80");
     }
 }

@@ -36,14 +36,14 @@ struct Kept {
 
 /// Asks the shards.
 pub(super) struct Scraper {
-    asker: MetricsClient,
+    client: MetricsClient,
     /// Held while the shards are asked, so that a second scrape waits for the same answers.
     kept: Mutex<Kept>,
 }
 
 impl Scraper {
-    pub(super) fn new(asker: MetricsClient) -> Self {
-        Self { asker, kept: Mutex::new(Kept { last: None, window: Window::new(Instant::now()) }) }
+    pub(super) fn new(client: MetricsClient) -> Self {
+        Self { client, kept: Mutex::new(Kept { last: None, window: Window::new(Instant::now()) }) }
     }
 
     /// What the shards tell, or told a moment ago. The error is a shard that does not answer.
@@ -54,9 +54,9 @@ impl Scraper {
         {
             return Ok(Arc::clone(reports));
         }
-        let asked = (0..self.asker.shards()).map(|shard| ask(&self.asker, shard, MetricsQuery::Report));
+        let queries = (0..self.client.shards()).map(|shard| query_shard(&self.client, shard, MetricsQuery::Report));
         let mut shards = Vec::new();
-        for report in asked.collect::<Vec<_>>() {
+        for report in queries.collect::<Vec<_>>() {
             shards.push(*report.await?);
         }
         let lag_seconds = self.lag_seconds(&shards).await?;
@@ -71,16 +71,16 @@ impl Scraper {
     /// Asks the shards when the first record was written that each group has not read. What one of them cannot tell is left
     /// out, as it may be the oldest.
     async fn lag_seconds(&self, shards: &[ShardReport]) -> Result<LagSeconds, usize> {
-        let places = places(shards);
-        let mut asked = vec![(Vec::new(), Vec::new()); shards.len()];
+        let locations = locate_partitions(shards);
+        let mut queries = vec![(Vec::new(), Vec::new()); shards.len()];
         let mut seconds = BTreeMap::<_, Option<f64>>::new();
         let groups = shards.iter().flat_map(|shard| &shard.groups);
-        let committed = groups.flat_map(|group| group.committed.iter().map(move |place| (&group.group, place)));
+        let committed = groups.flat_map(|group| group.committed.iter().map(move |commit| (&group.group, commit)));
         for (group, (topic, index, offset)) in committed {
-            let Some((shard, partition)) = index_of(&places, shards, topic, *index) else { continue };
+            let Some((shard, partition)) = index_of(&locations, shards, topic, *index) else { continue };
             let pair = (group.clone(), topic.clone());
             let known = seconds.entry(pair.clone()).or_insert(Some(0.0));
-            let (pairs, offsets): &mut (Vec<_>, Vec<(PartitionKey, Offset)>) = &mut asked[shard];
+            let (pairs, offsets): &mut (Vec<_>, Vec<(PartitionKey, Offset)>) = &mut queries[shard];
             if *offset >= partition.high_watermark {
                 continue;
             }
@@ -91,9 +91,9 @@ impl Scraper {
             pairs.push(pair);
             offsets.push((partition.key, (*offset).max(partition.log_start)));
         }
-        let asked = asked.into_iter().enumerate().filter(|(_, (pairs, _))| !pairs.is_empty());
-        let answers = asked.map(|(shard, (pairs, offsets))| {
-            (pairs, ask(&self.asker, shard, |reply| MetricsQuery::RecordTimes(offsets, reply)))
+        let queries = queries.into_iter().enumerate().filter(|(_, (pairs, _))| !pairs.is_empty());
+        let answers = queries.map(|(shard, (pairs, offsets))| {
+            (pairs, query_shard(&self.client, shard, |reply| MetricsQuery::RecordTimes(offsets, reply)))
         });
         for (pairs, answer) in answers.collect::<Vec<_>>() {
             let (now, times) = answer.await?;
@@ -109,38 +109,38 @@ impl Scraper {
 }
 
 /// Asks a shard at once, and gives its answer later.
-pub(super) fn ask<T: Send + 'static, Q: FnOnce(Reply<T>) -> MetricsQuery>(
-    asker: &MetricsClient,
+pub(super) fn query_shard<T: Send + 'static, Q: FnOnce(Reply<T>) -> MetricsQuery>(
+    client: &MetricsClient,
     shard: usize,
     query: Q,
 ) -> impl Future<Output = Result<T, usize>> + use<T, Q> {
     let (reply, answer) = oneshot::channel();
     // Nobody listens any more if the scrape was given up.
-    let is_asked = asker.send(shard, query(Box::new(move |value| drop(reply.send(value)))));
+    let is_sent = client.send(shard, query(Box::new(move |value| drop(reply.send(value)))));
     async move {
-        let answered = async { if is_asked { answer.await.ok() } else { None } };
+        let answered = async { if is_sent { answer.await.ok() } else { None } };
         timeout(Duration::from_millis(SCRAPE_MS_MAX), answered).await.ok().flatten().ok_or(shard)
     }
 }
 
 /// The partitions of all shards, with the shard that has each.
-type Places<'a> = BTreeMap<PartitionKey, (usize, &'a PartitionReport)>;
+type Locations<'a> = BTreeMap<PartitionKey, (usize, &'a PartitionReport)>;
 
-pub(super) fn places(shards: &[ShardReport]) -> Places<'_> {
-    let mut places = BTreeMap::new();
-    for (place, shard) in shards.iter().enumerate() {
-        places.extend(shard.partitions.iter().map(|partition| (partition.key, (place, partition))));
+pub(super) fn locate_partitions(shards: &[ShardReport]) -> Locations<'_> {
+    let mut locations = BTreeMap::new();
+    for (shard_index, shard) in shards.iter().enumerate() {
+        locations.extend(shard.partitions.iter().map(|partition| (partition.key, (shard_index, partition))));
     }
-    places
+    locations
 }
 
 /// Where a partition is that a group names, if a replica is on this broker.
 pub(super) fn index_of<'a>(
-    places: &Places<'a>,
+    locations: &Locations<'a>,
     shards: &[ShardReport],
     topic: &str,
     index: PartitionIndex,
 ) -> Option<(usize, &'a PartitionReport)> {
     let topic = shards.first()?.catalog.image.topic_id(topic)?;
-    places.get(&PartitionKey { topic, index }).copied()
+    locations.get(&PartitionKey { topic, index }).copied()
 }

@@ -4,13 +4,13 @@ use corelane_console::{CallError, ShardTotals};
 use corelane_server::metrics::queries::{MetricsClient, MetricsQuery};
 use corelane_server::metrics::report::ShardReport;
 
-use super::scrape::ask;
+use super::scrape::query_shard;
 
 /// Asks all shards now. The console computes rates from two answers, so a cached one would not do.
-pub(crate) async fn shard_totals(asker: MetricsClient) -> Result<Vec<ShardTotals>, CallError> {
-    let asked: Vec<_> = (0..asker.shards()).map(|shard| ask(&asker, shard, MetricsQuery::Report)).collect();
+pub(crate) async fn shard_totals(client: MetricsClient) -> Result<Vec<ShardTotals>, CallError> {
+    let queries: Vec<_> = (0..client.shards()).map(|shard| query_shard(&client, shard, MetricsQuery::Report)).collect();
     let mut shards = Vec::new();
-    for report in asked {
+    for report in queries {
         shards.push(totals(*report.await.map_err(CallError::ShardUnresponsive)?));
     }
     Ok(shards)

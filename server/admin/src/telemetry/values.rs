@@ -68,15 +68,15 @@ impl Values {
         client.expires_at = expires_at;
         // Without what this client had, which is a part of `client.bytes`.
         let others_bytes = self.clients.values().map(|client| client.bytes).sum::<usize>();
-        let room = TELEMETRY_VALUES_BYTES_MAX.saturating_sub(others_bytes).min(TELEMETRY_CLIENT_BYTES_MAX);
+        let capacity = TELEMETRY_VALUES_BYTES_MAX.saturating_sub(others_bytes).min(TELEMETRY_CLIENT_BYTES_MAX);
         let mut work_bytes = 0;
         for resource in data.resource_metrics {
             let about = Attributes::new(&resource.resource.unwrap_or_default().attributes);
             for metric in resource.scope_metrics.into_iter().flat_map(|scope| scope.metrics) {
-                self.left_out += client.add(metric, about.as_ref(), room, &mut work_bytes);
+                self.left_out += client.add(metric, about.as_ref(), capacity, &mut work_bytes);
             }
         }
-        if client.bytes <= room {
+        if client.bytes <= capacity {
             self.clients.insert(push.client.instance, client);
         }
     }

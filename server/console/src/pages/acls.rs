@@ -113,7 +113,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     let input = &context.input;
     rows.retain(|entry| input.admits(entry.principal.raw()) || input.admits(entry.name.raw()));
     rows.sort();
-    let pager = Pager::cut(input, &mut rows)?;
+    let pager = Pager::paginate(input, &mut rows)?;
     let (resources, operations) = (RESOURCES.map(ResourceType).collect(), OPERATIONS.map(Operation).collect());
     context.page("ACLs", "ACLs", List { input, rows, pager, has_authorizer, resources, operations }).await
 }

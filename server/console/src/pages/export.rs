@@ -79,7 +79,7 @@ async fn lines(context: &Context, write: fn(&mut Line, &[Cell<'_>]) -> io::Resul
         wanted.insert(position.ok_or_else(|| Failure::invalid("Name each record as partition:offset."))?, index);
     }
     let (mut reader, mut decoder) = (Reader::new(context).await?, Decoder::new(context));
-    let (mut lines, mut room) = (BTreeMap::new(), EXPORT_BYTES_MAX);
+    let (mut lines, mut bytes_left) = (BTreeMap::new(), EXPORT_BYTES_MAX);
     while let Some((&(partition, first), _)) = wanted.first_key_value() {
         for batch in reader.fetch(partition, first).await?.batches {
             let (base, last) = (batch.header().base_offset().0, batch.header().last_offset().0);
@@ -90,9 +90,10 @@ async fn lines(context: &Context, write: fn(&mut Line, &[Cell<'_>]) -> io::Resul
                 let Some(index) = wanted.remove(&(partition, offset.0)) else { continue };
                 reader.share_thread().await;
                 let parts = [decoder.decode(Part::Key, record).await, decoder.decode(Part::Value, record).await];
-                let mut line = Line { bytes: Vec::new(), bytes_max: room };
-                write(&mut line, &cells(partition, offset.0, time.0, &parts, record, room)).map_err(|_| too_large())?;
-                room -= line.bytes.len();
+                let mut line = Line { bytes: Vec::new(), bytes_max: bytes_left };
+                write(&mut line, &cells(partition, offset.0, time.0, &parts, record, bytes_left))
+                    .map_err(|_| too_large())?;
+                bytes_left -= line.bytes.len();
                 lines.insert(index, line.bytes);
             }
         }
@@ -114,7 +115,7 @@ fn cells<'a>(
     time: i64,
     parts: &'a [Content<'_>],
     record: Record<'_>,
-    room: usize,
+    bytes_left: usize,
 ) -> Vec<Cell<'a>> {
     let mut cells = vec![Cell::Number(partition.into()), Cell::Number(offset), Cell::Text(format::time(time).into())];
     for content in parts {
@@ -126,7 +127,7 @@ fn cells<'a>(
         }));
     }
     // Headers that are cut here do not fit the line either.
-    cells.push(Cell::Text(headers::print(record.headers, room).into()));
+    cells.push(Cell::Text(headers::print(record.headers, bytes_left).into()));
     cells
 }
 

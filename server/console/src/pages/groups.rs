@@ -200,7 +200,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
         }
     }
     let mut names: Vec<_> = names.into_iter().filter(|name| input.admits(name.raw())).collect();
-    let pager = Pager::cut(input, &mut names)?;
+    let pager = Pager::paginate(input, &mut names)?;
     let (mut rows, mut ends) = (Vec::new(), BTreeMap::new());
     for name in names {
         let summary = Progress::read(client, &name, &mut ends).await.map(|progress| Summary {

@@ -34,7 +34,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
     let subjects = get(&context, "/subjects").await?;
     let mut subjects: Vec<_> = elements(&subjects).iter().filter_map(Value::as_str).map(Text::new).collect();
     subjects.retain(|subject| input.admits(subject.raw()));
-    let pager = Pager::cut(input, &mut subjects)?;
+    let pager = Pager::paginate(input, &mut subjects)?;
     let mut rows = Vec::new();
     for subject in subjects {
         let latest = Stored::of_subject(&context, &subject, None).await;

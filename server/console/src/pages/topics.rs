@@ -62,7 +62,7 @@ pub(super) async fn list(context: Context) -> Result<Response> {
         "health" => rows.sort_by_cached_key(|row| Reverse((row.topic.offline(), row.topic.under_replicated()))),
         _ => return Err(input.unknown("sort", "name, size, partitions, health")),
     }
-    let pager = Pager::cut(input, &mut rows)?;
+    let pager = Pager::paginate(input, &mut rows)?;
     for row in &mut rows {
         row.records = Count(describe(client, &row.topic).await.iter().map(|partition| partition.records.0).sum());
     }
@@ -120,7 +120,7 @@ async fn describe(client: &Client, topic: &Topic) -> Vec<Partition> {
 pub(super) async fn partitions(context: Context) -> Result<Response> {
     let topic = Topic::find(&context.client, &context.input.name("topic")?).await?;
     let mut rows = describe(&context.client, &topic).await;
-    let pager = Pager::cut(&context.input, &mut rows)?;
+    let pager = Pager::paginate(&context.input, &mut rows)?;
     context.page("Topics", &topic.name, Partitions { topic: &topic.name, rows, pager }).await
 }
 

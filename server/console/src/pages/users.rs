@@ -37,7 +37,7 @@ struct List<'a> {
 pub(super) async fn list(context: Context) -> Result<Response> {
     let input = &context.input;
     let mut rows = describe(&context.client).await?.into_iter().filter(|(user, _)| input.admits(user.raw())).collect();
-    let pager = Pager::cut(input, &mut rows)?;
+    let pager = Pager::paginate(input, &mut rows)?;
     context.page("Users", "Users", List { input, rows, pager }).await
 }
 

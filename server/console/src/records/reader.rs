@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::context::Context;
 use crate::failure::{Failure, Result, check, only};
 use crate::kafka::{EARLIEST, Topic, no_retry};
-use crate::limits::{BATCH_BYTES_MAX, FETCH_BYTES_MAX, TURN_TIME_MAX, WARNINGS_MAX};
+use crate::limits::{BATCH_BYTES_MAX, FETCH_BYTES_MAX, TIME_SLICE_MAX, WARNINGS_MAX};
 
 /// The last version of Fetch that names topics.
 const FETCH_VERSION_MAX: i16 = 12;
@@ -64,7 +64,7 @@ pub(crate) struct Reader<'a> {
     pub(super) is_committed: bool,
     pub(super) warnings: BTreeSet<String>,
     pacer: &'a Pacer,
-    turn_start: Instant,
+    slice_start: Instant,
     _permit: SemaphorePermit<'a>,
 }
 
@@ -76,7 +76,7 @@ impl<'a> Reader<'a> {
             is_committed: context.input.has("committed"),
             warnings: BTreeSet::new(),
             pacer: &context.console.pacer,
-            turn_start: Instant::now(),
+            slice_start: Instant::now(),
             _permit: context.reader_permit().await?,
         })
     }
@@ -90,15 +90,15 @@ impl<'a> Reader<'a> {
 
     /// Pauses after a turn of work. The byte rate alone would let small or compressed records occupy a whole core.
     pub(crate) async fn share_thread(&mut self) {
-        if self.turn_start.elapsed() > TURN_TIME_MAX {
-            sleep(TURN_TIME_MAX).await;
-            self.turn_start = Instant::now();
+        if self.slice_start.elapsed() > TIME_SLICE_MAX {
+            sleep(TIME_SLICE_MAX).await;
+            self.slice_start = Instant::now();
         }
     }
 
     pub(crate) async fn fetch(&mut self, partition: i32, offset: i64) -> Result<Fetched> {
         let data = self.request(partition, offset).await?;
-        self.turn_start = Instant::now();
+        self.slice_start = Instant::now();
         let mut fetched = Fetched { batches: VecDeque::new(), next: offset };
         if data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
             fetched.next = self.topic.offsets(self.client, EARLIEST).await.of(partition)?;

@@ -15,12 +15,12 @@ impl Api<'_> {
         let version = self.find_version(subject, version, true)?;
         let (number, is_permanent) = (version.version, self.request.flag("permanent")?);
         self.check_deletable(subject, Some(number), is_permanent)?;
-        let refusal = |code: Code, why| Err(code.because(format!("Version {number} of subject '{subject}' {why}")));
+        let refuse = |code: Code, why| Err(code.because(format!("Version {number} of subject '{subject}' {why}")));
         match (version.deleted, is_permanent) {
             (false, false) => reply_after(vec![version.key().with(&version.soft_deleted())], &number),
             (true, true) => reply_after(self.purge(subject, &[version]), &number),
-            (true, false) => refusal(Code::VersionSoftDeleted, SOFT_DELETED),
-            (false, true) => refusal(Code::VersionNotSoftDeleted, NOT_SOFT_DELETED),
+            (true, false) => refuse(Code::VersionSoftDeleted, SOFT_DELETED),
+            (false, true) => refuse(Code::VersionNotSoftDeleted, NOT_SOFT_DELETED),
         }
     }
 
@@ -30,15 +30,15 @@ impl Api<'_> {
         let is_permanent = self.request.flag("permanent")?;
         self.check_deletable(subject, None, is_permanent)?;
         let numbers: Vec<i32> = versions.iter().filter(|it| is_permanent || !it.deleted).map(|it| it.version).collect();
-        let refusal = |code: Code, why| Err(code.because(format!("Subject '{subject}' {why}")));
+        let refuse = |code: Code, why| Err(code.because(format!("Subject '{subject}' {why}")));
         match (self.state.latest(subject).is_none(), is_permanent) {
             (false, false) => {
                 let key = Key::DeleteSubject { subject: subject.to_owned() };
                 reply_after(vec![key.with(&json!({"subject": subject, "version": last.version}))], &numbers)
             }
             (true, true) => reply_after(self.purge(subject, &versions), &numbers),
-            (true, false) => refusal(Code::SubjectSoftDeleted, SOFT_DELETED),
-            (false, true) => refusal(Code::SubjectNotSoftDeleted, NOT_SOFT_DELETED),
+            (true, false) => refuse(Code::SubjectSoftDeleted, SOFT_DELETED),
+            (false, true) => refuse(Code::SubjectNotSoftDeleted, NOT_SOFT_DELETED),
         }
     }
 
