@@ -1,43 +1,39 @@
-//! Two runs side by side.
+//! Compares the results and settings of two runs.
 
 use crate::report::Report;
 use crate::run_file::{Run, Settings};
 use crate::slo::Measured;
 
-/// A figure of two runs.
+/// One measurement of both runs.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Figure {
-    /// What it is, with its unit.
+    /// The name, with the unit.
     pub name: &'static str,
-    /// Of the first run.
     pub first: f64,
-    /// Of the second run.
     pub second: f64,
-    /// Less of it is better.
+    /// Lower is better.
     pub is_cost: bool,
 }
 
 impl Figure {
-    /// The second as a multiple of the first; none if there is no first.
+    /// The second value divided by the first. `None` if the first is zero.
     #[must_use]
     pub fn ratio(&self) -> Option<f64> {
         (self.first > 0.0).then(|| self.second / self.first)
     }
 }
 
-/// What differs between two runs, beside what they measured: name, and the value of each.
+/// A setting that differs between two runs: its name and both values.
 pub type Difference = (String, Option<String>, Option<String>);
 
-/// Two runs.
 #[derive(Clone, Debug)]
 pub struct Comparison {
-    /// What both measured.
     pub figures: Vec<Figure>,
-    /// What they were told, and where they ran, as far as it is not the same.
+    /// The settings and host facts that differ.
     pub differences: Vec<Difference>,
 }
 
-/// Sets two runs side by side, by what counts of each.
+/// Compares two runs, by their steady state if they had a warm-up.
 #[must_use]
 pub fn compare(first: &Run, second: &Run) -> Comparison {
     let figure = |name, is_cost, of: &dyn Fn(&Report) -> f64| {
@@ -80,7 +76,7 @@ pub fn compare(first: &Run, second: &Run) -> Comparison {
     Comparison { figures, differences }
 }
 
-/// Quantiles that are told, by the names they are told under.
+/// The reported quantiles, with their labels.
 pub const QUANTILES: &[(&str, f64)] =
     &[("p50 ms", 0.5), ("p95 ms", 0.95), ("p99 ms", 0.99), ("p99.9 ms", 0.999), ("p99.99 ms", 0.9999), ("max ms", 1.0)];
 

@@ -1,4 +1,4 @@
-//! Consumers that read as fast as they can, or at a rate, as members of a group, and what that came to.
+//! The consumer load: members of a group that read at full speed or at a fixed rate.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,69 +14,62 @@ use crate::report::{Report, Window, pace};
 use crate::slo::Measured;
 use crate::workers::{self, Placement, PlacementError, Sampler, Slot};
 
-/// Milliseconds after which a consumer looks whether the others have read the rest.
+/// How often a consumer checks whether the others have read the remaining records.
 const CHECK_INTERVAL_MS: u64 = 100;
-/// Shortest time for which reading rests: each costs a system call.
+/// The shortest pause for rate limiting. Each pause costs a system call.
 const REST_MIN: Duration = Duration::from_millis(5);
-/// Bytes of a value that can be checked.
+/// The largest value that can be verified.
 const CHECKED_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Milliseconds for the last commit and the goodbye.
+/// The time allowed for the last commit and LeaveGroup.
 const LEAVE_MS: u64 = 10_000;
 
-/// What to read.
+/// The settings of a consumer load.
 #[derive(Clone, Debug)]
 pub struct ConsumerLoad {
-    /// How to reach the cluster.
     pub cluster: Cluster,
-    /// How each consumer takes part in the group; the topics are those that the member wants.
+    /// The group settings of each consumer, including its topics.
     pub member: MemberOptions,
-    /// How many consumers share the topics, each with connections and a thread of its own.
+    /// The number of consumers. Each has its own thread and connections.
     pub consumers: usize,
-    /// Where those run.
     pub placement: Placement,
-    /// How they fetch.
     pub options: ConsumerOptions,
-    /// Where to begin where the group has committed nothing.
+    /// The start offset for partitions without a committed offset.
     pub start: StartOffset,
-    /// Records to read.
     pub records: u64,
-    /// Records a second that all consumers together read at most.
+    /// The limit on records per second, for all consumers together.
     pub rate: Option<f64>,
     /// Milliseconds without a record after which a consumer gives up.
     pub patience_ms: u64,
     /// Time between two interim reports.
     pub interval: Duration,
-    /// Values have to be those that a producer made from this seed.
+    /// If set, each value must be one that a producer load generates from this seed.
     pub check: Option<u64>,
 }
 
 /// Why a load did not begin, or ended early.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ConsumerLoadError {
-    /// The group or a partition is lost.
+    /// The membership or a partition has failed.
     #[error(transparent)]
     Read(#[from] ReadError),
     /// The cluster cannot be reached.
     #[error(transparent)]
     Cluster(RequestError),
-    /// A value is not as it was sent: topic, partition and offset.
+    /// A value failed verification. Holds its topic, partition and offset.
     #[error("topic {0}, partition {1}, offset {2}: the value is none that a producer with this seed makes")]
     Changed(String, i32, i64),
-    /// A consumer cannot run where it was told to.
     #[error(transparent)]
     Placement(#[from] PlacementError),
 }
 
-/// What was read in some time.
+/// The records consumed in an interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Consumed {
-    /// Records.
     pub records: u64,
     /// Bytes of their keys and values.
     pub bytes: u64,
-    /// Length of the time in seconds.
     pub seconds: f64,
-    /// Of it, seconds in which the group gave it no partitions.
+    /// The part of `seconds` without an assignment.
     pub rebalance_seconds: f64,
 }
 
@@ -87,7 +80,7 @@ impl Consumed {
         self.bytes as f64 / 1_048_576.0
     }
 
-    /// As a report, which has no latencies.
+    /// Converts to a report without latencies.
     #[must_use]
     pub fn report(&self) -> Report {
         let mut report = Report::new();
@@ -95,7 +88,7 @@ impl Consumed {
         report
     }
 
-    /// Seconds in which it could fetch.
+    /// The seconds with an assignment.
     #[must_use]
     pub fn fetch_seconds(&self) -> f64 {
         self.seconds - self.rebalance_seconds
@@ -129,15 +122,15 @@ impl Measured for Consumed {
     }
 }
 
-/// What the consumers of a load share.
+/// The state that the consumers of a load share.
 struct Shared<'a> {
     load: &'a ConsumerLoad,
     text: Option<Text>,
-    /// Records that are still to be read. Whoever takes the last ones ends the load.
+    /// The records that remain to be read. The load ends at zero.
     left: AtomicU64,
-    /// When the first record came, from which on the rate counts.
+    /// The arrival of the first record. The rate limit counts from then.
     first_at: OnceLock<Instant>,
-    /// The longest time that one of them has been without partitions.
+    /// The longest time that any consumer has been without an assignment.
     rebalance_ns: AtomicU64,
 }
 
@@ -146,7 +139,7 @@ impl Shared<'_> {
         self.left.load(Ordering::Relaxed) == 0
     }
 
-    /// How long nobody reads, so that it is not beyond the rate.
+    /// The pause that is needed to stay within the rate.
     fn rest(&self) -> Option<Duration> {
         let due = pace(self.load.records - self.left.load(Ordering::Relaxed), self.load.rate?);
         due.checked_sub(self.first_at.get()?.elapsed()).filter(|rest| *rest >= REST_MIN)
@@ -158,22 +151,20 @@ impl Shared<'_> {
     }
 }
 
-/// What a load came to.
+/// The result of a consumer load.
 #[derive(Clone, Debug)]
 pub struct Read {
-    /// All of it. Its time goes to the last record, not to the last goodbye.
+    /// Its time ends with the last record, and does not include leaving the group.
     pub total: Consumed,
-    /// Piece by piece.
     pub windows: Vec<Window>,
-    /// What has gone through the sockets.
     pub traffic: Traffic,
 }
 
-/// Reads until all records were, or none has come for too long, calling `interim` now and then with what was read in all
-/// and since the last time. What was read is committed before this returns.
+/// Reads until all records are consumed, or none has arrived for `patience_ms`. Calls `interim` periodically with the
+/// total and the change since the last call. Commits the consumed offsets before it returns.
 ///
 /// # Errors
-/// The group or a partition was lost, the cluster cannot be reached, or a value is not as it was sent.
+/// The membership or a partition has failed, the cluster is unreachable, or a value fails verification.
 pub fn run(load: &ConsumerLoad, mut interim: impl FnMut(&Consumed, &Consumed)) -> Result<Read, ConsumerLoadError> {
     let shared = Shared {
         load,
@@ -198,7 +189,7 @@ pub fn run(load: &ConsumerLoad, mut interim: impl FnMut(&Consumed, &Consumed)) -
     Ok(Read { total, windows: course.windows, traffic })
 }
 
-/// Reads as one member; gives when it had done with reading, and what has gone through its sockets.
+/// Runs one member. Returns the time at which it stopped reading, and its socket traffic.
 fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), ConsumerLoadError> {
     let load = shared.load;
     let mut driver = load.cluster.driver();
@@ -218,7 +209,7 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), C
             return Err(ConsumerLoadError::Cluster(error.clone()));
         }
         if let Some(rest) = shared.rest() {
-            // Not longer, or the group would miss its heartbeats.
+            // A longer sleep would miss heartbeats.
             thread::sleep(rest.min(Duration::from_millis(CHECK_INTERVAL_MS)));
             last_record = driver.now();
             continue;
@@ -235,7 +226,7 @@ fn consume(shared: &Shared<'_>, slot: &Slot<'_>) -> Result<(Instant, Traffic), C
     Ok((read_until, driver.traffic()))
 }
 
-/// Counts the records of a batch, as many as are still to be read.
+/// Counts the records of a batch, up to the number that remain to be read.
 fn take(
     shared: &Shared<'_>,
     slot: &Slot<'_>,
@@ -245,7 +236,7 @@ fn take(
     shared.first_at.get_or_init(Instant::now);
     let (mut records, mut bytes) = (0, 0);
     let mut next = None;
-    // Taken before they are read, so that two consumers never count the same last ones.
+    // Reserves the records first, so that two consumers never both count the last ones.
     let count = batch.records().count() as u64;
     let taken = shared.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| Some(left.saturating_sub(count)));
     let wanted = taken.unwrap_or_else(|left| left).min(count);

@@ -1,7 +1,7 @@
-//! Moves the bytes of a [`Client`]: its sockets, the clock, and one place to wait.
+//! Drives a [`Client`] with non-blocking sockets, a clock and `poll`.
 //!
-//! Sockets are read and written by the thread that turns the driver, so that nothing stands between a broker and the
-//! load that is put on it. Only connecting, which may have to ask for an address, is done by a thread of its own.
+//! The thread that runs the driver also reads and writes the sockets, so no handoff between threads distorts a
+//! measurement. Only connecting runs on a separate thread, because it may need a DNS lookup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -26,55 +26,50 @@ use crate::secure::{Channel, Taken, random_bits};
 
 /// Time that an address has to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Bytes that are read from a socket at once: few enough that who shares the core does not wait long for the call to end.
+/// The size of one read. It is small, so that a thread on the same core does not wait long for the call to end.
 const READ_BYTES: usize = 64 * 1024;
-/// Reads from one socket before the others have their turn.
+/// Consecutive reads from one socket before the others are served.
 const READS_MAX: usize = 8;
 
-/// Buffers of sockets in the kernel; none is what the system gives.
+/// The sizes of the kernel's socket buffers. `None` keeps the system's default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SocketBuffers {
-    /// Bytes on their way out (`send.buffer.bytes`).
+    /// `send.buffer.bytes`
     pub send_bytes: Option<usize>,
-    /// Bytes that have come in (`receive.buffer.bytes`).
+    /// `receive.buffer.bytes`
     pub receive_bytes: Option<usize>,
 }
 
 /// How a cluster is reached.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// What clients are told.
     pub client: ClientConfig,
-    /// What their sockets are told.
     pub buffers: SocketBuffers,
-    /// How connections are encrypted, if they are.
+    /// `None` means plaintext.
     pub tls: Option<TlsConnector>,
 }
 
 impl Cluster {
-    /// A client of its own, with its driver.
+    /// Creates a new client with its driver.
     #[must_use]
     pub fn driver(&self) -> Driver {
         self.driver_since(Instant::now())
     }
 
-    /// As [`driver`](Self::driver), whose time is counted from `start`.
+    /// Like [`driver`](Self::driver), with a clock that counts from `start`.
     pub(crate) fn driver_since(&self, start: Instant) -> Driver {
         let client = ClientConfig { nonce_seed: random_bits(), ..self.client.clone() };
         Driver { buffers: self.buffers, tls: self.tls.clone(), start, ..Driver::new(Client::new(client)) }
     }
 }
 
-/// What has gone through a driver's sockets.
+/// Counters of a driver's socket traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
-    /// Connections that were opened.
     pub connections: u64,
-    /// Bytes that were read.
     pub bytes_in: u64,
-    /// Bytes that were written.
     pub bytes_out: u64,
-    /// Reads and writes that moved them.
+    /// The number of reads and writes.
     pub calls: u64,
     /// Requests that were answered, or have failed.
     pub answers: u64,
@@ -90,14 +85,14 @@ impl Traffic {
     }
 }
 
-/// Ends a wait of the driver from another thread.
+/// Wakes the driver from another thread.
 #[derive(Clone, Debug)]
 pub struct Waker(Arc<OwnedFd>);
 
 impl Waker {
     /// Ends the present wait, or else the next one.
     pub fn wake(&self) {
-        // It fails only while 2^64 wakes have not been seen, and those do.
+        // The write fails only if 2^64 wakeups are pending, and those wake the driver anyway.
         let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
     }
 }
@@ -105,18 +100,17 @@ impl Waker {
 /// An open connection.
 struct Socket {
     stream: TcpStream,
-    /// What it has not taken yet is bounded by what the client has in flight.
+    /// The client's limit on requests in flight bounds its unsent bytes.
     channel: Channel,
-    /// The last write found no room.
+    /// The last write would have blocked.
     is_full: bool,
 }
 
-/// What became of a try to connect to a host.
+/// The result of a connection attempt, with the host name.
 type Connected = (LinkId, String, io::Result<TcpStream>);
 
 /// A client with its sockets.
 pub struct Driver {
-    /// The client, to send requests through.
     pub client: Client,
     sockets: BTreeMap<LinkId, Socket>,
     connector: Sender<Connected>,
@@ -156,32 +150,30 @@ impl Driver {
         Monotonic(u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// What has gone through the sockets so far.
     pub fn traffic(&self) -> Traffic {
         self.traffic
     }
 
-    /// A handle by which another thread ends a wait.
     pub fn waker(&self) -> Waker {
         self.waker.clone()
     }
 
-    /// Writes what is to be written, then waits until something comes in, but not beyond `until`.
+    /// Writes pending bytes, then waits for input, at most until `until`.
     pub fn turn(&mut self, until: Option<Monotonic>) {
         let due = self.advance();
         Self::wait_for_any(&mut [self], [due, until].into_iter().flatten().min());
         self.advance();
     }
 
-    /// Has the client look at the clock, and writes what is to be written. Returns when that is to be done again.
+    /// Runs the client's timers and writes pending bytes. Returns the client's next timeout.
     pub(crate) fn advance(&mut self) -> Option<Monotonic> {
         self.client.advance(self.now());
         self.flush();
         self.client.poll_timeout()
     }
 
-    /// Waits until something comes in to one of `drivers`, whose time has one start, but not beyond `deadline`. Takes in what
-    /// came, and returns the numbers of those that it came to.
+    /// Waits for input on any of `drivers`, at most until `deadline`. Their clocks must share one start. Handles the
+    /// input, and returns the indexes of the drivers that had any.
     pub(crate) fn wait_for_any(drivers: &mut [&mut Self], deadline: Option<Monotonic>) -> Vec<usize> {
         let Some(now) = drivers.first().map(|driver| driver.now()) else { return Vec::new() };
         let mut fds = Vec::new();
@@ -193,10 +185,10 @@ impl Driver {
             }
         }
         let wait = deadline.map(|deadline| Duration::from_nanos(deadline.since_ns(now)));
-        // A time that no timespec holds is as good as none.
+        // A timeout too large for a timespec is treated as infinite.
         let timeout = wait.and_then(|wait| Timespec::try_from(wait).ok());
         if poll(&mut fds, timeout.as_ref()).is_err() {
-            // A signal: whoever waits for one looks after every turn.
+            // A signal interrupted the wait. Callers look for signals after every wait.
             return Vec::new();
         }
         let mut flags = fds.iter().map(PollFd::revents);
@@ -245,7 +237,7 @@ impl Driver {
         };
         match Channel::new(self.tls.as_ref(), host) {
             Ok(channel) => {
-                // With TLS, the client hears of it after the handshake.
+                // With TLS, the connection opens only after the handshake.
                 if channel.is_open() {
                     self.client.handle_open(link);
                 }
@@ -259,7 +251,7 @@ impl Driver {
     /// Reads what a socket has.
     fn receive(&mut self, link: LinkId) {
         for _ in 0..READS_MAX {
-            // The client may have closed it over what was read last.
+            // The client may have closed the connection because of the previous read.
             let Some(socket) = self.sockets.get_mut(&link) else { return };
             let length = match socket.stream.read(&mut self.buffer) {
                 Ok(0) => return self.lost(link, "the broker closed the connection".to_owned()),
@@ -303,7 +295,7 @@ impl Driver {
         }
     }
 
-    /// TLS has failed. The broker is told why, if the socket takes that at once.
+    /// Handles a TLS failure. Sends the alert to the broker if that does not block.
     fn refused(&mut self, link: LinkId, why: String) {
         if let Some(mut socket) = self.sockets.remove(&link) {
             let _ = socket.channel.outgoing.write(&mut socket.stream);
@@ -326,7 +318,7 @@ impl Driver {
             let (connector, waker, buffers) = (self.connector.clone(), self.waker(), self.buffers);
             thread::spawn(move || {
                 let stream = connect(&address, buffers);
-                // Nobody is there to take it if the command has ended.
+                // The receiver is gone if the command has ended.
                 let _ = connector.send((link, address.host, stream));
                 waker.wake();
             });
@@ -355,9 +347,9 @@ impl Driver {
         }
     }
 
-    /// Waits until the brokers that lead these topics have taken all that was sent to them. Nobody's word is waited for
-    /// with acks=0, but records that are still in a socket when it is closed may be lost. An answer to something else that
-    /// was asked behind them says that they were taken.
+    /// Waits until the leaders of these topics have read everything that was sent to them. With acks=0 there are no
+    /// responses, and records that are still in a socket may be lost when it closes. The response to a later request
+    /// proves that they were read.
     ///
     /// # Errors
     /// A broker does not answer.
@@ -404,7 +396,6 @@ impl Driver {
         }
     }
 
-    /// Takes the next answer.
     pub fn poll_answer(&mut self) -> Option<(RequestId, Result<Answer, RequestError>)> {
         let now = self.now();
         let answer = self.client.poll_answer(now);

@@ -1,11 +1,11 @@
-//! From the producer's hand to the consumer's: the time that a record takes through the broker.
+//! The end-to-end load: measures the time from producing a record to consuming it.
 //!
-//! A thread with a client of its own reads what the other one writes, so that neither waits for the other's socket. Each
-//! value begins with the number of its record, which is how it is known again; everything else of it is compared too.
+//! Each reader has its own thread and client, so the writer and the readers never wait for each other's sockets. A
+//! value begins with its record's number, which identifies it. The rest of the value is verified too.
 //!
-//! Without a rate, a record is sent when the one before it has arrived, as kafka-e2e-latency does it. With one, load is
-//! open: a record is due at its time whatever became of those before it, and its latency counts from then. With several
-//! readers, each of them reads everything, and each arrival counts. Records without a key go to the partitions in turn.
+//! Without a rate, a record is sent when the previous one has arrived, as in kafka-e2e-latency. With a rate, the load
+//! is open-loop: a record is due on schedule regardless of earlier ones, and its latency counts from then. Each reader
+//! reads all records, and each arrival counts. Records without a key go to the partitions round-robin.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,25 +28,23 @@ use crate::workers::{Course, Placement, PlacementError, Sampler};
 pub const NUMBER_BYTES: usize = 8;
 /// Readers that a load can have.
 pub const READERS_MAX: usize = 64;
-/// Milliseconds after which the reader looks whether it is still wanted.
+/// How often a reader checks whether the load has ended.
 const CHECK_INTERVAL_MS: u64 = 100;
 
-/// What to send and to wait for.
+/// The settings of an end-to-end load.
 #[derive(Clone, Debug)]
 pub struct EndToEndLoad {
-    /// How to reach the cluster.
     pub cluster: Cluster,
-    /// The topic, which is there.
+    /// The topic must exist.
     pub topic: String,
-    /// Records that count.
+    /// The number of measured records.
     pub records: u64,
-    /// Records before them that do not.
+    /// The number of unmeasured records before them.
     pub warmup_records: u64,
     /// Bytes of each value, at least [`NUMBER_BYTES`].
     pub record_bytes: usize,
-    /// Bytes of each key; none is no key.
+    /// Bytes of each key. Zero means no key.
     pub key_bytes: usize,
-    /// Headers of each record.
     pub headers: RecordHeaders,
     /// Readers, at most [`READERS_MAX`].
     pub readers: usize,
@@ -54,20 +52,19 @@ pub struct EndToEndLoad {
     pub placement: Placement,
     /// Time between two interim reports.
     pub interval: Duration,
-    /// Records a second; none is one after the other.
+    /// Records per second. With `None`, each record waits for the previous one.
     pub rate: Option<f64>,
-    /// How to send.
     pub producer: ProducerOptions,
-    /// How to read; where to begin is not asked for.
+    /// Readers always start at the end of the log.
     pub consumer: ConsumerOptions,
-    /// Time without an arrival after which it gives up.
+    /// The load fails after this time without an arrival.
     pub patience: Duration,
 }
 
-/// Why a load did not get to its end.
+/// Why an end-to-end load failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum EndToEndError {
-    /// The cluster cannot be reached, or the reader failed.
+    /// The cluster cannot be reached.
     #[error(transparent)]
     Cluster(RequestError),
     /// A reader cannot consume this partition.
@@ -81,35 +78,33 @@ pub enum EndToEndError {
     /// A record was not acknowledged.
     #[error("a record was not acknowledged: {0}")]
     Delivery(#[source] DeliveryError),
-    /// Records did not arrive in time: how many had, and how many there are.
+    /// Records did not arrive in time. Holds the actual and the expected number of arrivals.
     #[error("{0} of {1} records arrived, and no other for too long")]
     Lost(u64, u64),
-    /// A record came with another content than it was sent with, or for a second time.
+    /// This record arrived twice, or with different content.
     #[error("record {0} arrived twice, or not as it was sent")]
     Changed(u64),
 }
 
-/// What the reader has to say.
+/// A message from a reader to the writer.
 enum Arrival {
-    /// A reader knows where to begin.
+    /// The reader has resolved its start offsets.
     Ready,
-    /// A record, by its number, when it came to which reader, and whether it is as it was sent.
+    /// The record's number, its arrival time, the reader's index, and whether the value is intact.
     Record(u64, Instant, usize, bool),
-    /// It cannot go on.
     Failed(EndToEndError),
 }
 
-/// What a load came to: all of it over time, and the report of the records that count, its time from when the first of
-/// them was due to when the last one had arrived.
+/// The result of an end-to-end load.
 #[derive(Clone, Debug)]
 pub struct Arrived {
-    /// All of it over time.
+    /// All arrivals, including the warm-up.
     pub course: Course,
-    /// Arrivals after the warm-up.
+    /// The arrivals after the warm-up. Its time runs from the due time of the first to the arrival of the last.
     pub steady: Report,
 }
 
-/// Sends and awaits all records, calling `interim` now and then with what has arrived since the last time.
+/// Sends all records and waits for them. Calls `interim` periodically with the arrivals since the last call.
 ///
 /// # Errors
 /// A record was refused, lost or changed, or the cluster cannot be reached.
@@ -138,7 +133,7 @@ pub fn run(load: &EndToEndLoad, interim: impl FnMut(&Report)) -> Result<Arrived,
     })
 }
 
-/// Reads from the end on, until it is over.
+/// Reads from the end of the log until `is_over` is set.
 fn read(
     load: &EndToEndLoad,
     index: usize,
@@ -176,9 +171,9 @@ fn read(
                 let value = record.value.unwrap_or_default();
                 let number = value.first_chunk().map_or(u64::MAX, |number| u64::from_be_bytes(*number));
                 let is_whole = value.get(NUMBER_BYTES..) == expected.get(NUMBER_BYTES..);
-                // Nobody listens any more when it is over.
+                // The receiver is gone once the load has ended.
                 let _ = sender.send(Arrival::Record(number, now, index, is_whole));
-                // With a rate, nothing is sent because of it.
+                // With a rate, an arrival triggers no send, so the writer need not wake.
                 is_awaited |= load.rate.is_none() || !is_whole;
             }
         }
@@ -200,14 +195,14 @@ fn read(
     Ok(())
 }
 
-/// A record that has not come to all readers.
+/// A record that has not reached all readers.
 struct Awaited {
     due: Instant,
-    /// Readers that it has not come to, a bit each.
+    /// A bit for each reader that has not received it.
     readers: u64,
 }
 
-/// What has come of the load.
+/// The writer's record of arrivals.
 struct Arrivals<'a> {
     load: &'a EndToEndLoad,
     ready_readers: usize,
@@ -216,10 +211,10 @@ struct Arrivals<'a> {
     awaited: BTreeMap<u64, Awaited>,
     count: u64,
     last_sign: Instant,
-    /// Since the last look.
+    /// The arrivals since the last sample.
     window: Report,
     steady: Report,
-    /// When the first record that counts was due, and when the last one came.
+    /// The due time of the first measured record, and the arrival time of the last.
     span: Option<(Instant, Instant)>,
 }
 
@@ -257,7 +252,7 @@ impl Arrivals<'_> {
     }
 }
 
-/// Sends the records and takes note of when they come.
+/// Sends the records and measures their arrivals.
 fn write(
     load: &EndToEndLoad,
     driver: &mut Driver,
@@ -306,7 +301,7 @@ fn write(
             }
             value.splice(..NUMBER_BYTES, sent.to_be_bytes());
             let record = RecordToSend { timestamp: wall_clock(), key, value: Some(&value), headers: &headers };
-            // Without linger no batch gets full, so the producer would stay with one partition.
+            // Without linger no batch fills up, so the sticky partitioner would never switch partitions.
             let topic = driver.client.cluster().topic(&load.topic).and_then(|topic| topic.as_ref().ok());
             let partitions = topic.filter(|_| key.is_none()).map_or(&[][..], |topic| &topic.partitions);
             let partition = sent.checked_rem(partitions.len() as u64).map(|index| partitions[index as usize].index);
@@ -338,7 +333,7 @@ fn write(
                 let wait_ns = u64::try_from(wait.as_nanos()).unwrap_or(u64::MAX);
                 Monotonic(now.0.saturating_add(wait_ns))
             });
-            // The last arrivals of an open load wake nobody.
+            // With a rate, arrivals do not wake the writer, so it polls for the last ones.
             let look = now.plus_ms(if sent < all { CHECK_INTERVAL_MS } else { 1 });
             driver.turn([producer.poll_timeout(now), paced, Some(look)].into_iter().flatten().min());
         }
@@ -348,7 +343,7 @@ fn write(
     Ok(Arrived { course: sampler.end(window), steady })
 }
 
-/// The value of a record: its number, and bytes that tell a cut or shifted value.
+/// The value of a record: its number, then a pattern that reveals truncation or shifting.
 fn value(number: u64, bytes: usize) -> Vec<u8> {
     let rest = (NUMBER_BYTES..bytes).map(|at| b'A' + (at % 23) as u8);
     number.to_be_bytes().into_iter().chain(rest).collect()

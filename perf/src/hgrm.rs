@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use hdrhistogram::Histogram;
 
-/// Steps for each halving of the distance to the whole.
+/// Reported quantiles for each halving of the distance to 100 %.
 const TICKS: u32 = 5;
 
 /// The distribution, microseconds printed as milliseconds.
@@ -16,7 +16,7 @@ pub fn write(latency_us: &Histogram<u64>) -> String {
     for step in latency_us.iter_quantiles(TICKS) {
         count += step.count_since_last_iteration();
         let (value_ms, quantile) = (step.value_iterated_to() as f64 / 1e3, step.quantile_iterated_to());
-        // A string takes whatever is written to it.
+        // Writing to a string cannot fail.
         let _ = if count < total {
             writeln!(text, "{value_ms:>12.3} {quantile:>2.12} {count:>10} {:>14.2}", 1.0 / (1.0 - quantile))
         } else {

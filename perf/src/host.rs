@@ -1,9 +1,9 @@
-//! The machine that a load runs on, as far as figures depend on it.
+//! The facts about the local machine that affect measurements.
 
 use std::fs;
 use std::thread;
 
-/// Facts of a machine; empty or zero where the system does not tell.
+/// A field is empty or zero if the system does not report it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Host {
     /// Name and version of the kernel.
@@ -17,7 +17,6 @@ pub struct Host {
 }
 
 impl Host {
-    /// This machine.
     #[must_use]
     pub fn here() -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
@@ -35,7 +34,7 @@ impl Host {
     }
 }
 
-/// The value behind `name:` in the first line that has it.
+/// The value after `name:` in the first line that has it.
 fn field(text: &str, name: &str) -> Option<String> {
     let value = text.lines().find_map(|line| line.split_once(':').filter(|(found, _)| found.trim() == name))?.1;
     Some(value.trim().to_owned())

@@ -1,4 +1,4 @@
-//! Runs as a page that needs nothing but itself: what they came to, plots of it, what they were told and where they ran.
+//! Renders runs as a self-contained HTML page with their results, plots, settings and hosts.
 
 use std::fmt::Write;
 
@@ -11,7 +11,7 @@ use crate::run_file::{Run, Settings};
 use crate::slo::Measured;
 
 const SIZE: (u32, u32) = (900, 360);
-/// A run's colour; the ninth has the first one's again.
+/// The colours of runs. They repeat after the eighth.
 const COLOURS: [RGBColor; 8] = [
     RGBColor(31, 119, 180),
     RGBColor(214, 90, 20),
@@ -22,7 +22,7 @@ const COLOURS: [RGBColor; 8] = [
     RGBColor(200, 90, 170),
     RGBColor(90, 90, 90),
 ];
-/// Where the axis of percentiles ends: one in a million.
+/// The percentile axis ends at 99.9999.
 const NINES_MAX: f64 = 6.0;
 
 const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:960px;margin:2em auto;padding:0 1em;color:#222}\
@@ -31,10 +31,9 @@ const STYLE: &str = "body{font:15px/1.5 system-ui,sans-serif;max-width:960px;mar
     td.text{text-align:left;font-family:ui-monospace,monospace;font-size:.9em}svg{max-width:100%;height:auto}\
     i{display:inline-block;width:.8em;height:.8em;margin-right:.5em;border-radius:2px}";
 
-/// A run and what it is called.
+/// A run with its label.
 pub type Named<'a> = (&'a str, &'a Run);
 
-/// The page of some runs.
 #[must_use]
 pub fn page(title: &str, runs: &[Named<'_>]) -> String {
     let mut page = String::new();
@@ -131,7 +130,7 @@ fn colour(index: usize) -> RGBColor {
 type Drawing<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 type DrawingError = Box<dyn std::error::Error>;
 
-/// An image; in place of one that cannot be drawn stands why.
+/// Renders an SVG image, or an error message if drawing fails.
 fn plot(draw: impl FnOnce(&Drawing<'_>) -> Result<(), DrawingError>) -> String {
     let mut image = String::new();
     let result = {
@@ -139,13 +138,13 @@ fn plot(draw: impl FnOnce(&Drawing<'_>) -> Result<(), DrawingError>) -> String {
         draw(&root).and_then(|()| Ok(root.present()?))
     };
     match result {
-        // The page is text of its own: an image in it has no declaration.
+        // An SVG image inside HTML must not have an XML declaration.
         Ok(()) => image.split_once("?>").map_or(image.clone(), |(_, svg)| svg.to_owned()),
         Err(error) => format!("<p>It cannot be drawn: {}.", escaped(&error.to_string())),
     }
 }
 
-/// Percentiles are spread by their nines: 90, 99, 99.9 are as far from each other.
+/// Maps a quantile to its number of nines, so that 90, 99 and 99.9 are evenly spaced.
 fn nines(quantile: f64) -> f64 {
     -(1.0 - quantile).max(10_f64.powf(-NINES_MAX)).log10()
 }
@@ -194,7 +193,7 @@ fn curve(report: &Report) -> Vec<(f64, f64)> {
 
 fn percentile_text(nines: f64) -> String {
     let percentile = 100.0 * (1.0 - 10_f64.powf(-nines));
-    // A little less, for what is not exact.
+    // The epsilon absorbs rounding errors.
     let digits = (nines - 2.0 - 1e-6).ceil().max(0.0) as usize;
     format!("{percentile:.digits$}")
 }
@@ -208,10 +207,10 @@ fn number_text(number: f64) -> String {
     }
 }
 
-/// What is told of a window.
+/// Extracts the value to plot from a window.
 type OfWindow<'a> = &'a dyn Fn(&Window) -> f64;
 
-/// Lines over the seconds of each run, the later ones thicker.
+/// Plots values over the time of each run. Later entries of `lines` are drawn thicker.
 fn over_time(root: &Drawing<'_>, runs: &[Named<'_>], unit: &str, lines: &[OfWindow<'_>]) -> Result<(), DrawingError> {
     let windows = || runs.iter().flat_map(|(_, run)| &run.windows);
     let end = windows().map(|window| window.end_seconds).fold(0.1, f64::max);

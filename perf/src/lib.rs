@@ -1,8 +1,8 @@
-//! Load on any Kafka-compatible broker, and what it felt like.
+//! Load generators for any Kafka-compatible broker, and reports of their throughput and latency.
 //!
-//! [`driver`] moves the bytes of the client in `corelane_client` over blocking sockets; the `corelane` command
-//! uses it too, and [`reader`] with it. [`producer`], [`consumer`], [`end_to_end`] and [`groups`] are the loads that `corelane perf` puts on.
-//! [`bare`] is what they can be put on to learn how much of a figure is theirs.
+//! [`driver`] runs the client of `corelane_client` over sockets. The `corelane` command also uses it and [`reader`].
+//! [`producer`], [`consumer`], [`end_to_end`] and [`groups`] are the loads of `corelane perf`. [`bare`] is a minimal
+//! stand-in for a broker, which shows how much of a result is due to the load itself.
 
 pub mod bare;
 pub mod comparison;

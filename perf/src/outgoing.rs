@@ -1,4 +1,4 @@
-//! Bytes on their way into a socket that never waits.
+//! The write queue of a non-blocking socket.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Write};
@@ -8,24 +8,23 @@ use bytes::{Buf, Bytes};
 /// Slices that are written to a socket at once.
 const WRITE_SLICES_MAX: usize = 256;
 
-/// What a socket has not taken yet. Whoever puts in bounds it.
+/// The bytes that a socket has not accepted yet. The caller must bound them.
 #[derive(Default)]
 pub(crate) struct Outgoing {
     slices: VecDeque<Bytes>,
     bytes: usize,
 }
 
-/// What became of a try to write.
+/// The result of a write attempt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Written {
     pub(crate) bytes: usize,
     pub(crate) calls: u64,
-    /// The socket takes no more now.
+    /// The next write would block.
     pub(crate) is_full: bool,
 }
 
 impl Outgoing {
-    /// Puts a piece behind those that wait.
     pub(crate) fn push(&mut self, piece: Bytes) {
         if !piece.is_empty() {
             self.bytes += piece.len();
@@ -33,17 +32,15 @@ impl Outgoing {
         }
     }
 
-    /// Whether nothing waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.slices.is_empty()
     }
 
-    /// How much waits.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Writes until nothing is left or there is no room.
+    /// Writes until the queue is empty or the socket would block.
     pub(crate) fn write(&mut self, socket: &mut impl Write) -> io::Result<Written> {
         let mut written = Written::default();
         while !self.slices.is_empty() && !written.is_full {
@@ -82,7 +79,7 @@ impl Outgoing {
 mod tests {
     use super::*;
 
-    /// Takes so many bytes in each call, and refuses when there is no call left.
+    /// Accepts `bytes_max` bytes in each call, and would block once `calls` is used up.
     struct Socket {
         calls: usize,
         bytes_max: usize,

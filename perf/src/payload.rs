@@ -1,8 +1,8 @@
-//! What records hold: keys, values and headers, by distributions and a seed.
+//! Generates the keys, values and headers of records from distributions and a seed.
 //!
-//! Random values are slices of one long text, so that none is made for a record. The text is cut into cells, each of
-//! which begins with its own number in letters, and a value begins with a cell: whoever knows the seed can tell from the
-//! value alone whether it is whole.
+//! Random values are slices of one long text, so a record needs no allocation. The text consists of cells, each of
+//! which begins with its own number in letters. A value starts at a cell, so a consumer that knows the seed can verify
+//! it from its bytes alone.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,8 +15,8 @@ use rand_distr::{Distribution, Normal, Zipf};
 
 /// Bytes of a cell.
 const CELL_BYTES: usize = 64;
-/// Cells at which a value can begin: few enough for the text to stay in a near cache, beyond which to fetch it takes longer
-/// than all else that is done for a small record.
+/// The number of cells at which a value can start. The text must fit in a fast CPU cache, because a miss costs more
+/// than all other work for a small record.
 const CELLS: usize = 2_048;
 /// Letters that number a cell.
 const NUMBER_LETTERS: usize = 4;
@@ -26,9 +26,8 @@ const VALUE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// How large values are, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Sizes {
-    /// All the same.
     Fixed(usize),
-    /// From the first to the second, each as likely as the others.
+    /// Uniformly distributed between both bounds, inclusive.
     Uniform(usize, usize),
     /// With this mean and standard deviation; never below 0.
     Normal(f64, f64),
@@ -37,13 +36,12 @@ pub enum Sizes {
 /// Which keys records have. Keys are numbers from 0 on, written with leading zeros.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Keys {
-    /// None.
     None,
-    /// One after the other, and again from the first.
+    /// Cycles through this many keys.
     Sequential(u64),
-    /// Any of so many, each as likely as the others.
+    /// Uniformly distributed over this many keys.
     Uniform(u64),
-    /// Any of so many, the first the likeliest, by a Zipf distribution of this exponent.
+    /// Zipf-distributed over this many keys, with this exponent. The first key is the most frequent.
     Zipf(u64, f64),
 }
 
@@ -52,7 +50,7 @@ pub enum Keys {
 pub enum Values {
     /// Capital letters.
     Random(Sizes),
-    /// Any of these.
+    /// A random choice among these.
     Given(Vec<Vec<u8>>),
     /// The number of the record, in digits.
     Monotonic,
@@ -67,31 +65,26 @@ pub struct RecordHeaders {
 }
 
 impl RecordHeaders {
-    /// So many headers with names and values of so many bytes; a value of none is a null.
+    /// `count` headers with keys and values of these sizes. `None` makes the values null.
     #[must_use]
     pub fn new(count: usize, key_bytes: usize, value_bytes: Option<usize>) -> Self {
         Self { count, key: vec![b'h'; key_bytes], value: value_bytes.map(|bytes| vec![b'v'; bytes]) }
     }
 
-    /// As a producer takes them.
     #[must_use]
     pub fn list(&self) -> Vec<Header<'_>> {
         vec![Header { key: &self.key, value: self.value.as_deref() }; self.count]
     }
 }
 
-/// What records hold.
+/// Describes the records to generate.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecordSpec {
-    /// Their keys.
     pub keys: Keys,
     /// Bytes of each key, at least as many as the largest number needs.
     pub key_bytes: usize,
-    /// Their values.
     pub values: Values,
-    /// Their headers.
     pub headers: RecordHeaders,
-    /// What random numbers begin with.
     pub seed: u64,
 }
 
@@ -163,7 +156,7 @@ impl Sizes {
         }
     }
 
-    /// Bytes that hardly any value exceeds.
+    /// A size that almost no value exceeds.
     fn bytes_max(self) -> usize {
         match self {
             Self::Fixed(bytes) | Self::Uniform(_, bytes) => bytes,
@@ -216,7 +209,7 @@ impl KeySource {
             Keys::None => Self::None,
             Keys::Sequential(count) => Self::Sequential(count.max(1)),
             Keys::Uniform(count) => Self::Uniform(count.max(1)),
-            // Without a valid distribution, as with a single key.
+            // Invalid parameters fall back to a single key.
             Keys::Zipf(count, exponent) => Zipf::new(count as f64, exponent).map_or(Self::Sequential(1), Self::Zipf),
         }
     }
@@ -227,13 +220,12 @@ impl KeySource {
             Self::None => None,
             Self::Sequential(count) => Some(number % count),
             Self::Uniform(count) => Some(random.random_range(0..*count)),
-            // Its numbers begin with 1.
+            // The distribution starts at 1.
             Self::Zipf(zipf) => Some((zipf.sample(random) as u64).saturating_sub(1)),
         }
     }
 }
 
-/// A key and a value.
 pub type KeyAndValue<'a> = (Option<&'a [u8]>, &'a [u8]);
 
 /// Makes the records of one producer.
@@ -248,7 +240,7 @@ pub struct RecordMaker {
 }
 
 impl RecordMaker {
-    /// A maker of records after `spec`, with the text of its seed; those of another `stream` are others.
+    /// `text` must come from the seed of `spec`. Each `stream` yields different records.
     #[must_use]
     pub fn new(spec: &RecordSpec, text: Arc<Text>, stream: u64) -> Self {
         Self {
@@ -292,18 +284,18 @@ fn write_number(into: &mut Vec<u8>, number: u64, bytes: usize) {
     let _ = write!(into, "{number:0bytes$}");
 }
 
-/// The long text.
+/// The text from which random values are sliced.
 pub struct Text(Vec<u8>);
 
 impl Text {
-    /// The text for records after `spec`.
+    /// The text for the seed and value sizes of `spec`.
     #[must_use]
     pub fn of(spec: &RecordSpec) -> Self {
         let bytes_max = if let Values::Random(sizes) = spec.values { sizes.bytes_max() } else { 0 };
         Self::new(spec.seed, bytes_max)
     }
 
-    /// The text of a seed, with room for values of `bytes_max` behind every cell.
+    /// The text of a seed, long enough for a value of `bytes_max` at every starting cell.
     #[must_use]
     pub fn new(seed: u64, bytes_max: usize) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
@@ -326,7 +318,8 @@ impl Text {
         &self.0[start..end]
     }
 
-    /// Whether a value is one that a producer with the same seed made. Values of fewer than 4 letters say nothing.
+    /// Whether a producer with the same seed can generate this value. A value of fewer than 4 bytes only needs to be
+    /// capital letters.
     #[must_use]
     pub fn contains(&self, value: &[u8]) -> bool {
         let Some(letters) = value.first_chunk::<NUMBER_LETTERS>() else {

@@ -1,8 +1,8 @@
-//! A producer that sends as fast as it is told, and the latency of each record.
+//! The producer load: sends at full speed or at a fixed rate, and measures the latency of each record.
 //!
-//! With a rate, load is open: a record is due at its time whether or not those before it were acknowledged, and its
-//! latency counts from then, so that a stall of the broker is charged for everything that piled up behind it. Without a
-//! rate, records are due when there is room for them.
+//! With a rate, the load is open-loop. A record is due on schedule whether or not earlier ones were acknowledged, and
+//! its latency counts from then. A stall of the broker therefore counts against every record that it delays. Without a
+//! rate, a record is due when the producer can accept it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,50 +20,46 @@ use crate::payload::{RecordMaker, RecordSpec, Text};
 use crate::report::{Report, pace, wall_clock};
 use crate::workers::{self, Course, Placement, PlacementError, Sampler, Slot};
 
-/// Time that a topic which is not there has to appear: a broker may create it when it is named.
+/// The time to wait for a missing topic, which the broker may create automatically.
 const TOPIC_APPEARS_MS: u64 = 5_000;
-/// Records that a thread makes in one go before the sockets are looked at.
+/// The most records that a thread generates before it serves its sockets.
 const BURST_RECORDS_MAX: u64 = 1_000;
-/// Bytes of their values beyond which a producer makes no more in one go: a broker has worked off more than that by then.
+/// The most value bytes that a producer generates in one burst. A broker has processed more than that in the meantime.
 const BURST_BYTES_MAX: usize = 64 * 1024;
-/// Milliseconds after which a thread looks whether another one has failed.
+/// How often a thread checks whether another one has failed.
 const CHECK_INTERVAL_MS: u64 = 100;
 
-/// What to send.
+/// The settings of a producer load.
 #[derive(Clone, Debug)]
 pub struct ProducerLoad {
-    /// How to reach the cluster.
     pub cluster: Cluster,
-    /// The topics; records go to each in turn.
+    /// Records go to the topics round-robin.
     pub topics: Vec<String>,
-    /// How many producers share the records, each with connections of its own.
+    /// The number of producers that share the records. Each has its own connections.
     pub producers: u64,
-    /// How many threads the producers are spread over, in turn; no more than there are producers.
+    /// The number of threads, at most one for each producer. Producers are spread over them round-robin.
     pub threads: usize,
-    /// Where those run.
     pub placement: Placement,
     /// Records in all.
     pub records: u64,
-    /// How many of them come before what is reported as the steady state.
+    /// The number of those records that are excluded from the steady state.
     pub warmup_records: u64,
     /// Time between two interim reports.
     pub interval: Duration,
-    /// What they hold.
     pub spec: RecordSpec,
-    /// Records a second of all producers; `None` is as fast as possible.
+    /// Records per second for all producers together. `None` is as fast as possible.
     pub rate: Option<f64>,
-    /// Records of each producer that may wait for the broker's word; 1 is one at a time.
+    /// The limit on unacknowledged records of each producer.
     pub unacknowledged_max: Option<usize>,
-    /// How to send.
     pub options: ProducerOptions,
-    /// All in transactions that are committed one after the other.
+    /// If set, all records are sent in consecutive transactions.
     pub transactions: Option<TransactionLoad>,
 }
 
 /// Transactions of a load.
 #[derive(Clone, Debug)]
 pub struct TransactionLoad {
-    /// The transactional id of the only producer; that of one of several has its number behind.
+    /// The transactional id. With several producers, each appends its index.
     pub transactional_id: String,
     /// Time from the first record of a transaction to its commit.
     pub duration: Duration,
@@ -71,7 +67,7 @@ pub struct TransactionLoad {
     pub timeout_ms: i32,
 }
 
-/// Why a load did not get to its end.
+/// Why a producer load failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LoadError {
     /// The cluster cannot be reached, or does not answer.
@@ -83,32 +79,30 @@ pub enum LoadError {
     /// A record was refused before it was sent.
     #[error(transparent)]
     Record(AppendError),
-    /// Records were not acknowledged. A figure without them would be a lie.
+    /// Records were not acknowledged. A result without them would be misleading.
     #[error("records were not acknowledged: {0}")]
     Delivery(#[source] DeliveryError),
     /// A transaction could not be begun or committed.
     #[error("a transaction failed: {0}")]
     Transaction(#[source] RequestError),
-    /// A producer cannot run where it was told to.
     #[error(transparent)]
     Placement(#[from] PlacementError),
 }
 
-/// What a load came to.
+/// The result of a producer load.
 #[derive(Clone, Debug)]
 pub struct Produced {
-    /// All of it over time.
+    /// All records, including the warm-up.
     pub course: Course,
-    /// What came after the warm-up, its time from when the first of its records was due.
+    /// The records after the warm-up. Its time starts when the first of them was due.
     pub steady: Report,
-    /// What has gone through the sockets.
     pub traffic: Traffic,
 }
 
-/// Sends the whole load, calling `interim` now and then with what was acknowledged since the last time.
+/// Sends the whole load. Calls `interim` periodically with the records acknowledged since the last call.
 ///
 /// # Errors
-/// What kept a record from being acknowledged.
+/// A record was not acknowledged, or the load could not start.
 pub fn run(load: &ProducerLoad, interim: impl FnMut(&Report)) -> Result<Produced, LoadError> {
     let text = Arc::new(Text::of(&load.spec));
     let sampler = Sampler::new(load.interval, interim);
@@ -122,13 +116,13 @@ pub fn run(load: &ProducerLoad, interim: impl FnMut(&Report)) -> Result<Produced
     Ok(Produced { course, steady, traffic })
 }
 
-/// Records that wait for the broker's word: number and due time of each, by its id. Ids are given in order, and most are
-/// settled in order.
+/// The number, due time and size of each unacknowledged record, indexed by record id. Ids are consecutive, and most
+/// records are acknowledged in order.
 #[derive(Default)]
 struct Underway {
     first_id: u64,
     records: VecDeque<Option<(u64, Monotonic, usize)>>,
-    /// How many of them still wait.
+    /// The number of entries that are still unacknowledged.
     count: usize,
 }
 
@@ -153,7 +147,7 @@ impl Underway {
     }
 }
 
-/// Has every so many-th producer send its share; gives of each the report of what came after the warm-up.
+/// Runs the producers of one thread. Returns the steady-state report and the traffic of each.
 fn produce(
     load: &ProducerLoad,
     text: &Arc<Text>,
@@ -168,7 +162,7 @@ fn produce(
     let start = shares.first().map_or(Monotonic(0), |share| share.driver.now());
     let mut ready: Vec<usize> = (0..shares.len()).collect();
     loop {
-        // From behind, so that those which have ended leave the numbers of the others as they are.
+        // Iterates backwards, so that removing a share does not shift the indexes still to visit.
         for &index in ready.iter().rev() {
             let Some(share) = shares.get_mut(index) else { continue };
             if let Some(end) = share.step(slot, start, burst_max)? {
@@ -190,7 +184,7 @@ fn produce(
     }
 }
 
-/// The share of one producer, which is every so many-th record.
+/// One producer, which sends every nth record of the load.
 struct Share<'a> {
     load: &'a ProducerLoad,
     driver: Driver,
@@ -199,12 +193,12 @@ struct Share<'a> {
     headers: Vec<Header<'a>>,
     transaction: Option<Transaction>,
     underway: Underway,
-    /// Number of its next record among all of the load.
+    /// The load-wide number of its next record.
     number: u64,
     steady: Report,
-    /// When the first record behind the warm-up was due.
+    /// The due time of the first record after the warm-up.
     steady_start: Option<Monotonic>,
-    /// When there is something to do though nothing has come in.
+    /// The time of its next step, unless input arrives earlier.
     wake: Monotonic,
 }
 
@@ -231,7 +225,7 @@ impl<'a> Share<'a> {
         })
     }
 
-    /// Takes in what was answered and sends what is due, at most `burst_max` records. Gives what it came to once all of it is
+    /// Handles responses, and sends up to `burst_max` records that are due. Returns the result once all records are
     /// acknowledged.
     fn step(
         &mut self,
@@ -239,12 +233,12 @@ impl<'a> Share<'a> {
         start: Monotonic,
         burst_max: u64,
     ) -> Result<Option<(Report, Traffic)>, LoadError> {
-        // What was answered makes room for the records behind it.
+        // Responses free buffer space for the next records.
         self.driver.client.advance(self.driver.now());
         while let Some((id, result)) = self.driver.poll_answer() {
             let _ = self.producer.handle_answer(self.driver.now(), &mut self.driver.client, id, result);
         }
-        // What waits goes out first, so that the broker has something to do while records are counted and made.
+        // Sends waiting batches first, so that the broker is busy while this thread counts and generates records.
         self.producer.advance(self.driver.now(), &mut self.driver.client);
         self.driver.advance();
         self.count_deliveries(slot)?;
@@ -281,7 +275,7 @@ impl<'a> Share<'a> {
         Ok(None)
     }
 
-    /// Counts what was acknowledged.
+    /// Records the latencies of acknowledged records.
     fn count_deliveries(&mut self, slot: &Slot<'_>) -> Result<(), LoadError> {
         while let Some(Delivery { records, result, .. }) = self.producer.poll_delivery() {
             result.map_err(LoadError::Delivery)?;
@@ -300,8 +294,7 @@ impl<'a> Share<'a> {
         Ok(())
     }
 
-    /// Hands the records that are due to the producer, as far as there is room; whether it stopped before that because they
-    /// were enough for one go.
+    /// Appends the records that are due, as far as the buffer allows. Returns true if it stopped at the burst limit.
     fn send_due(&mut self, start: Monotonic, burst_max: u64, unacknowledged_max: usize) -> Result<bool, LoadError> {
         let load = self.load;
         let now = self.driver.now();
@@ -350,7 +343,7 @@ fn producer_of(load: &ProducerLoad, index: u64) -> Producer {
     }
 }
 
-/// A transactional producer asks who it is before the first record is due.
+/// A transactional producer gets its producer id before the first record is due.
 fn wait_until_initialized(driver: &mut Driver, producer: &mut Producer) -> Result<(), LoadError> {
     while !producer.is_initialized() {
         producer.advance(driver.now(), &mut driver.client);
@@ -383,13 +376,13 @@ impl Transaction {
         Self { duration, due: None, is_ending: false }
     }
 
-    /// A record is in it.
+    /// Starts the transaction's timer, unless it is running.
     fn begin(&mut self, now: Monotonic) {
         let duration_ns = u64::try_from(self.duration.as_nanos()).unwrap_or(u64::MAX);
         self.due.get_or_insert(Monotonic(now.0.saturating_add(duration_ns)));
     }
 
-    /// Commits it when it is time, or nothing more comes, and takes note of what became of that.
+    /// Commits the transaction when it is due or has the last record, and handles the result.
     fn step(&mut self, now: Monotonic, is_last: bool, producer: &mut Producer) -> Result<(), LoadError> {
         if !self.is_ending && self.due.is_some_and(|due| is_last || due <= now) {
             self.is_ending = true;

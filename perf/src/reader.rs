@@ -1,4 +1,4 @@
-//! Reading as a member of a group: what the member is given, a consumer fetches.
+//! Combines a group member with a consumer that fetches the assigned partitions.
 
 use std::sync::Arc;
 
@@ -10,33 +10,32 @@ use corelane_core::base::{Monotonic, Offset, PartitionIndex};
 
 use crate::driver::Driver;
 
-/// Why a reader cannot go on.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The group does not have it.
+    /// The membership has failed.
     #[error(transparent)]
     Member(MemberError),
-    /// A partition cannot be read: topic, number, and why.
+    /// A partition cannot be read. Holds its topic and index, and the cause.
     #[error("topic {0}, partition {1}: {2}")]
     Partition(String, i32, #[source] ConsumerError),
-    /// The coordinator did not take the goodbye in time; what was read last may not be committed.
+    /// Leaving the group timed out. The last offsets may not be committed.
     #[error("the coordinator does not answer")]
     NoGoodbye,
 }
 
-/// A member of a group and what it reads with.
+/// A group member with its consumer.
 pub struct GroupReader {
     member: GroupMember,
     consumer: Consumer,
     options: ConsumerOptions,
     start: StartOffset,
-    /// Since when it has had no partitions; none while it has an assignment.
+    /// Since when it has had no assignment. `None` while it has one.
     unassigned_since: Option<Monotonic>,
     rebalancing_ns: u64,
 }
 
 impl GroupReader {
-    /// A reader that begins at `start` where the group has committed nothing.
+    /// Creates a reader. Partitions without a committed offset begin at `start`.
     #[must_use]
     pub fn new(member: MemberOptions, options: ConsumerOptions, start: StartOffset, now: Monotonic) -> Self {
         Self {
@@ -49,13 +48,13 @@ impl GroupReader {
         }
     }
 
-    /// Sends what is due, hands answers to whom they belong, takes partitions over and gives them back.
+    /// Sends the requests that are due, dispatches responses, and applies changes of the assignment.
     pub fn step(&mut self, driver: &mut Driver) {
         self.advance(driver);
         while let Some((id, result)) = driver.poll_answer() {
             let now = driver.now();
             if let Err(result) = self.member.handle_answer(now, &mut driver.client, id, result) {
-                // An answer to a consumer that is no more is nobody's.
+                // A response for a consumer that has been replaced is dropped.
                 let _ = self.consumer.handle_answer(now, &mut driver.client, id, result);
             }
         }
@@ -65,9 +64,9 @@ impl GroupReader {
         self.advance(driver);
     }
 
-    /// Waits until something comes or is due, but not beyond `until`.
+    /// Waits for input or a timeout, at most until `until`.
     pub fn wait(&mut self, driver: &mut Driver, until: Option<Monotonic>) {
-        // Not a whole step: what that took in would wait for something else to end the turn.
+        // A full `step` could handle responses, whose results would then sit unseen during the wait.
         self.advance(driver);
         let now = driver.now();
         let due = [self.consumer.poll_timeout(now), self.member.poll_timeout(now), until];
@@ -106,7 +105,7 @@ impl GroupReader {
     /// Takes the next batch.
     ///
     /// # Errors
-    /// The group or a partition is lost for good.
+    /// The membership or a partition has failed permanently.
     pub fn poll_batch(&mut self) -> Result<Option<FetchedBatch>, ReadError> {
         if let Some(error) = self.member.error() {
             return Err(ReadError::Member(error.clone()));
@@ -122,12 +121,12 @@ impl GroupReader {
         self.consumer.poll_unavailable()
     }
 
-    /// Everything of a batch below `next` was read and may be committed.
+    /// Marks the offsets of a batch below `next` as consumed, so that they can be committed.
     pub fn consumed(&mut self, batch: &FetchedBatch, next: Offset) {
         self.member.consumed(&batch.topic, batch.partition, next, batch.batch.header().leader_epoch());
     }
 
-    /// It has an assignment, and has read all of it up to where it ended when it was last fetched.
+    /// Whether the assignment is settled, and every partition is read up to the end offset of its last fetch.
     #[must_use]
     pub fn is_at_end(&self, now: Monotonic) -> bool {
         self.unassigned_since.is_none() && self.member.is_settled(now) && self.consumer.is_at_end()
@@ -139,13 +138,13 @@ impl GroupReader {
         self.rebalancing_ns
     }
 
-    /// Commits what was read and leaves the group, waiting no longer than `deadline`.
+    /// Commits the consumed offsets and leaves the group. Waits at most until `deadline`.
     ///
     /// # Errors
     /// The member had failed, or the coordinator does not answer.
     pub fn leave(&mut self, driver: &mut Driver, deadline: Monotonic) -> Result<(), ReadError> {
         self.member.leave();
-        // Nobody fetches for a reader that goes.
+        // Stops fetching.
         self.consumer = Consumer::new(self.options);
         while !self.member.is_ended() && driver.now() < deadline {
             self.step(driver);

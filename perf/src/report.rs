@@ -1,4 +1,4 @@
-//! What a load came to, and when its records are due.
+//! The throughput and latency of a load, and the schedule of its records.
 
 use std::time::Duration;
 
@@ -7,17 +7,15 @@ use hdrhistogram::Histogram;
 
 use crate::slo::Measured;
 
-/// Longest latency that is told apart, in microseconds.
+/// The largest latency that the histogram can distinguish.
 const LATENCY_US_MAX: u64 = 3_600_000_000;
 
-/// Records of some time, and their latencies.
+/// The records of an interval, and their latencies.
 #[derive(Clone, Debug)]
 pub struct Report {
-    /// How many.
     pub records: u64,
     /// Bytes of their values.
     pub bytes: u64,
-    /// Length of the time in seconds.
     pub seconds: f64,
     /// Latencies in microseconds, each from when its record was due.
     pub latency_us: Histogram<u64>,
@@ -40,7 +38,7 @@ impl Report {
         self.latency_us.reset();
     }
 
-    /// Adds what another thread did in the same time.
+    /// Adds the report of another thread for the same interval.
     pub(crate) fn merge(&mut self, other: &Self) {
         self.records += other.records;
         self.bytes += other.bytes;
@@ -49,14 +47,13 @@ impl Report {
         let _ = self.latency_us.add(&other.latency_us);
     }
 
-    /// Adds what was done after it.
+    /// Adds the report of the following interval.
     pub(crate) fn append(&mut self, later: &Self) {
         let seconds = self.seconds + later.seconds;
         self.merge(later);
         self.seconds = seconds;
     }
 
-    /// Whether there was any.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.records == 0
@@ -99,14 +96,13 @@ impl Measured for Report {
     }
 }
 
-/// One piece of a load's time, for plots.
+/// One sampling interval of a load, for plots.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Window {
     /// Seconds from the start of the load to the end of the window.
     pub end_seconds: f64,
     /// Length of the window in seconds.
     pub seconds: f64,
-    /// Records that were done in it.
     pub records: u64,
     /// Bytes of their values.
     pub bytes: u64,
@@ -132,12 +128,12 @@ impl Window {
     }
 }
 
-/// Time from the first record's turn to that of record `number`, at `rate` records a second.
+/// The time from the first record until record `number` is due, at `rate` records per second.
 pub(crate) fn pace(number: u64, rate: f64) -> Duration {
     Duration::try_from_secs_f64(number as f64 / rate).unwrap_or(Duration::MAX)
 }
 
-/// Now, as records say it.
+/// The current time as a record timestamp.
 pub fn wall_clock() -> Timestamp {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     Timestamp(i64::try_from(since.as_millis()).unwrap_or(i64::MAX))

@@ -1,4 +1,4 @@
-//! The bytes between a client and its socket: as they are, or as records of TLS.
+//! The layer between a client and its socket: plaintext or TLS.
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
@@ -9,9 +9,9 @@ use corelane_tls::{ClientSide, Session, TlsConnector, TlsError};
 
 use crate::outgoing::{Outgoing, Written};
 
-/// One connection's bytes.
+/// The send queue and TLS state of one connection.
 pub(crate) struct Channel {
-    /// What the socket has not taken yet.
+    /// Bytes that the socket has not accepted yet.
     pub(crate) outgoing: Outgoing,
     tls: Option<Box<Encrypted>>,
 }
@@ -20,27 +20,26 @@ struct Encrypted {
     connector: TlsConnector,
     host: String,
     session: Session<ClientSide>,
-    /// What the client has sent since the last flush.
+    /// Plaintext that the next flush encrypts.
     plain: VecDeque<Bytes>,
 }
 
-/// What came from a socket.
+/// The result of passing received bytes through a channel.
 pub(crate) enum Taken<'a> {
     /// Without TLS: the same bytes.
     Plain(&'a [u8]),
-    /// With TLS.
     Decrypted {
-        /// The handshake has ended, and the client may begin.
+        /// These bytes completed the handshake.
         has_opened: bool,
-        /// What is for the client.
+        /// The plaintext.
         bytes: BytesMut,
-        /// The session has failed after that: the cause and the remedy.
+        /// The session failed after these bytes. The text gives the cause and the remedy.
         failure: Option<String>,
     },
 }
 
 impl Channel {
-    /// Over a new connection to a host.
+    /// Creates the channel of a new connection. With TLS, it queues the ClientHello.
     pub(crate) fn new(tls: Option<&TlsConnector>, host: String) -> Result<Self, TlsError> {
         let mut outgoing = Outgoing::default();
         let Some(connector) = tls else { return Ok(Self { outgoing, tls: None }) };
@@ -50,12 +49,12 @@ impl Channel {
         Ok(Self { outgoing, tls: Some(Box::new(tls)) })
     }
 
-    /// Whether the client's bytes can go.
+    /// Whether the handshake, if any, is complete.
     pub(crate) fn is_open(&self) -> bool {
         self.tls.as_ref().is_none_or(|tls| !tls.session.is_handshaking())
     }
 
-    /// Takes in what the socket had.
+    /// Decrypts bytes from the socket, if TLS is on.
     pub(crate) fn receive<'a>(&mut self, bytes: &'a [u8]) -> Taken<'a> {
         let Some(tls) = &mut self.tls else { return Taken::Plain(bytes) };
         let was_open = !tls.session.is_handshaking();
@@ -70,7 +69,7 @@ impl Channel {
         Taken::Decrypted { has_opened, bytes: plain, failure }
     }
 
-    /// Puts bytes behind those that wait.
+    /// Queues bytes for sending.
     pub(crate) fn send(&mut self, bytes: Bytes) {
         match &mut self.tls {
             None => self.outgoing.push(bytes),
@@ -78,7 +77,7 @@ impl Channel {
         }
     }
 
-    /// Writes until nothing is left or the socket has no room.
+    /// Writes until the queue is empty or the socket would block.
     pub(crate) fn flush(&mut self, socket: &mut impl Write) -> io::Result<Written> {
         if let Some(tls) = &mut self.tls {
             while !tls.plain.is_empty() {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// What an objective is about.
+/// The measurement that an objective bounds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Metric {
     /// A quantile of the latency, from 0 to 1.
@@ -18,24 +18,21 @@ pub enum Metric {
     Records,
 }
 
-/// One objective: the metric stays below its bound, or above it. Latencies are in microseconds, rates a second.
+/// An upper or lower bound on a metric. Latencies are in microseconds, and rates are per second.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Objective {
-    /// As it was written.
+    /// The objective as the user wrote it.
     pub text: String,
-    /// What it is about.
     pub metric: Metric,
-    /// The metric has to be below the bound; else above it.
+    /// Whether the metric must be below the bound, rather than above it.
     pub is_upper: bool,
-    /// The bound.
     pub bound: f64,
 }
 
-/// All of them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objectives(pub Vec<Objective>);
 
-/// What a run came to, for objectives to be held against.
+/// The results of a run that objectives are checked against.
 pub trait Measured {
     /// A quantile of the latency in microseconds; none if the run measures none.
     fn latency_us(&self, quantile: f64) -> Option<f64>;
@@ -47,17 +44,16 @@ pub trait Measured {
     fn records_rate(&self) -> f64;
 }
 
-/// An objective that was missed, and what was measured instead.
+/// A missed objective, with the measured value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Missed {
-    /// The objective.
     pub objective: Objective,
-    /// What was measured; none if the run does not measure it.
+    /// `None` if the run does not measure this metric.
     pub measured: Option<f64>,
 }
 
 impl Objectives {
-    /// Those that a run misses. What it does not measure is missed.
+    /// The objectives that a run misses. An objective on a metric that the run does not measure is missed.
     #[must_use]
     pub fn missed(&self, run: &impl Measured) -> Vec<Missed> {
         let check = |objective: &Objective| {

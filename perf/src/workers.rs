@@ -1,4 +1,4 @@
-//! The threads of a load: where they run, and one who looks at all of them at even times.
+//! Load threads, their CPU affinity, and a periodic sampler.
 
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,35 +9,34 @@ use std::time::{Duration, Instant};
 
 use crate::report::{Report, Window};
 
-/// Time between two looks at what the threads have done, which is what plots show.
+/// The sampling interval, which is the resolution of the plots.
 const SAMPLE: Duration = Duration::from_millis(500);
-/// Nanoseconds by which a wait may be too long; the system's own 50 µs would be seen in latencies.
+/// The default timer slack of 50 µs would show in latencies.
 const TIMER_SLACK_NS: NonZeroU64 = NonZeroU64::MIN;
 
-/// Processors that a set of them has room for.
+/// The size of a CPU set.
 const CPUS_MAX: usize = 1_024;
 
-/// The processors that threads of a load are pinned to, in turn; none is wherever the system puts them.
+/// The processors to which load threads are pinned, round-robin. If it is empty, threads are not pinned.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement(pub Vec<usize>);
 
-/// A thread cannot run where it was told to.
+/// A thread cannot be pinned to its processor.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a thread cannot be pinned to processor {cpu}: {reason}")]
 pub struct PlacementError {
-    /// The processor.
     pub cpu: usize,
-    /// The system's words.
+    /// The system's error message.
     pub reason: String,
 }
 
 impl Placement {
-    /// Makes the calling thread number `index` of a load.
+    /// Sets the timer slack and affinity of the calling thread, as thread `index` of a load.
     ///
     /// # Errors
     /// It cannot be pinned.
     pub fn settle(&self, index: usize) -> Result<(), PlacementError> {
-        // Where it is refused, waits are as long as they were.
+        // If this fails, the default slack stays.
         let _ = rustix::thread::set_current_timer_slack(Some(TIMER_SLACK_NS));
         let Some(&cpu) = self.0.get(index % self.0.len().max(1)) else { return Ok(()) };
         if cpu >= CPUS_MAX {
@@ -47,16 +46,15 @@ impl Placement {
     }
 }
 
-/// What a thread of a load shares with the one who looks.
+/// The state that a load thread shares with the sampler.
 pub(crate) struct Slot<'a> {
-    /// Number of the thread.
     pub(crate) index: usize,
     report: &'a Mutex<Report>,
     is_over: &'a AtomicBool,
 }
 
 impl Slot<'_> {
-    /// What was counted, to add records to it.
+    /// Locks the thread's report, to add records.
     pub(crate) fn report(&self) -> MutexGuard<'_, Report> {
         self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -68,46 +66,45 @@ impl Slot<'_> {
         report.bytes += bytes;
     }
 
-    /// Another thread has failed: what this one still does is for nothing.
+    /// Whether another thread has failed, so that this one should stop.
     pub(crate) fn is_over(&self) -> bool {
         self.is_over.load(Ordering::Relaxed)
     }
 }
 
-/// What the threads have done over time.
+/// The results of all threads over time.
 #[derive(Clone, Debug)]
 pub struct Course {
-    /// All of it; its time goes from the start of the threads to the end of the last.
+    /// Its time runs from the start of the threads to the end of the last one.
     pub total: Report,
-    /// Piece by piece.
     pub windows: Vec<Window>,
 }
 
-/// Looks at a load while it runs.
+/// Samples a load while it runs.
 pub(crate) struct Sampler<F> {
     begun: Instant,
     sampled_at: Instant,
     course: Course,
     interval: Duration,
-    /// What was done since the last interim report.
+    /// The results since the last interim report.
     pending: Report,
     interim: F,
 }
 
 impl<F: FnMut(&Report)> Sampler<F> {
-    /// Calls `interim` every `interval` with what was done since.
+    /// The sampler calls `interim` every `interval` with the results since the previous call.
     pub(crate) fn new(interval: Duration, interim: F) -> Self {
         let now = Instant::now();
         let course = Course { total: Report::new(), windows: Vec::new() };
         Self { begun: now, sampled_at: now, course, interval, pending: Report::new(), interim }
     }
 
-    /// When to look next.
+    /// The time of the next sample.
     pub(crate) fn due(&self) -> Instant {
         self.sampled_at + SAMPLE.min(self.interval)
     }
 
-    /// Takes in what was done since the last look.
+    /// Records the results since the last sample.
     pub(crate) fn sample(&mut self, mut done: Report) {
         let now = Instant::now();
         done.seconds = (now - self.sampled_at).as_secs_f64();
@@ -121,14 +118,14 @@ impl<F: FnMut(&Report)> Sampler<F> {
         }
     }
 
-    /// The load has ended.
+    /// Takes the last sample.
     pub(crate) fn end(mut self, rest: Report) -> Course {
         self.sample(rest);
         self.course
     }
 }
 
-/// Has `count` threads do `work`, which is given as long as none of them fails; gives what each of them returned.
+/// Runs `work` on `count` threads, and returns their results. The first failure stops all threads.
 pub(crate) fn run<T: Send, E: Send + From<PlacementError>>(
     placement: &Placement,
     count: usize,
@@ -155,7 +152,7 @@ pub(crate) fn run<T: Send, E: Send + From<PlacementError>>(
             scope.spawn(move || {
                 let slot = Slot { index, report, is_over };
                 let result = placement.settle(index).map_err(E::from).and_then(|()| work(&slot));
-                // Whoever looks has gone if another thread has failed.
+                // The receiver is gone if another thread has failed.
                 let _ = sender.send(result);
             });
         }
@@ -203,7 +200,7 @@ mod tests {
                 slot.report().add(10, Duration::from_micros(50));
                 thread::sleep(Duration::from_millis(1));
             }
-            // The second interim report from now on has all of it, however long the machine does something else.
+            // The second interim report from now includes all records, however busy the machine is.
             let before = samples.load(Ordering::Relaxed);
             while samples.load(Ordering::Relaxed) < before + 2 {
                 thread::sleep(Duration::from_millis(1));

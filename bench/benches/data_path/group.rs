@@ -1,4 +1,4 @@
-//! The coordinator of groups: what a commit and a heartbeat cost it, and how fast it loads its log.
+//! The group coordinator: the cost of a commit and of a heartbeat, and the speed of loading its log.
 
 use std::hint::black_box;
 
@@ -19,7 +19,7 @@ use criterion::{BenchmarkId, Criterion, Throughput};
 
 const START: Now = Now { monotonic: Monotonic(0), wall: Timestamp(1_700_000_000_000) };
 
-/// Records of the log that is loaded, one commit of one partition in each batch, as consumers write them.
+/// Records in the loaded log. Each batch commits one partition, as consumers write them.
 const LOADED_RECORDS: usize = 10_000;
 
 pub(crate) fn benches(criterion: &mut Criterion) {

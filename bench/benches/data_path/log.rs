@@ -1,4 +1,4 @@
-//! Finding the way in a segment, and what is remembered of its producers.
+//! Index lookups, walks through a segment, and checks of producer state.
 
 use std::hint::black_box;
 
@@ -11,7 +11,7 @@ use criterion::{BenchmarkId, Criterion, Throughput};
 
 use crate::samples::{NOW, batch, scattered, sequenced, stored_at};
 
-/// Questions asked in one timed pass.
+/// Lookups in one timed pass.
 const LOOKUPS: usize = 1024;
 /// Index entries: of a small segment, and of one of 1 GiB with Kafka's default interval.
 const ENTRY_COUNTS: [usize; 2] = [1_000, 250_000];
@@ -23,7 +23,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
     walk(criterion);
 }
 
-/// A batch of the indexed segment: each but the first has an entry.
+/// Size of a batch in the indexed segment. Each batch but the first gets an index entry.
 const INDEXED_BATCH_BYTES: u64 = 4097;
 const INDEXED_BATCH_RECORDS: usize = 10;
 
@@ -108,7 +108,7 @@ fn walk(criterion: &mut Criterion) {
             base = base.plus(records as i64);
         }
 
-        // The last batch begins within the limit and ends behind it, so that a read ends where it begins.
+        // The last batch begins within the limit and ends past it, so a read ends at the start of that batch.
         let limits = ReadLimits {
             start: FilePosition(0),
             bytes_max: CHUNK_BYTES as u64,

@@ -1,7 +1,7 @@
-//! What the pieces of the data path cost, each alone: no disk, no network, no system call but the clock's.
+//! Microbenchmarks of the parts of the data path. They use no disk, no network and no system call but the clock.
 //!
-//! Each bench asserts its result once before it is timed, so that a figure never stands for a wrong answer. README.md
-//! tells how to run them and how to read what they print.
+//! Each bench asserts its result once before it is timed, so that it never times a wrong result. README.md explains how
+//! to run them and how to read the output.
 
 mod group;
 mod log;
@@ -17,7 +17,7 @@ use std::time::Duration;
 use criterion::Criterion;
 
 fn main() {
-    // Short by default, so that all of them together are a matter of minutes; the command line may ask for more.
+    // Short by default, so that all benches together take minutes. The command line can override this.
     let mut criterion = Criterion::default()
         .warm_up_time(Duration::from_millis(500))
         .measurement_time(Duration::from_secs(2))

@@ -1,4 +1,5 @@
-//! Who leads a partition: what each partition of each request asks the metadata image. And what a change of the image costs.
+//! The cost of a partition lookup in the metadata image, which every request needs for each partition, and the cost of
+//! changing the image.
 
 use std::hint::black_box;
 
@@ -8,7 +9,7 @@ use criterion::{BenchmarkId, Criterion, Throughput};
 
 use crate::samples::scattered;
 
-/// Questions asked in one timed pass.
+/// Lookups in one timed pass.
 const LOOKUPS: usize = 1024;
 const TOPIC_COUNTS: [usize; 3] = [10, 1_000, 10_000];
 const PARTITIONS: usize = 8;
@@ -91,7 +92,7 @@ fn name(topic: usize) -> String {
     format!("service-{:02}.events-{topic}", topic % 40)
 }
 
-/// Spread as random ids are.
+/// Distributed like random ids.
 fn id(topic: usize) -> TopicId {
     Uuid::from_random((topic as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }
@@ -100,7 +101,7 @@ fn index(partition: usize) -> PartitionIndex {
     PartitionIndex(partition as i32)
 }
 
-/// Another one for each partition, so that a wrong answer shows.
+/// Differs for each partition, so that a wrong lookup changes the sum.
 fn leader_epoch(topic: usize, partition: usize) -> LeaderEpoch {
     LeaderEpoch((topic * PARTITIONS + partition) as i32)
 }

@@ -1,4 +1,4 @@
-//! A group of batches through the partition machine, as one write takes them: admitted one after another, then written.
+//! The partition state machine's work for one write: it admits a group of batches, then marks them written.
 
 use std::hint::black_box;
 
@@ -42,7 +42,7 @@ fn append(partition: &mut Partition, batches: &[ValidBatch]) {
     for batch in batches {
         let admission = partition.admit(batch, NOW);
         assert!(matches!(admission, Admission::Admitted(_)), "{admission:?}");
-        // What is to be written, which the server would hand to the kernel.
+        // The server would hand these bytes to the kernel.
         black_box(admission);
     }
     partition.wrote();

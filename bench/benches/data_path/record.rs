@@ -1,4 +1,4 @@
-//! What happens to a batch before its partition sees it, and to its header after.
+//! Validation of a produced batch, stamping of its header, and the checksum.
 
 use std::hint::black_box;
 
@@ -24,9 +24,9 @@ fn validation(criterion: &mut Criterion) {
     let compacted = AppendRules { compacted: true, ..plain };
     let cases = [
         ("uncompressed", Codec::None, plain),
-        // The header's word is taken for the records: checksum and nothing else.
+        // The header is trusted, so only the checksum is verified.
         ("lz4", Codec::Lz4, plain),
-        // Opened, because each record must have a key.
+        // Decompressed, because each record must have a key.
         ("lz4, compacted topic", Codec::Lz4, compacted),
     ];
     let mut group = criterion.benchmark_group("validate batch");
@@ -48,7 +48,7 @@ fn validation(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// A validation that skips the checksum would be fast.
+/// Guards against timing a validation that skips the checksum.
 fn assert_refuses_damage(batch: &Batch, rules: &AppendRules) {
     let mut bytes = batch.bytes().to_vec();
     *bytes.last_mut().expect("not empty") ^= 1;
@@ -57,9 +57,9 @@ fn assert_refuses_damage(batch: &Batch, rules: &AppendRules) {
 
 fn stamping(criterion: &mut Criterion) {
     let cases = [
-        // Offset and leader epoch, which no checksum covers: the same for any size.
+        // The checksum does not cover offset and leader epoch, so the cost does not depend on the size.
         ("place", None),
-        // The time as well, and so the checksum over all of it.
+        // A new timestamp requires a new checksum over the whole batch.
         ("place and append time", Some(NOW + 1)),
     ];
     let mut group = criterion.benchmark_group("stamp batch");
@@ -94,7 +94,7 @@ fn checksum(criterion: &mut Criterion) {
     group.finish();
 }
 
-/// The definition: Castagnoli's polynomial, reflected.
+/// The reference implementation: Castagnoli's polynomial, reflected.
 fn checksum_bit_by_bit(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0, |checksum: u32, byte| {
         (0..8).fold(checksum ^ u32::from(*byte), |rest, _| (rest >> 1) ^ if rest & 1 == 1 { 0x82f6_3b78 } else { 0 })

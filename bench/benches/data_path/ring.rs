@@ -1,7 +1,7 @@
-//! A message from one shard to another, without the work of either and without the bell.
+//! The cost of passing a message between shards, without handling it and without waking the receiver.
 //!
-//! With two threads the figures are those of two cores that both have time: a thread that finds nothing gives its core
-//! away, so on a busy machine they become those of the scheduler.
+//! The two-thread figures need two idle cores. A thread yields when the ring is empty, so on a busy machine they
+//! measure the scheduler.
 
 use std::hint::{black_box, spin_loop};
 use std::sync::{Arc, Barrier};
@@ -12,18 +12,18 @@ use corelane_core::limits::MAILBOX_MESSAGES_MAX;
 use corelane_core::ring::{Consumer, Producer, ring};
 use criterion::{BenchmarkId, Criterion, Throughput};
 
-/// As large as a few words; what the server sends is mostly pointers.
+/// A few words, since the server's messages are mostly pointers.
 type Message = [u64; 4];
 
 const BURST_MESSAGES: [u64; 2] = [1, 64];
-/// Looks at a ring before the core is given away.
+/// Attempts before a thread yields.
 const SPINS: u32 = 100;
 
 pub(crate) fn benches(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("ring");
     for messages in BURST_MESSAGES {
         let (mut producer, mut consumer) = ring(MAILBOX_MESSAGES_MAX);
-        // All the way round more than once, so that each slot was used before.
+        // Wraps around more than once, so that each slot has been used.
         for _ in 0..MAILBOX_MESSAGES_MAX + 1 {
             assert_eq!(burst(&mut producer, &mut consumer, messages), sum_to(messages));
         }

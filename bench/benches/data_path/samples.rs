@@ -39,7 +39,7 @@ pub(crate) fn sequenced(producer_id: i64, base_sequence: i32) -> BatchOptions {
     }
 }
 
-/// Options of a batch that lies in a log at `base_offset`.
+/// Options of a batch that is stored at `base_offset`.
 pub(crate) fn stored_at(base_offset: Offset) -> BatchOptions {
     BatchOptions { base_offset, ..BatchOptions::default() }
 }

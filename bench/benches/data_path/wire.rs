@@ -1,4 +1,4 @@
-//! A Produce request out of its bytes, a Fetch response into slices to be sent.
+//! Decoding of a Produce request and encoding of a Fetch response.
 //!
 //! Neither touches a payload, so the unit is partitions and not bytes.
 
@@ -21,7 +21,7 @@ const PRODUCE_VERSION: i16 = 13;
 const FETCH_VERSION: i16 = 17;
 const TOPIC_ID: Uuid = Uuid([7; 16]);
 const PARTITION_COUNTS: [i32; 2] = [1, 100];
-/// About 1 KiB a batch, beyond which payloads are passed on and not copied.
+/// About 1 KiB a batch. Payloads of this size are passed by reference, not copied.
 const RECORDS: usize = 10;
 
 pub(crate) fn benches(criterion: &mut Criterion) {
@@ -93,7 +93,7 @@ fn encode(response: &FetchResponse) -> Vec<WrittenPiece> {
     writer.into_frame_pieces().expect("is below 2 GiB")
 }
 
-/// The pieces are the frame's size and then the response, with the records where they already lay.
+/// Checks that the pieces form a frame of the response, and that no records were copied.
 fn assert_encodes(response: &FetchResponse) {
     let (mut frame, mut uncopied) = (Vec::new(), 0);
     let mut records = response.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|p| p.records.as_ref());

@@ -1,4 +1,4 @@
-//! Which of the batches that were fetched belong to transactions that were aborted.
+//! Filters the batches of aborted transactions out of a fetch response.
 
 use std::collections::BTreeSet;
 
@@ -6,11 +6,11 @@ use corelane_core::base::{Offset, ProducerId};
 use corelane_core::protocol::messages::fetch_response::PartitionData;
 use corelane_core::record::{Batch, ControlType};
 
-/// The aborted transactions among what was fetched (KIP-98): the broker lists where each begins, and a marker in the
-/// log says where it ends.
+/// The aborted transactions in a fetch response (KIP-98). The broker lists the first offset of each, and an abort
+/// marker in the log ends it.
 #[derive(Debug)]
 pub struct Aborted {
-    /// Not begun yet, the next one last.
+    /// Transactions that have not begun yet, in descending order of offset.
     upcoming: Vec<(Offset, ProducerId)>,
     open: BTreeSet<ProducerId>,
 }
@@ -25,7 +25,7 @@ impl Aborted {
         Self { upcoming, open: BTreeSet::new() }
     }
 
-    /// Whether a consumer of committed records sees the batch; to be asked for each batch in order.
+    /// Whether a `read_committed` consumer sees the batch. Call this for each batch, in order.
     pub fn admits(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         while let Some((_, producer)) = self.upcoming.pop_if(|(first, _)| *first <= header.last_offset()) {

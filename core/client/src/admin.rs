@@ -1,7 +1,7 @@
-//! One question to a cluster, as a command asks it: finds out whom to ask, and asks again where the broker's error says
-//! that a moment later, or somebody else, will do.
+//! One admin request. It finds the broker that can serve the request, and retries on errors that are temporary or point
+//! to another broker.
 //!
-//! A request whose answer was lost is not repeated: it may have acted, and a second CreateTopics would then be refused.
+//! A request whose response was lost is not retried. It may have taken effect, and a second CreateTopics would fail.
 
 use super::cluster::{Client, SendOptions};
 use super::connection::Answer;
@@ -12,21 +12,20 @@ use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString, Request};
 
-/// Last version of FindCoordinator that asks for one coordinator; every broker since 0.10 serves it.
+/// The last version of FindCoordinator that takes a single key. Every broker since 0.10 serves it.
 const FIND_ONE_VERSION_MAX: i16 = 3;
 
-/// Who can answer.
+/// The broker that must receive a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Destination {
-    /// Any broker.
     Any,
-    /// The controller; any broker passes such requests on.
+    /// The controller. Any broker forwards such requests.
     Controller,
-    /// This broker, whose address is known.
+    /// A broker whose address is known.
     Node(NodeId),
-    /// The coordinator of this group, which is looked for first.
+    /// The coordinator of this group, which is looked up first.
     Group(String),
-    /// The coordinator of this transactional id, which is looked for first.
+    /// The coordinator of this transactional id, which is looked up first.
     Transaction(String),
 }
 
@@ -34,21 +33,20 @@ pub enum Destination {
 enum State {
     /// To be sent at that time.
     Due(Monotonic),
-    /// The coordinator is being looked for.
+    /// A FindCoordinator request is in flight.
     Finding(RequestId),
-    /// The request is under way.
     InFlight(RequestId),
 }
 
-/// One request, until it has an answer.
+/// An admin request with its retry state.
 #[derive(Debug)]
 pub struct AdminCall<R: Request> {
     request: R,
     destination: Destination,
-    /// The error that the whole answer is about, if it has one.
+    /// Extracts the top-level error code of a response.
     error_code_of: fn(&R::Response) -> ErrorCode,
     version_max: i16,
-    /// Time for each answer, if it is not that of the client's settings.
+    /// Overrides the client's request timeout for each attempt.
     timeout_ms: Option<u64>,
     /// No new attempt begins after this.
     deadline: Monotonic,
@@ -56,12 +54,12 @@ pub struct AdminCall<R: Request> {
     state: State,
 }
 
-/// How a call ended: an answer, which may hold errors, or none.
+/// The result of a call. A response may still contain error codes.
 pub type AdminResult<R> = Result<<R as Request>::Response, RequestError>;
 
 impl<R: Request + Send + 'static> AdminCall<R> {
-    /// A call that is due at once and begins no new attempt after `deadline`. `verdict` finds the error in an answer that
-    /// may make it worth asking again.
+    /// Creates a call that is due at once and starts no attempt after `deadline`. `error_code_of` extracts the error
+    /// code that decides whether to retry.
     pub fn new(
         destination: Destination,
         request: R,
@@ -81,19 +79,19 @@ impl<R: Request + Send + 'static> AdminCall<R> {
         }
     }
 
-    /// The same with no version above this, for an API whose older versions say the same more simply.
+    /// Caps the version, for an API whose older versions are simpler and sufficient.
     #[must_use]
     pub fn version_max(self, version_max: i16) -> Self {
         Self { version_max, ..self }
     }
 
-    /// The same with this time for each answer.
+    /// Sets the timeout of each attempt.
     #[must_use]
     pub fn timeout_ms(self, timeout_ms: u64) -> Self {
         Self { timeout_ms: Some(timeout_ms), ..self }
     }
 
-    /// Sends what is due by `now`.
+    /// Sends the request, or the coordinator lookup, if it is due.
     pub fn advance(&mut self, now: Monotonic, client: &mut Client) {
         let State::Due(at) = self.state else { return };
         if at > now {
@@ -118,7 +116,7 @@ impl<R: Request + Send + 'static> AdminCall<R> {
         self.state = State::InFlight(client.send_with(now, target, self.request.clone(), options));
     }
 
-    /// When [`advance`](Self::advance) is to be called if no answer comes before.
+    /// The time of the next [`advance`](Self::advance), unless a response arrives earlier.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Monotonic> {
         match self.state {
@@ -127,10 +125,10 @@ impl<R: Request + Send + 'static> AdminCall<R> {
         }
     }
 
-    /// Takes an answer. Yields how the call ended, once it has.
+    /// Handles a response. Returns the result of the call once it has finished.
     ///
     /// # Errors
-    /// The answer belongs to somebody else.
+    /// Returns the response if it belongs to another request.
     pub fn handle_answer(
         &mut self,
         now: Monotonic,
@@ -178,7 +176,7 @@ impl<R: Request + Send + 'static> AdminCall<R> {
         self.retry_or_finish(now, client, code).then_some(Ok(response))
     }
 
-    /// Plans another attempt if `code` asks for one and there is time; true if the call has ended.
+    /// Schedules a retry if `code` is temporary and the deadline allows it. Returns true if the call has finished.
     fn retry_or_finish(&mut self, now: Monotonic, client: &Client, code: ErrorCode) -> bool {
         let is_retriable = matches!(
             code,
@@ -201,16 +199,16 @@ impl<R: Request + Send + 'static> AdminCall<R> {
     }
 }
 
-/// Kinds of what is coordinated.
+/// Key types of FindCoordinator.
 const GROUP: i8 = 0;
 pub(crate) const TRANSACTION: i8 = 1;
 
-/// Asks any broker who coordinates a group.
+/// Sends FindCoordinator for a group to any broker.
 pub(crate) fn find_coordinator(now: Monotonic, client: &mut Client, group: &str) -> RequestId {
     find_coordinator_of(now, client, GROUP, group)
 }
 
-/// Asks any broker who coordinates something of this kind.
+/// Sends FindCoordinator to any broker.
 pub(crate) fn find_coordinator_of(now: Monotonic, client: &mut Client, key_type: i8, key: &str) -> RequestId {
     let key = KafkaString::copied(key);
     let request = FindCoordinatorRequest { key, key_type, ..FindCoordinatorRequest::default() };
@@ -218,7 +216,7 @@ pub(crate) fn find_coordinator_of(now: Monotonic, client: &mut Client, key_type:
     client.send_with(now, Target::Any, request, options)
 }
 
-/// Takes the answer to [`find_coordinator`], so that the coordinator can be asked.
+/// Handles the response to [`find_coordinator`], and gives the client the coordinator's address.
 pub(crate) fn learn_coordinator(
     client: &mut Client,
     result: Result<Answer, RequestError>,

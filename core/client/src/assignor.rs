@@ -1,7 +1,7 @@
-//! What the members of a classic group tell each other: which topics they want, and who gets which partitions.
+//! The consumer protocol of classic groups: subscriptions, assignments, and the `range` assignor.
 //!
-//! The broker passes these bytes on without looking at them, so they must be those of Kafka's own clients: members of
-//! several kinds can share a group.
+//! The broker relays these bytes without parsing them. They must match those of Kafka's own clients, because different
+//! clients can share a group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +15,8 @@ use corelane_core::protocol::records::{
 use corelane_core::protocol::wire::{DecodeError, EncodeError, Reader, Writer};
 use corelane_core::protocol::{KafkaString, Message};
 
-/// Version in which we write both. A client that does not know it reads what it knows, which stands first (KIP-429, KIP-792).
+/// The version of the subscriptions and assignments that we write. An older client reads the leading fields that it
+/// knows (KIP-429, KIP-792).
 const WRITTEN_VERSION: i16 = 2;
 
 /// Partitions by topic.
@@ -28,20 +29,20 @@ fn write<M: Message>(message: &M) -> Result<Bytes, EncodeError> {
     Ok(writer.into_bytes())
 }
 
-/// Reads a message behind its version. Versions to come only add behind what is known, so they are read as the newest
-/// that is.
+/// Reads a version and then a message. Future versions only append fields, so they are read as the newest known
+/// version.
 fn read<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;
     M::decode(&mut reader, version.clamp(0, *M::VERSIONS.end()))
 }
 
-/// How the leader of a group shares partitions out, and how members take part in that.
+/// The strategy by which a group's leader assigns partitions, and with it the rebalance protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignor {
-    /// Each topic's partitions in runs. Members give everything back before they join again.
+    /// Assigns contiguous ranges of each topic. Members revoke all partitions before they rejoin.
     Range,
-    /// Members keep what they have as far as that is balanced (KIP-429).
+    /// Members keep their partitions as far as the balance allows (KIP-429).
     CooperativeSticky,
 }
 
@@ -56,14 +57,13 @@ impl Assignor {
     }
 }
 
-/// What a member says when it joins.
+/// The metadata that a member sends in JoinGroup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Subscription {
-    /// Topics that it wants.
     pub topics: BTreeSet<String>,
-    /// Partitions that it reads, and goes on reading while it joins.
+    /// Partitions that the member owns and keeps reading during the rebalance.
     pub owned: Assignment,
-    /// Generation in which it got these; −1 if it does not say.
+    /// The generation in which it got them, or −1 if unknown.
     pub generation: i32,
 }
 
@@ -83,10 +83,10 @@ pub(crate) fn encode_subscription(subscription: &Subscription) -> Result<Bytes, 
     })
 }
 
-/// Reads what a member said when it joined.
+/// Decodes a member's JoinGroup metadata.
 ///
 /// # Errors
-/// The bytes are no subscription.
+/// The bytes are malformed.
 pub fn decode_subscription(bytes: Bytes) -> Result<Subscription, DecodeError> {
     let subscription: ConsumerProtocolSubscription = read(bytes)?;
     let topics = subscription.topics.iter().map(ToString::to_string).collect();
@@ -113,7 +113,7 @@ fn by_topic(partitions: impl Iterator<Item = (KafkaString, Vec<i32>)>) -> Assign
     assignment
 }
 
-/// The partitions of the first that are not in the second; both are in order.
+/// The partitions in `of` that are not in `without`. Both must be sorted.
 pub(crate) fn difference(of: &Assignment, without: &Assignment) -> Assignment {
     let mut left = of.clone();
     for (topic, partitions) in &mut left {
@@ -124,7 +124,7 @@ pub(crate) fn difference(of: &Assignment, without: &Assignment) -> Assignment {
     left
 }
 
-/// What the leader of a group hands to a member.
+/// Encodes one member's assignment for SyncGroup.
 pub(crate) fn encode_assignment(partitions: &Assignment) -> Result<Bytes, EncodeError> {
     let topic = |(topic, partitions): (&String, &Vec<PartitionIndex>)| assignment::TopicPartition {
         topic: KafkaString::copied(topic),
@@ -136,10 +136,10 @@ pub(crate) fn encode_assignment(partitions: &Assignment) -> Result<Bytes, Encode
     })
 }
 
-/// The partitions that a member has. No bytes at all are none, as for a member that has not synced.
+/// Decodes a member's assignment. Empty bytes mean no partitions, as for a member that has not synced.
 ///
 /// # Errors
-/// The bytes are no assignment.
+/// The bytes are malformed.
 pub fn decode_assignment(bytes: Bytes) -> Result<Assignment, DecodeError> {
     if bytes.is_empty() {
         return Ok(Assignment::new());
@@ -148,8 +148,8 @@ pub fn decode_assignment(bytes: Bytes) -> Result<Assignment, DecodeError> {
     Ok(by_topic(assigned.assigned_partitions.into_iter().map(|topic| (topic.topic, topic.partitions))))
 }
 
-/// Kafka's `range` assignor: each topic's partitions in order, cut into runs for the members that want it, in the order of
-/// their names; the first ones get one more if it does not come out even. A topic without a count has no partitions.
+/// Kafka's `range` assignor. It splits each topic into contiguous ranges for its subscribers, in the order of their
+/// ids. If the split is uneven, the first members get one more partition. A topic without a count has no partitions.
 #[must_use]
 pub fn range_assignment(
     members: &BTreeMap<String, Subscription>,

@@ -1,5 +1,5 @@
-//! The records of one partition on their way out: collected into batches, closed when full or old enough, sent in
-//! order, and kept until the broker has answered.
+//! The producer's queue for one partition. It collects records into batches, closes a batch when it is full or has
+//! lingered, sends batches in order, and keeps them until the broker responds.
 
 use std::collections::VecDeque;
 
@@ -8,43 +8,42 @@ use corelane_core::base::{Monotonic, ProducerEpoch, ProducerId, Sequence};
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::{Batch, BatchBuilder, BatchOptions, CodecError, Compression, Header};
 
-/// Most bytes that a record takes beside its key, value and headers: lengths, attributes, deltas and counts.
+/// The maximum size of a record besides its key, value and headers: lengths, attributes, deltas and counts.
 const RECORD_OVERHEAD_BYTES_MAX: usize = 36;
-/// Most bytes that a header takes beside its key and value.
+/// The maximum size of a header besides its key and value.
 const HEADER_OVERHEAD_BYTES_MAX: usize = 10;
 
-/// Memory that a batch has from the beginning, if batches may be as long; beyond it a batch grows as it is filled.
+/// The most memory that a new batch preallocates. A larger batch grows as it fills.
 const RESERVED_BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// Identity under which batches are numbered.
+/// The producer id and epoch to which sequence numbers belong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProducerIdentity {
     pub(crate) id: ProducerId,
     pub(crate) epoch: ProducerEpoch,
 }
 
-/// A batch that waits to be sent, or for its answer.
+/// A batch that waits to be sent or acknowledged.
 #[derive(Debug)]
 pub(crate) struct OutgoingBatch {
     content: Content,
-    /// Records in it, in order.
     pub(crate) records: Vec<RecordId>,
-    /// Bytes that it holds of the producer's memory.
+    /// Its share of the producer's buffer memory.
     pub(crate) reserved_bytes: usize,
     created: Monotonic,
-    /// Not sent again before this, after a failure.
+    /// The end of the retry backoff.
     not_before: Monotonic,
-    /// It was sent, and nobody said that it was not stored.
+    /// The batch was sent, and no response has ruled out that the broker stored it.
     may_be_stored: bool,
 }
 
 #[derive(Debug)]
 enum Content {
-    /// Takes records, and has no sequence yet.
+    /// Accepts records, and has no sequence number yet.
     Open(BatchBuilder),
-    /// As it was first sent: a repeated batch is the same to the byte, so that the broker recognises it.
+    /// The bytes as first sent. A retry must be identical, so that the broker detects the duplicate.
     Sealed(Batch),
-    /// Being sealed, or unfit for it.
+    /// Sealing is in progress, or has failed.
     Spent,
 }
 
@@ -74,7 +73,7 @@ impl OutgoingBatch {
     }
 }
 
-/// Most bytes that `record` adds to a batch.
+/// An upper bound on the bytes that `record` adds to a batch.
 pub(crate) fn size_bytes_max(record: &RecordToSend<'_>) -> usize {
     let header_bytes =
         |header: &Header<'_>| HEADER_OVERHEAD_BYTES_MAX + header.key.len() + header.value.map_or(0, <[u8]>::len);
@@ -84,21 +83,19 @@ pub(crate) fn size_bytes_max(record: &RecordToSend<'_>) -> usize {
         + record.headers.iter().map(header_bytes).sum::<usize>()
 }
 
-/// The batches of one partition.
 #[derive(Debug, Default)]
 pub(crate) struct BatchQueue {
-    /// In the order of their records; the last one may still take records.
+    /// In record order. The last batch may still accept records.
     waiting: VecDeque<OutgoingBatch>,
-    /// Sent and not answered, in the order sent.
+    /// In the order sent.
     in_flight: VecDeque<OutgoingBatch>,
-    /// Answered with an error that goes away; they go first again once nothing is in flight, so that order is kept.
+    /// Batches that got a retriable error. To keep the order, they are resent first, once nothing is in flight.
     failed: Vec<OutgoingBatch>,
-    /// Sequence of the next record that is numbered.
     next_sequence: Sequence,
 }
 
 impl BatchQueue {
-    /// Whether a record can join others that wait, or begin the first batch; not if that means to close a batch.
+    /// Whether a record can be appended without closing a batch.
     pub(crate) fn has_capacity(&self, batch_bytes_max: usize, record: &RecordToSend<'_>) -> bool {
         self.waiting.back().is_none_or(|batch| batch.has_capacity(batch_bytes_max, record))
     }
@@ -132,8 +129,8 @@ impl BatchQueue {
         self.in_flight.len()
     }
 
-    /// When the first batch may go: at once if it is full or sent before, else when it has lingered. None while there
-    /// is none, or while failed ones have to go first.
+    /// When the first batch may be sent. An open batch waits for the linger time, a full or resent one does not. `None`
+    /// if the queue is empty or failed batches must go first.
     pub(crate) fn ready_at(&self, linger_ms: u64) -> Option<Monotonic> {
         let first = self.waiting.front().filter(|_| self.failed.is_empty())?;
         let is_complete = self.waiting.len() > 1 || matches!(first.content, Content::Sealed(_));
@@ -145,7 +142,7 @@ impl BatchQueue {
         self.waiting.front().map_or(HEADER_BYTES, OutgoingBatch::size_bytes)
     }
 
-    /// When the first record of the oldest waiting batch came; none while the fate of an older one is open.
+    /// The creation time of the oldest waiting batch. `None` while an older batch is in flight or has failed.
     pub(crate) fn oldest_waiting(&self) -> Option<Monotonic> {
         if !self.in_flight.is_empty() || !self.failed.is_empty() {
             return None;
@@ -153,7 +150,7 @@ impl BatchQueue {
         self.waiting.front().map(|batch| batch.created)
     }
 
-    /// Takes the first batch to send it, numbered from the partition's next sequence if there is an identity.
+    /// Seals the first batch and moves it in flight. With an identity, it gets the partition's next sequence number.
     pub(crate) fn take(
         &mut self,
         identity: Option<ProducerIdentity>,
@@ -183,24 +180,24 @@ impl BatchQueue {
         Some(Ok(sealed))
     }
 
-    /// The oldest batch in flight was answered.
+    /// Removes the oldest batch in flight, whose response has arrived.
     pub(crate) fn answered(&mut self) -> Option<OutgoingBatch> {
         self.in_flight.pop_front()
     }
 
-    /// Nobody knows whether a batch that was sent is stored. It must be sent again as it was: under another number the
-    /// broker would store it a second time. Only the oldest matters, because sequences have no gaps: what is behind one
-    /// that is not stored is not stored either.
+    /// Whether the broker may have stored the oldest unacknowledged batch. It must then be resent unchanged, or the
+    /// broker would store it twice. Only the oldest batch matters: sequences have no gaps, so if it is not stored, no
+    /// later one is.
     pub(crate) fn is_in_doubt(&self) -> bool {
         self.failed.first().or(self.waiting.front()).is_some_and(|batch| batch.may_be_stored)
     }
 
-    /// An earlier batch failed and waits for those in flight, which may fail because of it.
+    /// Whether a failed batch waits for those in flight, which may fail because of it.
     pub(crate) fn has_failed(&self) -> bool {
         !self.failed.is_empty()
     }
 
-    /// An answered batch is to be sent again, not before `at`.
+    /// Schedules a retry of a batch, no earlier than `at`.
     pub(crate) fn repeat(&mut self, mut batch: OutgoingBatch, at: Monotonic, may_be_stored: bool) {
         batch.not_before = at;
         batch.may_be_stored = may_be_stored;
@@ -216,7 +213,7 @@ impl BatchQueue {
         }
     }
 
-    /// Numbers what is not sent from sequence 0 on, under a new identity.
+    /// Renumbers the waiting batches from sequence 0, under a new identity.
     pub(crate) fn renumber(&mut self, identity: ProducerIdentity) {
         self.next_sequence = Sequence(0);
         for batch in &mut self.waiting {
@@ -228,7 +225,8 @@ impl BatchQueue {
         }
     }
 
-    /// Takes out what waits and came by `since`. Nothing while the fate of an older batch is open.
+    /// Removes the waiting batches that were created by `since`. Removes none while an older batch is in flight or has
+    /// failed.
     pub(crate) fn take_expired(&mut self, since: Monotonic) -> Vec<OutgoingBatch> {
         if self.oldest_waiting().is_none() {
             return Vec::new();

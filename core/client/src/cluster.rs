@@ -1,8 +1,8 @@
-//! A client of one cluster: its connections, what it knows of topics, and where each request goes.
+//! A client of one cluster: its connections, its metadata cache, and the routing of requests.
 //!
-//! It does no I/O. The driver opens what [`poll_connect`](Client::poll_connect) names, writes what
-//! [`poll_transmit`](Client::poll_transmit) yields, hands in what it reads, and calls
-//! [`advance`](Client::advance) when [`poll_timeout`](Client::poll_timeout) says so.
+//! It does no I/O. The driver opens the connections from [`poll_connect`](Client::poll_connect), writes the bytes from
+//! [`poll_transmit`](Client::poll_transmit), passes in the bytes that it reads, and calls [`advance`](Client::advance)
+//! at the time from [`poll_timeout`](Client::poll_timeout).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,31 +19,28 @@ use corelane_core::protocol::messages::{MetadataRequest, MetadataResponse};
 use corelane_core::protocol::{KafkaString, Request};
 use corelane_core::security::client::{Credentials, Nonces};
 
-/// What a client is told once.
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Name in every request, for the broker's logs.
+    /// Sent in every request, for the broker's logs.
     pub client_id: String,
     /// Version of this program, for the broker's statistics (KIP-511).
     pub software_version: &'static str,
-    /// Where to ask first.
     pub bootstrap: Vec<Address>,
-    /// Milliseconds after which a request counts as lost.
     pub request_timeout_ms: u64,
-    /// Milliseconds between two attempts to reach a broker, or to learn about topics.
+    /// Delay before a connection attempt or a metadata request is retried.
     pub retry_backoff_ms: u64,
-    /// Milliseconds after which what is known of topics is asked for again.
+    /// Age at which metadata is refreshed.
     pub metadata_age_ms_max: u64,
-    /// Naming an unknown topic asks the broker to create it, if the broker does that.
+    /// Lets a metadata request create an unknown topic, if the broker allows that.
     pub auto_create_topics: bool,
-    /// As whom to log in, where brokers want that.
+    /// Credentials for SASL, if the brokers require it.
     pub credentials: Option<Arc<Credentials>>,
-    /// Random bits for logins. Each client has its own.
+    /// Seeds the nonces of logins. It must differ between clients.
     pub nonce_seed: u128,
 }
 
 impl ClientConfig {
-    /// A client of the cluster that `bootstrap` belongs to, with the defaults of Kafka's own clients.
+    /// A configuration with the defaults of Kafka's own clients.
     #[must_use]
     pub fn new(bootstrap: Vec<Address>) -> Self {
         Self {
@@ -60,7 +57,7 @@ impl ClientConfig {
     }
 }
 
-/// A connection, as the driver knows it.
+/// Identifies a connection between the client and its driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
@@ -70,7 +67,6 @@ enum LinkState {
     Planned(Monotonic),
     /// The driver is opening it.
     Opening,
-    /// Bytes flow.
     Open,
 }
 
@@ -83,15 +79,14 @@ struct Link {
 
 #[derive(Debug, Default)]
 struct MetadataState {
-    /// Topics that somebody needs.
+    /// Topics whose metadata is kept up to date.
     wanted: BTreeSet<String>,
-    /// Something in it is known to be out of date.
+    /// The cache is known to be out of date.
     is_stale: bool,
-    /// The request that is under way.
     in_flight: Option<RequestId>,
-    /// When it was last answered or failed; it is not asked again at once.
+    /// When the last request completed or failed. The backoff and the maximum age count from here.
     settled: Option<Monotonic>,
-    /// Why it could not be had, last time.
+    /// The error of the last request, if it failed.
     failure: Option<RequestError>,
 }
 
@@ -119,7 +114,6 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client that has not connected yet.
     #[must_use]
     pub fn new(config: ClientConfig) -> Self {
         Self {
@@ -138,19 +132,18 @@ impl Client {
         }
     }
 
-    /// The cluster as last heard of.
+    /// The cached metadata.
     #[must_use]
     pub fn cluster(&self) -> &ClusterMetadata {
         &self.cluster
     }
 
-    /// What it was told.
     #[must_use]
     pub fn config(&self) -> &ClientConfig {
         &self.config
     }
 
-    /// Level of a feature that the cluster has finalized, as the brokers say that are connected.
+    /// The finalized level of a feature, as the connected brokers report it.
     #[must_use]
     pub fn feature_level(&self, name: &str) -> i16 {
         self.links.values().map(|link| link.connection.feature_level(name)).max().unwrap_or(0)
@@ -158,12 +151,12 @@ impl Client {
 
     // ---- Requests and answers.
 
-    /// Sends a request; its answer comes from [`poll_answer`](Self::poll_answer) under the id returned.
+    /// Sends a request. [`poll_answer`](Self::poll_answer) yields its response under the returned id.
     pub fn send<R: Request + Send + 'static>(&mut self, now: Monotonic, target: Target, request: R) -> RequestId {
         self.send_with(now, target, request, SendOptions::default())
     }
 
-    /// Like [`send`](Self::send), out of the ordinary.
+    /// Like [`send`](Self::send), with options.
     pub fn send_with<R: Request + Send + 'static>(
         &mut self,
         now: Monotonic,
@@ -235,7 +228,7 @@ impl Client {
         self.links.entry(id).or_insert(Link { address, state: LinkState::Planned(at), connection })
     }
 
-    /// Moves what connections have to say to the answers.
+    /// Moves the events of all connections into the queue of responses.
     fn collect(&mut self) {
         for link in self.links.values_mut() {
             while let Some(event) = link.connection.poll_event() {
@@ -251,7 +244,7 @@ impl Client {
         }
     }
 
-    /// Takes the next answer, or the reason why there is none. Each request has exactly one.
+    /// Takes the next response or request error. Each request yields exactly one.
     pub fn poll_answer(&mut self, now: Monotonic) -> Option<(RequestId, Result<Answer, RequestError>)> {
         while let Some((id, result)) = self.answers.pop_front() {
             if self.metadata.in_flight != Some(id) {
@@ -264,7 +257,7 @@ impl Client {
 
     // ---- Topics.
 
-    /// Asks to know about a topic from now on.
+    /// Keeps the metadata of a topic up to date from now on.
     pub fn want_topic(&mut self, name: &str) {
         if !self.metadata.wanted.contains(name) {
             self.metadata.wanted.insert(name.to_owned());
@@ -272,12 +265,12 @@ impl Client {
         }
     }
 
-    /// What is known of topics turned out to be wrong.
+    /// Marks the metadata as stale, so that it is fetched again.
     pub fn refresh_metadata(&mut self) {
         self.metadata.is_stale = true;
     }
 
-    /// Why topics could not be asked for, if that failed last time.
+    /// The error of the last metadata request, if it failed.
     #[must_use]
     pub fn metadata_failure(&self) -> Option<&RequestError> {
         self.metadata.failure.as_ref()
@@ -322,7 +315,7 @@ impl Client {
         }
     }
 
-    /// Takes in an answer to a Metadata request, also one that somebody else sent.
+    /// Updates the cache from a Metadata response, which may belong to a request of the caller.
     pub fn learn(&mut self, response: &MetadataResponse) {
         self.cluster.update(response);
         self.metadata.failure = None;
@@ -334,14 +327,14 @@ impl Client {
         self.metadata.is_stale = self.metadata.wanted.iter().any(unsettled);
     }
 
-    /// Where a broker listens, as another answer than one to Metadata has told.
+    /// Records a broker's address that came from a response other than Metadata.
     pub fn learn_broker(&mut self, node: NodeId, address: Address) {
         self.cluster.brokers.insert(node, address);
     }
 
-    // ---- What the driver does.
+    // ---- The driver's interface.
 
-    /// Takes the next connection that is to be opened. Its end is told by [`handle_open`](Self::handle_open) or
+    /// Takes the next connection to open. The driver reports the result with [`handle_open`](Self::handle_open) or
     /// [`handle_closed`](Self::handle_closed).
     pub fn poll_connect(&mut self, now: Monotonic) -> Option<(LinkId, Address)> {
         let is_due = |link: &Link| matches!(link.state, LinkState::Planned(at) if at <= now);
@@ -350,7 +343,7 @@ impl Client {
         Some((*id, link.address.clone()))
     }
 
-    /// Takes the next bytes that are to be written to a connection, in order.
+    /// Takes the next bytes to write to a connection, in order.
     pub fn poll_transmit(&mut self) -> Option<(LinkId, Bytes)> {
         self.links
             .iter_mut()
@@ -358,13 +351,13 @@ impl Client {
             .find_map(|(id, link)| link.connection.poll_transmit().map(|bytes| (*id, bytes)))
     }
 
-    /// Takes the next connection that is to be closed; nothing more is said about it.
+    /// Takes the next connection to close. The client has already forgotten it.
     pub fn poll_close(&mut self) -> Option<LinkId> {
         self.to_close.pop_front()
     }
 
-    /// When [`advance`](Self::advance) is to be called if nothing else happens; a time that has passed while there are
-    /// answers to take.
+    /// The time of the next [`advance`](Self::advance), unless something happens earlier. It is in the past while
+    /// responses are waiting.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Monotonic> {
         if !self.answers.is_empty() {
@@ -378,7 +371,7 @@ impl Client {
         planned.chain(deadlines).chain(self.metadata_due()).min()
     }
 
-    /// The connection is open.
+    /// Reports that a connection is open.
     pub fn handle_open(&mut self, id: LinkId) {
         if let Some(link) = self.links.get_mut(&id) {
             link.state = LinkState::Open;
@@ -386,7 +379,7 @@ impl Client {
         }
     }
 
-    /// Bytes came on a connection.
+    /// Passes in bytes that were read from a connection.
     pub fn handle_bytes(&mut self, now: Monotonic, id: LinkId, bytes: &[u8]) {
         let Some(link) = self.links.get_mut(&id) else { return };
         let result = link.connection.handle_bytes(now, bytes);
@@ -397,19 +390,19 @@ impl Client {
         }
     }
 
-    /// The connection ended, or could not be made, for the reason given.
+    /// Reports that a connection has ended or could not be made.
     pub fn handle_closed(&mut self, now: Monotonic, id: LinkId, reason: String) {
         let was_open = self.links.get(&id).is_some_and(|link| link.state == LinkState::Open);
         let error = if was_open { ConnectionError::Closed(reason) } else { ConnectionError::Unreachable(reason) };
         self.drop_link(now, id, &error);
     }
 
-    /// The connection was made, and ended before [`handle_open`](Self::handle_open).
+    /// Reports that a connection was made, but ended before [`handle_open`](Self::handle_open).
     pub fn handle_disconnect(&mut self, now: Monotonic, id: LinkId, reason: String) {
         self.drop_link(now, id, &ConnectionError::Closed(reason));
     }
 
-    /// The connection ended, or could not be made, because one side does not trust the other. To try again is of no use.
+    /// Reports that one side does not trust the other. The requests on this connection fail with a non-retriable error.
     pub fn handle_refused(&mut self, now: Monotonic, id: LinkId, reason: String) {
         self.drop_link(now, id, &ConnectionError::Refused(reason));
     }
@@ -426,7 +419,7 @@ impl Client {
             self.answers.push_back((id, Err(failure())));
         }
         for outgoing in unsent {
-            // What any broker can answer is tried at each address once.
+            // A request for any broker is tried once at each bootstrap address.
             let attempts = self.attempts.entry(outgoing.id).or_insert(1);
             if outgoing.target == Target::Any && *attempts < self.config.bootstrap.len() {
                 *attempts += 1;
@@ -441,7 +434,7 @@ impl Client {
         }
     }
 
-    /// Does what is due by `now`.
+    /// Closes connections that have timed out, and requests metadata if it is due.
     pub fn advance(&mut self, now: Monotonic) {
         let late: Vec<LinkId> = self
             .links
@@ -458,21 +451,21 @@ impl Client {
         }
     }
 
-    /// What is known of a topic: `None` while nothing is.
+    /// The error that the last metadata response gave for a topic.
     #[must_use]
     pub fn topic_error(&self, name: &str) -> Option<ErrorCode> {
         self.cluster.topic(name).and_then(|topic| topic.as_ref().err()).copied()
     }
 }
 
-/// How a request is sent out of the ordinary.
+/// Options for one request.
 #[derive(Clone, Copy, Debug)]
 pub struct SendOptions {
-    /// No version above this, whatever the broker has.
+    /// Caps the version, even if the broker supports a higher one.
     pub version_max: i16,
-    /// The broker sends an answer. A request without one is answered with an empty body once it is written.
+    /// Whether the broker responds. If not, the request completes with an empty body once it is written.
     pub is_answered: bool,
-    /// Milliseconds after which it counts as lost; none is the client's usual time.
+    /// Overrides the client's request timeout.
     pub timeout_ms: Option<u64>,
 }
 

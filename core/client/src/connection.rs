@@ -1,8 +1,9 @@
-//! One connection to a broker: requests in, bytes out; bytes in, answers out.
+//! One connection to a broker. It encodes requests into bytes, and splits received bytes into responses.
 //!
-//! Versions are agreed on first (ApiVersions), and then the client logs in, if it has to; requests that come before that
-//! wait. A broker that does not know our version of ApiVersions answers in version 0 with the versions that it has, and is
-//! asked again in one of those. A session that has an end is renewed before, when there is something to send.
+//! The connection first negotiates versions (ApiVersions) and then logs in, if it has credentials. Requests wait until
+//! both are done. A broker that does not know our version of ApiVersions lists its own in a version 0 response, and the
+//! request is repeated with one of those. A session that expires is renewed before its end, when there is a request to
+//! send.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -26,7 +27,7 @@ use corelane_core::protocol::wire::{
 use corelane_core::protocol::{ApiKey, ErrorCode, Message, Request};
 use corelane_core::security::client::{Credentials, HANDSHAKE_VERSION, Login, LoginStep, Nonces};
 
-/// A request of any kind, with what is needed to send it once versions are known.
+/// A type-erased request that can be encoded once the version is known.
 pub(crate) trait AnyRequest {
     fn api(&self) -> ApiKey;
     fn write(&self, writer: &mut Writer, version: i16) -> Result<(), EncodeError>;
@@ -46,11 +47,11 @@ pub(crate) struct Outgoing {
     pub(crate) id: RequestId,
     pub(crate) target: Target,
     pub(crate) request: Box<dyn AnyRequest + Send>,
-    /// No version above this, whatever the broker has.
+    /// Caps the version, even if the broker supports a higher one.
     pub(crate) version_max: i16,
-    /// The broker sends an answer; it does not to a produce with acks=0.
+    /// Whether the broker responds. It does not respond to a produce with acks=0.
     pub(crate) is_answered: bool,
-    /// Given up when not answered by then.
+    /// The request times out then.
     pub(crate) deadline: Monotonic,
 }
 
@@ -60,24 +61,24 @@ impl fmt::Debug for Outgoing {
     }
 }
 
-/// The body of an answer, not yet decoded.
+/// The body of a response, not yet decoded.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// Version in which it was asked and answered.
+    /// The API version of the request and the response.
     pub version: i16,
     body: Bytes,
 }
 
 impl Answer {
-    /// What stands for the answer to a request that has none.
+    /// The placeholder for a request that gets no response.
     pub(crate) fn none() -> Self {
         Self { version: 0, body: Bytes::new() }
     }
 
-    /// The answer to a request of type `R`.
+    /// Decodes the response to a request of type `R`.
     ///
     /// # Errors
-    /// The bytes are not such an answer.
+    /// The body is malformed or has trailing bytes.
     pub fn decode<R: Request>(&self) -> Result<R::Response, DecodeError> {
         let mut reader = Reader::new(self.body.clone());
         let response = R::Response::decode(&mut reader, self.version)?;
@@ -92,38 +93,32 @@ pub enum ConnectionError {
     /// The bytes are not frames.
     #[error("the peer does not speak Kafka's protocol ({0})")]
     Frame(#[source] FrameError),
-    /// An answer could not be decoded.
     #[error("an answer is malformed ({0})")]
     Decode(#[source] DecodeError),
-    /// An answer came that nobody waits for, or out of order.
+    /// A response does not match the oldest request in flight.
     #[error("an answer came that was not asked for ({correlation_id})")]
-    Unexpected {
-        /// Correlation id in the answer.
-        correlation_id: i32,
-    },
-    /// The broker refuses to say which versions it has.
+    Unexpected { correlation_id: i32 },
+    /// ApiVersions returned an error.
     #[error("the broker does not say which versions it serves: {0}")]
     Versions(ErrorCode),
-    /// It could not be made; the system's words.
+    /// Connecting failed, with this message from the system.
     #[error("{0}")]
     Unreachable(String),
-    /// It was lost; the system's words.
+    /// The connection was lost, with this message from the system.
     #[error("{0}")]
     Closed(String),
-    /// One side does not trust the other, and would not the next time: the cause and the remedy.
+    /// TLS or the login failed, and a retry would fail too. The text gives the cause and the remedy.
     #[error("{0}")]
     Refused(String),
-    /// An answer did not come in time.
     #[error("no answer in time")]
     TimedOut,
 }
 
-/// What a connection has to say to its owner.
+/// The outcome of a request on this connection.
 #[derive(Debug)]
 pub(crate) enum ConnectionEvent {
-    /// A request was answered.
     Answered(RequestId, Answer),
-    /// A request was handed to the transport and has no answer.
+    /// A request that gets no response was handed to the transport.
     Sent(RequestId),
     /// The broker does not serve any version of the request that we know.
     Unsupported(RequestId, ApiKey),
@@ -133,7 +128,7 @@ pub(crate) enum ConnectionEvent {
 
 #[derive(Clone, Copy, Debug)]
 struct InFlight {
-    /// None for requests of the connection itself.
+    /// `None` for the connection's own requests: ApiVersions and the login.
     id: Option<RequestId>,
     correlation_id: i32,
     api: ApiKey,
@@ -141,22 +136,20 @@ struct InFlight {
     deadline: Monotonic,
 }
 
-/// As whom a connection logs in.
+/// The credentials and nonces for a connection's logins.
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) nonces: Nonces,
 }
 
-/// One connection.
 #[derive(Debug)]
 pub(crate) struct Connection {
     client_id: KafkaString,
     software_version: &'static str,
     identity: Option<Identity>,
-    /// The login that is in progress.
     login: Option<Login>,
-    /// When the next login is due, if the session has an end.
+    /// When to reauthenticate, if the session expires.
     renewal_at: Option<Monotonic>,
 
     // Sending.
@@ -169,14 +162,14 @@ pub(crate) struct Connection {
     in_flight: VecDeque<InFlight>,
     events: VecDeque<ConnectionEvent>,
 
-    /// Versions that the broker serves, by key; none until it has said so.
+    /// The versions that the broker serves, by API key. `None` until ApiVersions has completed.
     versions: Option<BTreeMap<i16, RangeInclusive<i16>>>,
     /// Levels of features that the cluster has finalized.
     features: BTreeMap<String, i16>,
 }
 
 impl Connection {
-    /// A connection whose first bytes ask for the broker's versions, to be known by `deadline`.
+    /// Creates a connection and queues its ApiVersions request, which must complete by `deadline`.
     pub(crate) fn new(
         client_id: KafkaString,
         software_version: &'static str,
@@ -240,7 +233,7 @@ impl Connection {
         }
     }
 
-    /// The highest version that both sides have.
+    /// The highest version that both sides support.
     fn version_for(&self, request: &dyn AnyRequest, version_max: i16) -> Option<i16> {
         let theirs = self.versions.as_ref()?.get(&(request.api() as i16))?;
         let version = request.api().newest_stable_version().min(*theirs.end()).min(version_max);
@@ -274,7 +267,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Begins a login, if there has to be one. Requests that were sent before are answered before.
+    /// Starts a login if there are credentials. Requests already in flight get their responses first.
     fn log_in(&mut self, deadline: Monotonic) {
         let Some(identity) = &mut self.identity else { return };
         let login = Login::new(Arc::clone(&identity.credentials), identity.nonces.draw());
@@ -284,7 +277,7 @@ impl Connection {
         self.login = Some(login);
     }
 
-    /// Takes the answer to a request of the login.
+    /// Handles a SaslHandshake or SaslAuthenticate response.
     fn handle_login(&mut self, now: Monotonic, sent: InFlight, answer: &Answer) -> Result<(), ConnectionError> {
         let Some(mut login) = self.login.take() else { return Ok(()) };
         let step = if sent.api == ApiKey::SaslHandshake {
@@ -308,39 +301,38 @@ impl Connection {
         Ok(())
     }
 
-    /// Level of a feature; 0 if it is not finalized, or the broker has not said anything yet.
+    /// The level of a feature, or 0 if it is not finalized or ApiVersions has not completed.
     pub(crate) fn feature_level(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)
     }
 
-    /// Takes what is to be written to the socket, in order.
+    /// Takes the next bytes to write to the socket, in order.
     pub(crate) fn poll_transmit(&mut self) -> Option<Bytes> {
         self.transmit.pop_front()
     }
 
-    /// Takes the next event.
     pub(crate) fn poll_event(&mut self) -> Option<ConnectionEvent> {
         self.events.pop_front()
     }
 
-    /// When the connection is given up if nothing comes.
+    /// The earliest deadline of all requests. The connection times out then.
     pub(crate) fn deadline(&self) -> Option<Monotonic> {
         let waiting = self.waiting.iter().map(|outgoing| outgoing.deadline);
         self.in_flight.iter().map(|request| request.deadline).chain(waiting).min()
     }
 
-    /// Requests that were sent and not answered, and those that were not sent yet; both are lost with the connection.
+    /// The requests in flight, and those that were not sent yet. Both are lost with the connection.
     pub(crate) fn into_unanswered(self) -> (Vec<RequestId>, Vec<Outgoing>) {
         (self.in_flight.into_iter().filter_map(|request| request.id).collect(), self.waiting.into())
     }
 
-    /// Takes bytes from the socket in.
+    /// Handles bytes that were read from the socket.
     pub(crate) fn handle_bytes(&mut self, now: Monotonic, bytes: &[u8]) -> Result<(), ConnectionError> {
         self.receive.extend_from_slice(bytes);
         loop {
             match next_frame(&mut self.receive, CLIENT_FRAME_BYTES_MAX).map_err(ConnectionError::Frame)? {
                 Frame::Complete(frame) => self.handle_frame(now, frame)?,
-                // Room grows with what comes, not with what a size promises.
+                // The buffer grows with the bytes received, never by the announced size.
                 Frame::Incomplete { .. } => return Ok(()),
             }
         }
@@ -348,7 +340,7 @@ impl Connection {
 
     fn handle_frame(&mut self, now: Monotonic, frame: Bytes) -> Result<(), ConnectionError> {
         let correlation_id = frame.first_chunk::<4>().map_or(-1, |bytes| i32::from_be_bytes(*bytes));
-        // A request leaves the queue only when it has its answer: on an error it is still owed one.
+        // A request stays queued until its response is accepted, so that an error here fails it with the connection.
         let sent = self.in_flight.front().filter(|request| request.correlation_id == correlation_id);
         let Some(&sent @ InFlight { id, api, version, deadline, .. }) = sent else {
             return Err(ConnectionError::Unexpected { correlation_id });
@@ -370,14 +362,14 @@ impl Connection {
         Ok(())
     }
 
-    /// The answer to ApiVersions always has the oldest header, because its reader cannot know the version yet.
+    /// An ApiVersions response always has header version 0, because the client cannot know the version yet.
     fn handle_versions(&mut self, frame: &Bytes, version: i16, deadline: Monotonic) -> Result<(), ConnectionError> {
         let body = frame.slice(4..);
         let decode = |version: i16| {
             let mut reader = Reader::new(body.clone());
             ApiVersionsResponse::decode(&mut reader, version)
         };
-        // The error code is in the same place in every version; a refusal comes in version 0.
+        // The error code has the same position in every version. UNSUPPORTED_VERSION comes in version 0.
         let refused =
             body.first_chunk::<2>().is_some_and(|code| *code == ErrorCode::UNSUPPORTED_VERSION.0.to_be_bytes());
         let response = decode(if refused { 0 } else { version }).map_err(ConnectionError::Decode)?;

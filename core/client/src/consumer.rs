@@ -1,7 +1,8 @@
-//! A consumer of partitions that it is told: finds where to begin, fetches from the leaders, and yields whole batches
-//! in the order of their offsets.
+//! A consumer of assigned partitions. It resolves start offsets, fetches from the leaders, and yields whole batches in
+//! offset order.
 //!
-//! Its work for one response follows the partitions that have news. It looks at the others when the metadata change.
+//! The work for a response is proportional to the partitions in it. The other partitions are revisited when the
+//! metadata changes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,9 +22,9 @@ use corelane_core::protocol::messages::{FetchRequest, ListOffsetsRequest};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::{BatchError, Batches};
 
-/// Last version of Fetch that names topics.
+/// The last version of Fetch that identifies topics by name.
 const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
-/// Errors of a whole response that a new session cures.
+/// Top-level errors that a new fetch session resolves.
 const SESSION_ERRORS: [ErrorCode; 3] = [
     ErrorCode::FETCH_SESSION_ID_NOT_FOUND,
     ErrorCode::INVALID_FETCH_SESSION_EPOCH,
@@ -35,7 +36,7 @@ const EARLIEST: i64 = -2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
-    /// To be asked for.
+    /// Must be resolved with ListOffsets.
     Start(StartOffset),
     /// Next record to fetch.
     At(Offset),
@@ -44,20 +45,19 @@ enum Position {
 #[derive(Debug)]
 struct PartitionState {
     position: Position,
-    /// First offset that cannot be read yet, as last heard.
+    /// The high watermark or last stable offset in the latest response.
     end: Option<Offset>,
-    /// A request for its first offset is under way.
     is_listing_offsets: bool,
-    /// The broker in whose session it is wanted.
+    /// The broker whose fetch session includes the partition.
     node: Option<NodeId>,
-    /// Fetched batches of it are not taken yet.
+    /// The number of its batches that were fetched and not yet polled.
     pending: usize,
-    /// Not asked for again before this, after a failure.
+    /// The end of the retry backoff.
     not_before: Monotonic,
-    /// Since when the cluster says that there is no such topic. That passes while a topic is being made, and does not once
-    /// it was deleted.
+    /// Since when the cluster has reported the topic as unknown. This is temporary for a new topic, and permanent for a
+    /// deleted one.
     unknown_since: Option<Monotonic>,
-    /// When it is reported as unavailable, unless it can be read before. `MAX` once that is done.
+    /// When to report the partition as unavailable, unless it can be read before. `MAX` once it has been reported.
     reported_at: Option<Monotonic>,
 }
 
@@ -67,26 +67,24 @@ enum Sent {
     Fetch { node: NodeId },
 }
 
-/// A consumer.
 #[derive(Debug)]
 pub struct Consumer {
     options: ConsumerOptions,
     partitions: BTreeMap<PartitionKey, PartitionState>,
     sent: BTreeMap<RequestId, Sent>,
     sessions: BTreeMap<NodeId, FetchSession>,
-    /// Partitions that the next [`advance`](Self::advance) looks at, and those that it does from some time on.
+    /// The partitions for the next [`advance`](Self::advance), and those that become due after a backoff.
     due: BTreeSet<PartitionKey>,
     backing_off: BTreeSet<(Monotonic, PartitionKey)>,
-    /// The changes of the metadata that it has seen.
+    /// The metadata's change count at the last `advance`.
     metadata_changes: u64,
     fetched: VecDeque<FetchedBatch>,
     errors: VecDeque<(Arc<str>, PartitionIndex, ConsumerError)>,
-    /// Partitions that have been unavailable for a while, until that is taken.
+    /// Unavailable partitions that the caller has not polled yet.
     unavailable: BTreeMap<PartitionKey, ErrorCode>,
 }
 
 impl Consumer {
-    /// A consumer without partitions.
     #[must_use]
     pub fn new(options: ConsumerOptions) -> Self {
         Self {
@@ -103,7 +101,7 @@ impl Consumer {
         }
     }
 
-    /// Adds a partition of a topic that [`Client::want_topic`] was called for.
+    /// Adds a partition. [`Client::want_topic`] must have been called for its topic.
     pub fn assign(&mut self, topic: &str, partition: PartitionIndex, start: StartOffset) {
         let position = match start {
             StartOffset::At(offset) => Position::At(offset),
@@ -125,8 +123,8 @@ impl Consumer {
         self.partitions.insert(key, state);
     }
 
-    /// Takes a partition away, also what was fetched of it and not taken yet. What is still on its way counts for nothing, even
-    /// if the partition comes back before.
+    /// Removes a partition and its unpolled batches. Responses in flight for it are ignored, even if it is assigned
+    /// again before they arrive.
     pub fn unassign(&mut self, topic: &str, partition: PartitionIndex) {
         let is_other = |(name, index): &PartitionKey| &**name != topic || *index != partition;
         self.remove(&(Arc::from(topic), partition));
@@ -138,13 +136,13 @@ impl Consumer {
         }
     }
 
-    /// Whether there was such a partition.
+    /// Returns whether the partition was assigned.
     fn remove(&mut self, key: &PartitionKey) -> bool {
         let Some(state) = self.partitions.remove(key) else { return false };
         if let Some(session) = state.node.and_then(|node| self.sessions.get_mut(&node)) {
             session.set(key, None);
         }
-        // If it comes back, a session that still has it would not say where it ends.
+        // If the partition is assigned again, a session that still includes it would not report its end offset.
         self.sessions.values_mut().for_each(|session| session.requester.truncate_fully_and_start_at());
         true
     }
@@ -164,7 +162,7 @@ impl Consumer {
         }
     }
 
-    /// Every partition has been read up to where it ended when it was last fetched.
+    /// Whether every partition has been read up to the end offset of its last fetch.
     #[must_use]
     pub fn is_at_end(&self) -> bool {
         let at_end = |state: &PartitionState| match (state.position, state.end) {
@@ -174,7 +172,6 @@ impl Consumer {
         self.fetched.is_empty() && self.partitions.values().all(at_end)
     }
 
-    /// Takes the next batch.
     pub fn poll_batch(&mut self) -> Option<FetchedBatch> {
         let batch = self.fetched.pop_front()?;
         let key = (batch.topic.clone(), batch.partition);
@@ -185,13 +182,13 @@ impl Consumer {
         Some(batch)
     }
 
-    /// Takes the next partition that had to be given up.
+    /// Takes the next partition that was dropped because of an error.
     pub fn poll_error(&mut self) -> Option<(Arc<str>, PartitionIndex, ConsumerError)> {
         self.errors.pop_front()
     }
 
-    /// Takes the next partition that has had no leader, or a retriable error, for [`UNAVAILABLE_PARTITION_MS`]. The consumer goes
-    /// on trying.
+    /// Takes the next partition that has had no leader, or a retriable error, for [`UNAVAILABLE_PARTITION_MS`]. The
+    /// consumer keeps retrying it.
     pub fn poll_unavailable(&mut self) -> Option<(Arc<str>, PartitionIndex, ErrorCode)> {
         self.unavailable.pop_first().map(|((topic, index), code)| (topic, index, code))
     }
@@ -204,13 +201,13 @@ impl Consumer {
         }
     }
 
-    /// When [`advance`](Self::advance) is to be called if no answer comes before.
+    /// The time of the next [`advance`](Self::advance), unless a response arrives earlier.
     #[must_use]
     pub fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
         self.backing_off.iter().map(|(at, _)| *at).find(|at| *at > now)
     }
 
-    /// Asks for what is due by `now`.
+    /// Sends the requests that are due.
     pub fn advance(&mut self, now: Monotonic, client: &mut Client) {
         if std::mem::replace(&mut self.metadata_changes, client.cluster().changes()) != self.metadata_changes {
             self.due.extend(self.partitions.keys().cloned());
@@ -247,7 +244,8 @@ impl Consumer {
         }
     }
 
-    /// The leader of a partition that may be asked for now, and how it is named there. Gives up one that cannot be read.
+    /// The leader, topic id and leader epoch of a partition that is ready for a request. Drops a partition that can
+    /// never be read.
     fn next_request(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey) -> Option<(NodeId, Wanted)> {
         let state = self.partitions.get_mut(key).filter(|state| !state.is_listing_offsets && state.pending == 0)?;
         if state.not_before > now {
@@ -346,10 +344,10 @@ impl Consumer {
         keys
     }
 
-    /// Takes an answer that is for this consumer; gives back one that is not.
+    /// Handles a response to one of this consumer's requests.
     ///
     /// # Errors
-    /// The answer belongs to somebody else.
+    /// Returns the response if it belongs to another request.
     pub fn handle_answer(
         &mut self,
         now: Monotonic,
@@ -436,7 +434,7 @@ impl Consumer {
         }
     }
 
-    /// A fetch has no answer, or one error for all its partitions.
+    /// Handles a fetch that got no response, or a top-level error.
     fn handle_failed_fetch(
         &mut self,
         now: Monotonic,
@@ -482,7 +480,7 @@ impl Consumer {
                     failure = Some(CorruptBatch::Checksum);
                     break;
                 }
-                // The broker cuts the answer at a number of bytes, so the last batch may be there in part.
+                // The broker truncates the records at a byte limit, so the last batch may be incomplete.
                 Err(BatchError::Incomplete { .. }) => break,
                 Err(error) => {
                     failure = Some(error.into());
@@ -537,7 +535,7 @@ impl Consumer {
         }
     }
 
-    /// The request has no answer.
+    /// Handles a request that got no response.
     fn handle_failure(
         &mut self,
         now: Monotonic,

@@ -1,13 +1,12 @@
-//! What a client does about a broker's error codes.
+//! Classifies the error codes of brokers.
 
 use corelane_core::protocol::ErrorCode;
 
-/// Success, or the error as such.
 pub(crate) fn check(code: ErrorCode) -> Result<(), ErrorCode> {
     if code.is_none() { Ok(()) } else { Err(code) }
 }
 
-/// What the client knows of topics and leaders is out of date.
+/// Whether the error means that the client's metadata is out of date.
 pub(crate) fn is_stale_metadata(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -1,5 +1,5 @@
-//! The consumer's side of an incremental fetch session with one broker (KIP-227): a request names only the partitions that
-//! have changed, and its response only those with news.
+//! The consumer's side of an incremental fetch session with one broker (KIP-227). A request lists only the partitions
+//! that have changed, and a response only those with new data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use corelane_core::protocol::messages::fetch_response::FetchableTopicResponse;
 
 pub(crate) type PartitionKey = (Arc<str>, PartitionIndex);
 
-/// What a fetch asks of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wanted {
-    /// Zero if the broker has not said it.
+    /// Zero if the broker did not report one.
     pub(crate) topic_id: TopicId,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) offset: Offset,
@@ -28,18 +28,19 @@ pub(crate) struct FetchSession {
     pub(crate) requester: Requester,
     pub(crate) is_in_flight: bool,
     wanted: BTreeMap<PartitionKey, Wanted>,
-    /// What the broker was asked for and not told to forget.
+    /// The partitions as the broker's session has them: sent, and not forgotten since.
     sent: BTreeMap<PartitionKey, Wanted>,
-    /// Partitions for which the two may differ.
+    /// Partitions for which `wanted` and `sent` may differ.
     changed: BTreeSet<PartitionKey>,
-    /// The names of the topics in the session. It names them by id unless one has none.
+    /// The topics in the session. Requests identify them by id, unless one has no id.
     names: BTreeMap<TopicId, Arc<str>>,
-    /// The last partition that had records. A full request begins behind it, so that each gets its turn in a full response.
+    /// The last partition that returned records. A full request starts after it, so that no partition starves when
+    /// responses reach their size limit.
     pub(crate) last_served: Option<PartitionKey>,
 }
 
 impl FetchSession {
-    /// Fetches a partition from this broker, or with `None` no longer.
+    /// Adds or updates a partition, or removes it with `None`.
     pub(crate) fn set(&mut self, key: &PartitionKey, wanted: Option<Wanted>) {
         let before = match wanted {
             Some(wanted) => self.wanted.insert(key.clone(), wanted),
@@ -65,8 +66,8 @@ impl FetchSession {
         self.sent.keys()
     }
 
-    /// Whether the response in flight continues a partition from where it is wanted now. If not, the session is over: it would
-    /// not tell again what the response says.
+    /// Whether the response in flight continues a partition at its current position. If not, the session is reset,
+    /// because the broker would not repeat the discarded data.
     pub(crate) fn accepts(&mut self, key: &PartitionKey) -> bool {
         let position = |wanted: &Wanted| (wanted.topic_id, wanted.offset);
         let accepts = self.sent.get(key).is_some_and(|sent| self.wanted.get(key).map(position) == Some(position(sent)));
@@ -84,7 +85,7 @@ impl FetchSession {
     /// Fills in the partitions of the next request.
     pub(crate) fn build_request(&mut self, request: &mut FetchRequest, partition_bytes_max: i32) {
         let id_of = |all: &BTreeMap<PartitionKey, Wanted>, key| all.get(key).map(|wanted| wanted.topic_id);
-        // A session keeps one way to name topics, and one id for each.
+        // Within a session, the way to identify topics is fixed, and so is the id of each topic.
         let needs_another = |key| {
             id_of(&self.wanted, key).is_some_and(|id| {
                 id_of(&self.sent, key).is_some_and(|sent| sent != id) || id == Uuid::ZERO && self.is_by_id()

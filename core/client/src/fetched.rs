@@ -1,4 +1,4 @@
-//! What goes into a consumer, and what comes out of it.
+//! The consumer's options, errors and fetched batches.
 
 use std::sync::Arc;
 
@@ -13,34 +13,31 @@ use corelane_core::record::{Batch, BatchError, CodecError, Record, RecordError, 
 /// Which records a consumer sees.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
-    /// All of them.
     #[default]
     ReadUncommitted,
-    /// Not those of transactions that were aborted or are open.
+    /// Hides the records of aborted and open transactions.
     ReadCommitted,
 }
 
-/// How a consumer works.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsumerOptions {
-    /// Which records it sees.
     pub isolation: IsolationLevel,
     /// Milliseconds that the broker waits for records (`fetch.max.wait.ms`).
     pub wait_ms_max: i32,
     /// Bytes for which the broker waits (`fetch.min.bytes`).
     pub bytes_min: i32,
-    /// Bytes of one answer (`fetch.max.bytes`).
+    /// Bytes of one response (`fetch.max.bytes`).
     pub bytes_max: i32,
-    /// Bytes of one partition in an answer (`max.partition.fetch.bytes`).
+    /// Bytes of one partition in a response (`max.partition.fetch.bytes`).
     pub partition_bytes_max: i32,
-    /// Where to go on when the offset is not in the log (`auto.offset.reset`); none is to fail.
+    /// Where to continue when the offset is out of range (`auto.offset.reset`). With `None`, the partition fails.
     pub reset: Option<StartOffset>,
-    /// Compare the checksum of each batch (`check.crcs`).
+    /// Verifies the checksum of each batch (`check.crcs`).
     pub check_crc: bool,
 }
 
 impl Default for ConsumerOptions {
-    /// Those of Kafka's Java consumer.
+    /// The defaults of Kafka's Java consumer.
     fn default() -> Self {
         Self {
             isolation: IsolationLevel::ReadUncommitted,
@@ -57,39 +54,31 @@ impl Default for ConsumerOptions {
 /// Where to begin in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartOffset {
-    /// At the first record there is.
     Earliest,
-    /// Behind the last.
     Latest,
-    /// At this offset.
     At(Offset),
-    /// So many records before the end, or at the first.
+    /// This many records before the end, or at the first record.
     BeforeEnd(i64),
-    /// At the first record that is not older; behind the last if there is none.
+    /// At the first record with this timestamp or a later one, or at the end if there is none.
     Time(Timestamp),
 }
 
 /// Why a partition is no longer consumed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumerError {
-    /// The broker said this.
+    /// The broker returned this error code.
     #[error("{0}")]
     Refused(ErrorCode),
-    /// A request failed in a way that does not go away.
+    /// A request failed with a non-retriable error.
     #[error(transparent)]
     Request(RequestError),
-    /// The partition does not exist.
     #[error("the topic has {count} partitions, numbered from 0")]
-    NoSuchPartition {
-        /// How many there are.
-        count: i32,
-    },
-    /// What was fetched is not whole batches, or a checksum is wrong.
+    NoSuchPartition { count: i32 },
+    /// The fetched records are malformed, or a checksum is wrong.
     #[error("the records at offset {offset} are damaged: {reason}")]
     Corrupt {
-        /// Offset from which it was fetched.
+        /// The offset at which reading stopped.
         offset: Offset,
-        /// What is wrong.
         #[source]
         reason: CorruptBatch,
     },
@@ -109,22 +98,20 @@ pub enum CorruptBatch {
     Record(#[from] RecordError),
 }
 
-/// A batch that was fetched, uncompressed.
+/// A fetched batch with its decompressed records.
 #[derive(Clone, Debug)]
 pub struct FetchedBatch {
-    /// Topic.
     pub topic: Arc<str>,
-    /// Partition.
     pub partition: PartitionIndex,
-    /// The batch as the broker keeps it.
+    /// The batch as the broker stores it.
     pub batch: Batch,
-    /// Records before this one were not asked for.
+    /// The fetch offset. Records before it are skipped.
     pub from: Offset,
     opened: Bytes,
 }
 
 impl FetchedBatch {
-    /// Uncompresses a batch and checks that its records are whole.
+    /// Decompresses a batch and checks that its records are well-formed.
     pub(crate) fn open(
         topic: Arc<str>,
         partition: PartitionIndex,
@@ -134,7 +121,7 @@ impl FetchedBatch {
         Self::open_within(topic, partition, batch, from, OPENED_BYTES_MAX)
     }
 
-    /// Uncompresses a batch to at most `bytes_max` and checks that its records are whole.
+    /// Decompresses a batch to at most `bytes_max`, and checks that its records are well-formed.
     ///
     /// # Errors
     /// The batch is damaged or too large.
@@ -152,7 +139,7 @@ impl FetchedBatch {
         }
     }
 
-    /// The records that were asked for, with their offsets and timestamps.
+    /// The records from the fetch offset on, with their offsets and timestamps.
     pub fn records(&self) -> impl Iterator<Item = (Offset, Timestamp, Record<'_>)> {
         let header = *self.batch.header();
         let append_time = match header.attributes().timestamp_type() {

@@ -1,8 +1,7 @@
 //! A Kafka client without I/O: bytes in, bytes out, time as an argument.
 //!
-//! [`Client`] keeps connections and knows the cluster; [`Producer`] and [`Consumer`] send their requests through it and
-//! take their answers from it, and so do an [`AdminCall`] and a [`GroupMember`]. Whoever drives them owns the sockets and
-//! the clock: see [`Client`].
+//! [`Client`] manages connections and metadata. [`Producer`], [`Consumer`], [`AdminCall`] and [`GroupMember`] send
+//! their requests through it and handle its responses. The caller owns the sockets and the clock; see [`Client`].
 
 mod aborted;
 mod admin;

@@ -1,4 +1,4 @@
-//! What the client knows of the cluster: brokers, topics and who leads which partition.
+//! The client's metadata cache: brokers, topics and partition leaders.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,6 @@ use corelane_core::protocol::messages::MetadataResponse;
 pub struct Address {
     /// Host name or address, without brackets.
     pub host: String,
-    /// Port.
     pub port: u16,
 }
 
@@ -31,7 +30,7 @@ impl Address {
     /// Parses `host:port`, `[address]:port` or `host`, whose port is 9092.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The host is missing, the port is invalid, or an IPv6 address lacks brackets.
     pub fn parse(text: &str) -> Result<Self, AddressError> {
         let (host, port) = match text.rsplit_once(':') {
             Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, port),
@@ -59,36 +58,27 @@ impl std::fmt::Display for Address {
     }
 }
 
-/// One partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionMetadata {
-    /// Its number.
     pub index: PartitionIndex,
-    /// Who leads it; none while nobody does.
+    /// `None` while the partition has no leader.
     pub leader: Option<NodeId>,
-    /// Number of the leadership.
     pub leader_epoch: LeaderEpoch,
-    /// Brokers that have it.
     pub replicas: Vec<NodeId>,
-    /// Those of them that are in sync.
     pub in_sync: Vec<NodeId>,
 }
 
-/// One topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicMetadata {
-    /// Its name.
     pub name: String,
-    /// Its identity; zero if the broker did not say.
+    /// Zero if the broker did not report one.
     pub id: TopicId,
-    /// Kafka uses it for itself.
     pub is_internal: bool,
-    /// Its partitions, by number.
+    /// Sorted by index.
     pub partitions: Vec<PartitionMetadata>,
 }
 
 impl TopicMetadata {
-    /// A partition by its number.
     #[must_use]
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionMetadata> {
         self.partitions
@@ -97,50 +87,46 @@ impl TopicMetadata {
             .and_then(|i| self.partitions.get(i))
     }
 
-    /// How many partitions there are.
     #[must_use]
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
     }
 }
 
-/// The cluster as last heard of.
+/// The cluster according to the latest Metadata responses.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterMetadata {
-    /// Brokers and where they listen.
     pub brokers: BTreeMap<NodeId, Address>,
-    /// Where requests for the controller go.
     pub controller: Option<NodeId>,
-    /// The cluster's id.
     pub cluster_id: Option<String>,
     topics: BTreeMap<String, Result<TopicMetadata, ErrorCode>>,
     changes: u64,
 }
 
 impl ClusterMetadata {
-    /// Counts the changes of its topics.
+    /// A counter that grows whenever the cached topics may have changed.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// What is known of a topic: itself, an error, or nothing yet.
+    /// The metadata or the error of a topic. `None` if no response has included it.
     #[must_use]
     pub fn topic(&self, name: &str) -> Option<&Result<TopicMetadata, ErrorCode>> {
         self.topics.get(name)
     }
 
-    /// Every topic that was answered, by name.
+    /// All cached topics, ordered by name.
     pub fn topics(&self) -> impl Iterator<Item = (&str, &Result<TopicMetadata, ErrorCode>)> {
         self.topics.iter().map(|(name, topic)| (name.as_str(), topic))
     }
 
-    /// Who leads a partition, if that is known.
+    /// The leader of a partition, if it is known.
     #[must_use]
     pub fn leader(&self, topic: &str, partition: PartitionIndex) -> Option<NodeId> {
         self.topics.get(topic)?.as_ref().ok()?.partition(partition)?.leader
     }
 
-    /// Takes an answer in; topics that it does not name stay as they were.
+    /// Applies a response. Topics that it does not include are kept.
     pub fn update(&mut self, response: &MetadataResponse) {
         self.changes += 1;
         self.brokers = response
@@ -174,7 +160,7 @@ impl ClusterMetadata {
         }
     }
 
-    /// Forgets a topic, so that it is asked for again.
+    /// Removes a topic from the cache.
     pub fn forget(&mut self, name: &str) {
         self.changes += 1;
         self.topics.remove(name);

@@ -1,5 +1,4 @@
-//! Which partition a record goes to: by the hash of its key, as every Kafka client does it, or the one that is being
-//! filled.
+//! Chooses a record's partition: by the hash of its key, as every Kafka client does, or sticky if it has no key.
 
 use corelane_core::base::PartitionIndex;
 

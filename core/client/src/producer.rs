@@ -1,8 +1,8 @@
-//! A producer: records in, batches to the leaders of their partitions, the broker's word on each record out.
+//! A producer. It batches records, sends the batches to the partition leaders, and reports the outcome of each.
 //!
-//! With acks=all it is idempotent, as Kafka's own (KIP-98, KIP-679): batches carry the producer's id and sequences, so
-//! that a batch sent twice is stored once and order holds with several batches in flight. With a transactional id it writes in
-//! transactions (KIP-98), whose other half is in [`transactions`](super::transactions).
+//! With acks=all it is idempotent, like Kafka's own (KIP-98, KIP-679). Batches carry a producer id and sequence
+//! numbers, so a retried batch is stored once, and order holds with several batches in flight. With a transactional id
+//! it writes in transactions; see [`transactions`](super::transactions).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -21,9 +21,9 @@ use corelane_core::protocol::messages::produce_response::PartitionProduceRespons
 use corelane_core::protocol::messages::{InitProducerIdRequest, ProduceRequest};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
-/// Last version of Produce that names topics.
+/// The last version of Produce that identifies topics by name.
 const PRODUCE_BY_NAME_VERSION_MAX: i16 = 12;
-/// Bytes kept free in a request for what is around the batches.
+/// Bytes reserved in a request for everything but the batches.
 const REQUEST_OVERHEAD_BYTES: usize = 1_024;
 
 type PartitionKey = (SharedName, PartitionIndex);
@@ -38,22 +38,21 @@ struct SentRequest {
 enum Identity {
     /// Not idempotent.
     Unneeded,
-    /// To be asked for once nothing is in flight.
+    /// A producer id will be requested once nothing is in flight.
     Wanted,
-    /// Asked for.
+    /// InitProducerId is in flight.
     Requested(RequestId),
-    /// Could not be had; asked for again at that time.
+    /// InitProducerId failed, and is retried at that time.
     Failed(Monotonic),
-    /// Here.
     Known(ProducerIdentity),
 }
 
 /// Which batches may be sent.
 #[derive(Clone, Copy, Debug)]
 enum Sending {
-    /// All, numbered under the identity if there is one.
+    /// All batches, with sequence numbers if there is an identity.
     All(Option<ProducerIdentity>),
-    /// Those only that may be stored already, as they were.
+    /// Only batches that the broker may have stored already. They are resent unchanged.
     InDoubt,
 }
 
@@ -73,16 +72,15 @@ impl Sending {
     }
 }
 
-/// Where the records of a topic go.
+/// The partitioning state of a topic.
 #[derive(Debug)]
 struct Destination {
     sticky: StickyPartition,
-    /// The partition of the latest record, by a name that is not cloned for each: to count its owners, the CPU would wait until
-    /// the record before is written to memory.
+    /// The partition of the latest record. Reusing this key avoids a clone of the name for each record: the atomic
+    /// reference count would stall the CPU until the previous record is written to memory.
     latest: PartitionKey,
 }
 
-/// A producer.
 #[derive(Debug)]
 pub struct Producer {
     options: ProducerOptions,
@@ -94,7 +92,7 @@ pub struct Producer {
     buffered_bytes: usize,
     topics: BTreeMap<SharedName, Destination>,
     queues: BTreeMap<PartitionKey, BatchQueue>,
-    /// Empty queues, which keep only their sequences. No turn looks at them.
+    /// Empty queues, kept only for their sequence numbers. `advance` does not visit them.
     parked: BTreeMap<PartitionKey, BatchQueue>,
 
     // Requests.
@@ -108,7 +106,6 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// A producer without records.
     #[must_use]
     pub fn new(options: ProducerOptions) -> Self {
         let is_idempotent = options.is_idempotent && options.acks == Acks::All;
@@ -129,40 +126,40 @@ impl Producer {
         }
     }
 
-    /// A producer that writes in transactions. Whatever `options` say, it waits for all replicas and is idempotent.
+    /// A transactional producer. It always uses acks=all and idempotence, whatever `options` say.
     ///
-    /// A transaction is open from its first record on; what is not ended is aborted by the coordinator, in time or when a
-    /// successor comes.
+    /// A transaction begins with its first record. The coordinator aborts an unfinished one when it times out, or when
+    /// another producer takes the transactional id.
     #[must_use]
     pub fn transactional(options: ProducerOptions, transactions: TransactionOptions) -> Self {
         let options = ProducerOptions { acks: Acks::All, is_idempotent: true, ..options };
         Self { transactions: Some(Transactions::new(transactions)), ..Self::new(options) }
     }
 
-    /// Whether records can be sent: a transactional producer first hears who it is.
+    /// Whether records can be sent. A transactional producer first needs its producer id.
     #[must_use]
     pub fn is_initialized(&self) -> bool {
         self.transactions.as_ref().is_none_or(Transactions::is_initialized)
     }
 
-    /// Ends the transaction once all its records are acknowledged. No record is to be appended until
-    /// [`poll_end`](Self::poll_end) has told of it.
+    /// Ends the transaction once all its records are acknowledged. Do not append records until
+    /// [`poll_end`](Self::poll_end) has returned the result.
     pub fn end_transaction(&mut self, commits: bool) {
         if let Some(transactions) = &mut self.transactions {
             transactions.end(commits);
         }
     }
 
-    /// Takes what became of the end of a transaction, or why this producer can do nothing more.
+    /// Takes the result of ending a transaction, or a fatal error of the producer.
     pub fn poll_end(&mut self) -> Option<Result<(), RequestError>> {
         self.transactions.as_mut()?.poll_end()
     }
 
-    /// Takes a record for a topic that [`Client::want_topic`] was called for. Without a partition it goes where its
-    /// key says, or without a key where `random` says.
+    /// Queues a record. [`Client::want_topic`] must have been called for its topic. Without `partition`, the key
+    /// selects the partition. Without a key, `random` selects a sticky one.
     ///
     /// # Errors
-    /// It was not taken.
+    /// The record is too large, the buffer is full, or the topic or partition is not available.
     pub fn append(
         &mut self,
         now: Monotonic,
@@ -219,18 +216,18 @@ impl Producer {
         Ok(id)
     }
 
-    /// Batches no longer wait for more records.
+    /// Stops batches from lingering, from now on.
     pub fn flush(&mut self) {
         self.is_flushing = true;
     }
 
-    /// Nothing waits to be sent or answered.
+    /// Whether no batch is waiting or in flight.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.queues.values().all(BatchQueue::is_empty)
     }
 
-    /// Takes what became of a batch.
+    /// Takes the outcome of the next completed batch.
     pub fn poll_delivery(&mut self) -> Option<Delivery> {
         self.deliveries.pop_front()
     }
@@ -240,12 +237,12 @@ impl Producer {
         if self.is_flushing || is_ending { 0 } else { self.options.linger_ms }
     }
 
-    /// When [`advance`](Self::advance) is to be called if no answer comes before.
+    /// The time of the next [`advance`](Self::advance), unless a response arrives earlier.
     #[must_use]
     pub fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
         let expiry =
             |queue: &BatchQueue| queue.oldest_waiting().map(|oldest| oldest.plus_ms(self.options.delivery_timeout_ms));
-        // What is ready and could not be sent waits for an answer, not for the clock.
+        // A ready batch that could not be sent waits for a response, not for a timer.
         let ready = |queue: &BatchQueue| queue.ready_at(self.linger_ms()).filter(|at| *at > now);
         let identity = match self.identity {
             Identity::Failed(at) => Some(at),
@@ -256,7 +253,7 @@ impl Producer {
         queues.chain(identity).chain(transactions).min()
     }
 
-    /// Sends what is due by `now`, and gives up what is too old.
+    /// Sends the batches that are due, and fails those that have expired.
     pub fn advance(&mut self, now: Monotonic, client: &mut Client) {
         if self.queues.len() > 1 {
             self.parked.extend(self.queues.extract_if(.., |_, queue| queue.is_empty()));
@@ -270,7 +267,7 @@ impl Producer {
         }
     }
 
-    /// Asks the coordinator what is to be asked of it.
+    /// Sends the next request to the transaction coordinator, if one is needed.
     fn advance_transactions(&mut self, now: Monotonic, client: &mut Client) {
         let (is_idle, linger_ms) = (self.is_idle(), self.linger_ms());
         let Some(transactions) = &mut self.transactions else { return };
@@ -303,18 +300,18 @@ impl Producer {
         }
     }
 
-    /// What may be sent now; nothing while an identity is being asked for.
+    /// Decides which batches may be sent now. Returns `None` while the producer waits for a producer id.
     fn obtain_identity(&mut self, now: Monotonic, client: &mut Client) -> Option<Sending> {
         match self.identity {
             Identity::Unneeded => return Some(Sending::All(None)),
             Identity::Known(identity) => return Some(Sending::All(Some(identity))),
             Identity::Requested(_) => return None,
-            // The coordinator gives it.
+            // The transaction coordinator assigns the id.
             _ if self.transactions.is_some() => return None,
             Identity::Failed(at) if at > now => return None,
             Identity::Failed(_) | Identity::Wanted => {}
         }
-        // An old identity is left only when the fate of all its batches is known.
+        // The old producer id stays in use until the outcome of all its batches is known.
         if self.queues.values().any(BatchQueue::is_in_doubt) {
             return Some(Sending::InDoubt);
         }
@@ -432,10 +429,10 @@ impl Producer {
         *self.in_flight.entry(node).or_insert(0) += 1;
     }
 
-    /// Takes an answer that is for this producer; gives back one that is not.
+    /// Handles a response to one of this producer's requests.
     ///
     /// # Errors
-    /// The answer belongs to somebody else.
+    /// Returns the response if it belongs to another request.
     pub fn handle_answer(
         &mut self,
         now: Monotonic,
@@ -511,7 +508,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Topics in an answer have a name or, from version 13 on, an id.
+    /// A response identifies topics by name, or by id from version 13 on.
     fn name_of(&self, client: &Client, sent: &SentRequest, name: &str, id: Uuid) -> SharedName {
         let has_id = |topic: &str| matches!(client.cluster().topic(topic), Some(Ok(topic)) if topic.id == id);
         let of_sent = sent.partitions.iter().map(|(topic, _)| topic);
@@ -549,7 +546,7 @@ impl Producer {
         }
     }
 
-    /// Nothing can be sent: all that waits fails.
+    /// Fails all waiting batches.
     fn give_up(&mut self, error: &RequestError) {
         let keys: Vec<PartitionKey> = self.queues.keys().cloned().collect();
         for key in keys {
@@ -561,7 +558,7 @@ impl Producer {
         }
     }
 
-    /// With acks=0 what is written is delivered.
+    /// With acks=0, a batch counts as delivered once it is written.
     fn handle_unanswered(
         &mut self,
         now: Monotonic,
@@ -581,7 +578,7 @@ impl Producer {
         }
     }
 
-    /// The request has no answer.
+    /// Handles a request that got no response.
     fn handle_failure(&mut self, now: Monotonic, client: &mut Client, sent: &SentRequest, error: &RequestError) {
         self.last_error = Some(error.to_string());
         client.refresh_metadata();
@@ -610,7 +607,7 @@ impl Producer {
         });
         let code = response.error_code;
         let is_idempotent = self.identity != Identity::Unneeded;
-        // A batch behind one that failed is out of order: until that is there, or until both have new numbers.
+        // A batch after a failed one is out of sequence, until the failed one is stored or both are renumbered.
         let is_behind = is_idempotent
             && code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER
             && (queue.has_failed() || self.identity == Identity::Wanted);
@@ -625,7 +622,7 @@ impl Producer {
             return self.repeat(now, client, key, batch, !is_behind);
         }
         if is_idempotent && self.transactions.is_none() {
-            // The broker has not counted this batch, so the sequences behind it are wrong: number anew.
+            // The rejected batch leaves a gap in the sequence numbers, so later batches need a new producer id.
             self.identity = Identity::Wanted;
         }
         let mut message = response.error_message.map_or(String::new(), |text| text.to_string());

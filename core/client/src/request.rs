@@ -1,4 +1,4 @@
-//! What a request is known by, where it goes, and how it can end other than by an answer.
+//! The ids, targets and errors of requests.
 
 use super::connection::ConnectionError;
 use corelane_core::base::NodeId;
@@ -6,30 +6,28 @@ use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::{DecodeError, EncodeError};
 
-/// Identity of a request among all of one client.
+/// Identifies a request within one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// Whom a request is for.
+/// The broker that a request goes to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {
     /// Any broker that is reachable.
     Any,
-    /// The controller, as far as it is known; any broker passes such requests on.
+    /// The controller, if it is known. Any broker forwards such requests.
     Controller,
-    /// This broker.
     Node(NodeId),
 }
 
-/// Why a request has no answer.
+/// Why a request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
-    /// The connection was lost or never made. The request may or may not have acted.
+    /// The connection was lost or never made. The request may or may not have taken effect.
     #[error("{address}: {error}")]
     Connection {
         /// The address, as `host:port`.
         address: String,
-        /// What happened.
         #[source]
         error: ConnectionError,
     },
@@ -42,21 +40,19 @@ pub enum RequestError {
     /// The broker's version of the API cannot carry the request.
     #[error("the broker is too old for this: {0}")]
     Unwritable(#[source] EncodeError),
-    /// The answer could not be decoded.
     #[error("the broker's answer is malformed: {0}")]
     Malformed(#[source] DecodeError),
-    /// The answer is an error.
+    /// The response has an error code.
     #[error("{code}{}{message}", if .message.is_empty() { "" } else { ": " })]
     Refused {
-        /// The broker's error code.
         code: ErrorCode,
-        /// The broker's explanation, which may be empty.
+        /// The broker's error message, which may be empty.
         message: String,
     },
 }
 
 impl RequestError {
-    /// The same request may succeed later.
+    /// Whether the same request may succeed later.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {

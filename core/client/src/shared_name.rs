@@ -1,17 +1,16 @@
-//! Names of topics as parts of keys.
+//! A topic name that is cheap to compare, for use in map keys.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// The name of a topic. Those that were cloned from each other are known to be the same without being read, which is what
-/// most comparisons of a producer's keys come to.
+/// A topic name. Clones compare equal by pointer, without reading the text, which covers most comparisons of a
+/// producer's keys.
 #[derive(Clone, Debug)]
 pub(crate) struct SharedName(Arc<str>);
 
 impl SharedName {
-    /// The text, shared as well.
     pub(crate) fn into_text(self) -> Arc<str> {
         self.0
     }

@@ -1,22 +1,22 @@
-//! Kafka's `cooperative-sticky` assignor (KIP-429): members keep what they have as far as that is balanced, and a partition
-//! that moves is given to nobody until the member that reads it has given it back.
+//! Kafka's `cooperative-sticky` assignor (KIP-429). Members keep their partitions as far as the balance allows. A
+//! partition that moves stays unassigned until its owner has revoked it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::assignor::{Assignment, Subscription};
 use corelane_core::base::PartitionIndex;
 
-/// Rounds in which partitions move from members with many to members with few. One is enough if all members want the same
-/// topics; with others, what is left after the last round is valid and almost balanced.
+/// The limit on rounds that move partitions to less loaded members. One is enough if all members have the same
+/// subscription. Otherwise the result after the last round is valid and almost balanced.
 const BALANCING_ROUNDS_MAX: usize = 16;
 
 type Partition = (String, PartitionIndex);
 
-/// Members that want the same topics' partitions, fewest partitions first.
+/// The subscribers of a topic as (partition count, member), least loaded first.
 type Pool = BTreeSet<(usize, usize)>;
 
-/// Who gets which partitions. Members that claim a partition which they do not keep have to give it back and join again;
-/// only then it is given to its next owner.
+/// Assigns partitions to members. A member must revoke the partitions that it loses, and rejoin. Only then do they go
+/// to their new owners.
 #[must_use]
 pub fn cooperative_sticky_assignment(
     members: &BTreeMap<String, Subscription>,
@@ -33,17 +33,17 @@ pub fn cooperative_sticky_assignment(
     table.into_assignments(members)
 }
 
-/// An assignment in the making. Members and partitions are numbered.
+/// An assignment under construction. Members and partitions are identified by index.
 struct Table {
     names: Vec<String>,
     partitions: Vec<Partition>,
     owners: Vec<Option<usize>>,
-    /// Partitions of each member.
+    /// The partition count of each member.
     loads: Vec<usize>,
-    /// Members by what they want; a topic's partitions are all in one pool.
+    /// One pool for each distinct set of subscribers. Each topic belongs to one pool.
     pools: Vec<Pool>,
     pool_of: BTreeMap<String, usize>,
-    /// Pools in which a member is.
+    /// The pools of each member.
     pools_of: Vec<Vec<usize>>,
 }
 
@@ -94,8 +94,8 @@ impl Table {
         &self.pools[self.pool_of[&self.partitions[partition].0]]
     }
 
-    /// A claim of a later generation beats one of an earlier. Two of the same generation cannot both be right, so neither
-    /// counts.
+    /// Gives partitions to their previous owners. If two members own one, the later generation wins. Within the same
+    /// generation they cannot both be right, so neither keeps it.
     fn keep_owned(&mut self, members: &BTreeMap<String, Subscription>) {
         let mut previous_owners: BTreeMap<(&String, PartitionIndex), (i32, Option<usize>)> = BTreeMap::new();
         for (number, subscription) in members.values().enumerate() {
@@ -128,7 +128,7 @@ impl Table {
         }
     }
 
-    /// Moves partitions to members that have at least two fewer; whether there were any.
+    /// Moves partitions to members that have at least two fewer than the owner. Returns whether any moved.
     fn balance(&mut self) -> bool {
         let mut moves = false;
         // The last ones first, so that members keep the beginning of a topic.
@@ -212,8 +212,8 @@ mod tests {
         assert_eq!((flat(&assigned["a"]), flat(&assigned["b"])), (vec!["t1".to_owned()], vec!["t0".to_owned()]));
     }
 
-    /// Random groups that grow, shrink and change what they want: nobody is ever given what another still has, and after a few
-    /// rebalances every partition that somebody wants is read, by members that are as balanced as their wishes allow.
+    /// Random groups grow, shrink and change their subscriptions. No member ever gets a partition that another still
+    /// owns. After a few rebalances, every subscribed partition is assigned, as evenly as the subscriptions allow.
     #[test]
     fn histories_end_balanced_and_never_share_a_partition() {
         let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
@@ -242,7 +242,7 @@ mod tests {
                 let assigned = cooperative_sticky_assignment(&members, &counts);
                 let mut held: BTreeMap<String, usize> = BTreeMap::new();
                 for (member, subscription) in &members {
-                    // What a member has until it hears of the assignment, and what it has afterwards.
+                    // The member's partitions before and after it receives the assignment.
                     let mut both: Vec<String> = flat(&assigned[member]);
                     both.extend(flat(&subscription.owned));
                     both.sort();

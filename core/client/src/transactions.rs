@@ -1,8 +1,8 @@
-//! The transactions of a producer: who it is for its transactional id, which partitions take part, and how each ends.
+//! The producer's requests to its transaction coordinator: InitProducerId, AddPartitionsToTxn and EndTxn.
 //!
-//! Where the broker has `transaction.version` 2 it has partitions take part as they are written to, and each end brings a
-//! new epoch (KIP-890); else the producer adds them before. One question to the coordinator is open at a time; what goes
-//! away by itself is asked again, everything else is the end of the producer.
+//! With `transaction.version` 2, the broker adds a partition to the transaction on the first write, and each EndTxn
+//! bumps the epoch (KIP-890). Otherwise the producer adds partitions before it writes. One request is in flight at a
+//! time. Retriable errors are retried, and all others are fatal for the producer.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -18,20 +18,19 @@ use corelane_core::protocol::messages::add_partitions_to_txn_request::AddPartiti
 use corelane_core::protocol::messages::{AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
-/// The feature, and the level of it from which on the broker has partitions take part.
+/// The feature, and its first level at which the broker adds partitions to transactions.
 const FEATURE: &str = "transaction.version";
 const LEVEL_THAT_ADDS: i16 = 2;
 /// Last versions for clients that add partitions themselves.
 pub(crate) const PRODUCE_ADDED_VERSION_MAX: i16 = 11;
 const ADD_VERSION_MAX: i16 = 3;
 const END_KEEPS_EPOCH_VERSION_MAX: i16 = 4;
-/// Milliseconds between two questions while the transaction before is being ended.
+/// The retry delay while the previous transaction is still completing.
 const CONCURRENT_BACKOFF_MS: u64 = 5;
 
-/// What makes a producer transactional.
+/// The settings of a transactional producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionOptions {
-    /// Its transactional id.
     pub transactional_id: String,
     /// Milliseconds after which the coordinator aborts a transaction that is open (`transaction.timeout.ms`).
     pub timeout_ms: i32,
@@ -39,7 +38,7 @@ pub struct TransactionOptions {
 
 pub(crate) type PartitionName = (SharedName, PartitionIndex);
 
-/// The open question.
+/// The request in flight to the coordinator.
 #[derive(Debug)]
 enum InFlight {
     Nothing,
@@ -49,13 +48,12 @@ enum InFlight {
     End(RequestId),
 }
 
-/// What an answer comes to.
+/// The effect of a coordinator's response on the producer.
 pub(crate) enum Learned {
-    /// Nothing for others.
     Nothing,
-    /// Batches are numbered anew, under this identity.
+    /// Batches must be renumbered under this identity.
     Identity(ProducerIdentity),
-    /// There is nothing more to be done with this producer.
+    /// The producer cannot be used any more.
     Fatal(RequestError),
 }
 
@@ -65,13 +63,13 @@ pub(crate) struct Transactions {
     options: TransactionOptions,
     coordinator: Option<NodeId>,
     identity: Option<ProducerIdentity>,
-    /// The broker has partitions take part.
+    /// The broker adds partitions to the transaction itself (KIP-890).
     is_transaction_v2: bool,
     in_flight: InFlight,
     not_before: Monotonic,
-    /// Partitions that take part; where the broker adds them, those that were written to.
+    /// The partitions in the transaction. If the broker adds them, these are the ones that were written to.
     added_partitions: BTreeSet<PartitionName>,
-    /// The end that is wanted: commit, or abort.
+    /// The requested end of the transaction: true to commit, false to abort.
     ending: Option<bool>,
     ends: VecDeque<Result<(), RequestError>>,
 }
@@ -95,12 +93,12 @@ impl Transactions {
         KafkaString::copied(&self.options.transactional_id)
     }
 
-    /// Whether the coordinator has said who the producer is.
+    /// Whether the coordinator has assigned a producer id.
     pub(crate) fn is_initialized(&self) -> bool {
         self.identity.is_some()
     }
 
-    /// Last version of Produce that goes with these transactions.
+    /// The highest version of Produce for this transaction protocol.
     pub(crate) fn produce_version_max(&self) -> i16 {
         if self.is_transaction_v2 { i16::MAX } else { PRODUCE_ADDED_VERSION_MAX }
     }
@@ -110,7 +108,7 @@ impl Transactions {
         self.is_transaction_v2 || self.added_partitions.contains(partition)
     }
 
-    /// Batches of these partitions are being sent.
+    /// Records that batches were sent to these partitions.
     pub(crate) fn sent(&mut self, partitions: &[PartitionName]) {
         for partition in partitions {
             if !self.added_partitions.contains(partition) {
@@ -131,20 +129,20 @@ impl Transactions {
         self.ends.pop_front()
     }
 
-    /// When something is to be asked again.
+    /// The time of the next retry.
     pub(crate) fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
         (matches!(self.in_flight, InFlight::Nothing) && self.not_before > now).then_some(self.not_before)
     }
 
-    /// Asks what is to be asked now. `unknown` are partitions with something to send that do not take part; `is_idle` that
-    /// all that was sent is answered.
+    /// Sends the next request, if one is needed. `unknown` lists the partitions that have batches to send and are not
+    /// in the transaction. `is_idle` means that all batches are acknowledged.
     pub(crate) fn advance(&mut self, now: Monotonic, client: &mut Client, unknown: Vec<PartitionName>, is_idle: bool) {
         if !matches!(self.in_flight, InFlight::Nothing) || self.not_before > now {
             return;
         }
         let ends = self.ending.filter(|_| is_idle);
         if ends.is_some() && self.added_partitions.is_empty() {
-            // Nobody knows of it.
+            // The coordinator does not know of an empty transaction.
             self.ending = None;
             return self.ends.push_back(Ok(()));
         }
@@ -202,7 +200,7 @@ impl Transactions {
         }
     }
 
-    /// Takes an answer that is for the transactions; gives back one that is not.
+    /// Handles a response from the coordinator. Returns any other response as the error.
     pub(crate) fn handle_answer(
         &mut self,
         now: Monotonic,
@@ -243,7 +241,7 @@ impl Transactions {
         check(response.error_code).map_err(refused)?;
         let identity = ProducerIdentity { id: response.producer_id, epoch: response.producer_epoch };
         self.identity = Some(identity);
-        // The coordinator was asked, so its versions are known.
+        // A connection to the coordinator exists now, so the feature levels are known.
         self.is_transaction_v2 = client.feature_level(FEATURE) >= LEVEL_THAT_ADDS;
         Ok(Learned::Identity(identity))
     }
@@ -257,7 +255,7 @@ impl Transactions {
         let response = result.and_then(decode)?;
         let results = response.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
         let codes = results.map(|result| result.partition_error_code);
-        // Those that were not tried say nothing of the reason.
+        // OPERATION_NOT_ATTEMPTED only means that another partition failed.
         let first = codes.filter(|code| !code.is_none() && *code != ErrorCode::OPERATION_NOT_ATTEMPTED).min();
         check(first.unwrap_or_default()).map_err(refused)?;
         self.added_partitions.extend(partitions);

@@ -1,4 +1,4 @@
-//! One socket: bytes in, frames out of them, answers back.
+//! One client connection: it splits received bytes into frames, and queues responses.
 
 use std::io::{self, Read};
 use std::net::{SocketAddr, TcpStream};
@@ -8,39 +8,39 @@ use bytes::{Bytes, BytesMut};
 use super::fetch::Poll;
 use crate::outgoing::Outgoing;
 
-/// Bytes that are received at once, and held for a connection that sends little.
+/// The size of one read, and of the buffer of a connection with small requests.
 const INBOX_BYTES: usize = 256 * 1024;
-/// Bytes of one request at most, as Kafka's `socket.request.max.bytes`.
+/// The largest request, as Kafka's `socket.request.max.bytes`.
 pub(super) const REQUEST_BYTES_MAX: usize = 100 * 1024 * 1024;
-/// By how much room for a long request grows at once: what is announced is not believed before it comes.
+/// The most that the buffer grows in one step. An announced size is not trusted until the bytes arrive.
 const GROWTH_BYTES_MAX: usize = 1024 * 1024;
-/// Above so many bytes of answers that its peer does not take, nothing more is read from a connection.
+/// Reading from a connection pauses while more than this many response bytes are unsent.
 const OUTBOX_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Why a connection ends.
 #[derive(Debug)]
 pub(super) enum End {
-    /// Its peer has gone.
+    /// The peer has disconnected.
     Gone,
-    /// What it did.
+    /// The peer did something wrong. The text completes a sentence that begins with its address.
     Fault(String),
 }
 
-/// A connection, and the fetch of it that waits.
+/// A connection with its parked fetch.
 pub(super) struct Connection {
     pub(super) socket: TcpStream,
     pub(super) peer: SocketAddr,
-    /// Initialised throughout; the first `filled` bytes have come.
+    /// Fully initialised. The first `filled` bytes were received.
     inbox: BytesMut,
     filled: usize,
     outbox: Outgoing,
-    /// What the kernel was last asked to tell, as [`wanted_interest`](Self::wanted_interest).
+    /// The interest that is registered with epoll, in the form of [`wanted_interest`](Self::wanted_interest).
     pub(super) interest: (bool, bool),
-    /// The fetch that waits; what came behind it waits too.
+    /// The parked fetch. Later requests wait for it.
     pub(super) poll: Option<Poll>,
 }
 
-/// What has come in and was not looked at.
+/// Received bytes that are being split into frames.
 pub(super) struct Received {
     bytes: Bytes,
     filled: usize,
@@ -55,20 +55,20 @@ impl Connection {
         Ok(Self { socket, peer, inbox, filled: 0, outbox, interest: (true, false), poll: None })
     }
 
-    /// Takes what has come, once.
+    /// Reads from the socket once.
     pub(super) fn receive(&mut self) -> Result<(), End> {
         let needed = self.needed()?;
         let grown = needed.min(INBOX_BYTES.max(self.filled + GROWTH_BYTES_MAX));
         if self.inbox.is_empty() {
-            // Zeros that the kernel need not bring before they are used.
+            // The kernel maps zeroed pages only when they are touched.
             self.inbox = BytesMut::zeroed(grown);
         } else if self.inbox.len() < grown {
             self.inbox.resize(grown, 0);
         }
-        // Of a long frame exactly what is missing: what is not taken need not be moved.
+        // For a large frame, reads only up to its end, so that no leftover bytes need to be moved.
         let end = if needed > INBOX_BYTES { grown } else { self.inbox.len() };
         let Some(free_space) = self.inbox.get_mut(self.filled..end).filter(|free_space| !free_space.is_empty()) else {
-            // Requests behind a fetch that waits; they are looked at when it is answered.
+            // The buffer is full of requests that wait for a parked fetch.
             return Ok(());
         };
         match self.socket.read(free_space) {
@@ -82,21 +82,21 @@ impl Connection {
         }
     }
 
-    /// Bytes of the inbox up to the end of its first frame, and at least what an inbox has.
+    /// The buffer size that the first frame needs, and at least `INBOX_BYTES`.
     fn needed(&self) -> Result<usize, End> {
         let announced = self.inbox.get(..self.filled).and_then(|bytes| bytes.first_chunk::<4>());
         Ok(announced.map_or(Ok(0), |prefix| frame_bytes(*prefix))?.max(INBOX_BYTES))
     }
 
-    /// Everything that has come, for frames to be cut off it; it has to be given [back](Self::give_back).
+    /// Lends out the received bytes for splitting into frames. Return them with [`give_back`](Self::give_back).
     pub(super) fn received(&mut self) -> Received {
         Received { bytes: std::mem::take(&mut self.inbox).freeze(), filled: self.filled, taken: 0 }
     }
 
-    /// Keeps what is left. Nobody may hold a range of it any more, or it is copied.
+    /// Keeps the unread bytes. The buffer is copied if a slice of it is still alive.
     pub(super) fn give_back(&mut self, received: Received) {
         let Received { bytes, filled, taken } = received;
-        // Unlike a vector's, this way back moves no byte.
+        // Unlike a conversion through `Vec`, this moves no bytes.
         self.inbox = bytes.try_into_mut().unwrap_or_else(|held| BytesMut::from(&held[..]));
         self.inbox.copy_within(taken..filled, 0);
         self.filled = filled - taken;
@@ -110,20 +110,20 @@ impl Connection {
         self.poll.is_none() && self.outbox.bytes() <= OUTBOX_BYTES_MAX
     }
 
-    /// Whether a whole request is there that may be served now.
+    /// Whether a complete request is buffered and may be served now.
     pub(super) fn has_work(&self) -> bool {
         let announced = self.inbox.get(..self.filled).and_then(|bytes| bytes.first_chunk::<4>());
         self.is_open()
             && announced.is_some_and(|prefix| frame_bytes(*prefix).map_or(true, |bytes| bytes <= self.filled))
     }
 
-    /// What the kernel should tell: that there is something to read, that there is room for writing.
+    /// The epoll interest that the connection needs: (readable, writable).
     pub(super) fn wanted_interest(&self) -> (bool, bool) {
         let has_capacity = self.needed().is_ok_and(|needed| self.filled < needed);
         (has_capacity && self.outbox.bytes() <= OUTBOX_BYTES_MAX, !self.outbox.is_empty())
     }
 
-    /// Puts an answer behind those that wait to be sent.
+    /// Queues a response.
     pub(super) fn answer(&mut self, pieces: Vec<Bytes>) {
         pieces.into_iter().for_each(|piece| self.outbox.push(piece));
     }
@@ -135,7 +135,7 @@ impl Connection {
 }
 
 impl Received {
-    /// The next whole frame, without its size.
+    /// The next complete frame, without its size prefix.
     pub(super) fn next_frame(&mut self) -> Result<Option<Bytes>, End> {
         let rest = self.bytes.get(self.taken..self.filled).unwrap_or_default();
         let Some(prefix) = rest.first_chunk::<4>() else { return Ok(None) };
@@ -149,7 +149,7 @@ impl Received {
     }
 }
 
-/// Bytes of a frame with its size.
+/// The length of a frame, including its size prefix.
 fn frame_bytes(prefix: [u8; 4]) -> Result<usize, End> {
     let size = i32::from_be_bytes(prefix);
     match usize::try_from(size) {

@@ -1,4 +1,4 @@
-//! Fetch: what is there, or a wait for more.
+//! Fetch: returns the available records, or waits for more.
 
 use std::time::{Duration, Instant};
 
@@ -11,12 +11,12 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use super::requests::RequestContext;
 use super::topics::Topics;
 
-/// Longest wait, whatever is asked for.
+/// Caps the `max_wait_ms` of a request.
 const WAIT_MS_MAX: u64 = 60_000;
-/// Bytes of an answer after which no further partition is read.
+/// Once a response has this many bytes, no further partition is read.
 const ANSWER_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// A fetch. It holds nothing of the frame that it came in: that would keep the frame's memory.
+/// A fetch. It holds no slice of its request frame, because that would keep the frame's memory alive.
 pub(super) struct Poll {
     pub(super) context: RequestContext,
     pub(super) deadline: Instant,
@@ -26,7 +26,7 @@ pub(super) struct Poll {
 }
 
 struct WantedTopic {
-    /// Its number, or why it has none.
+    /// The topic's number, or the error of its lookup.
     number: Result<usize, ErrorCode>,
     name: KafkaString,
     partitions: Vec<Wanted>,
@@ -40,7 +40,7 @@ struct Wanted {
 }
 
 impl Poll {
-    /// Takes over what is asked for.
+    /// Copies the parameters out of a request.
     pub(super) fn new(context: RequestContext, request: &FetchRequest, topics: &mut Topics) -> Self {
         let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0).min(WAIT_MS_MAX);
         let wanted = request.topics.iter().map(|topic| {
@@ -63,7 +63,7 @@ impl Poll {
         }
     }
 
-    /// The answer, if there is enough for one, something is wrong, or `is_over` the time to wait.
+    /// The response, if it has enough bytes or an error, or if the wait `is_over`.
     pub(super) fn answer(&self, topics: &mut Topics, is_over: bool) -> Option<FetchResponse> {
         let (mut found_bytes, mut is_wrong) = (0, false);
         let mut responses = Vec::with_capacity(self.topics.len());
@@ -81,7 +81,7 @@ impl Poll {
         is_due.then(|| FetchResponse { responses, ..Default::default() })
     }
 
-    /// Has every partition that is asked for know of the connection in `slot`.
+    /// Registers the connection in `slot` as a waiter on every requested partition.
     pub(super) fn watch(&self, topics: &mut Topics, slot: usize) {
         for topic in &self.topics {
             let Ok(number) = topic.number else { continue };
@@ -96,7 +96,7 @@ impl Poll {
     }
 }
 
-/// One partition: at least a batch if it is the first with any, else what fits into `bytes_max`.
+/// Reads up to `bytes_max` of one partition. The first partition with records returns at least one batch.
 fn read(topics: &mut Topics, topic: &WantedTopic, wanted: &Wanted, bytes_max: usize, is_first: bool) -> PartitionData {
     let partition = topic.number.and_then(|number| topics.partition(number, wanted.partition));
     let read = partition.and_then(|partition| {

@@ -1,4 +1,4 @@
-//! Groups, as far as consumers need one before they read: every member is told that it is the only one.
+//! The minimum of group coordination that consumers need in order to read. Every member appears to be the only one.
 
 use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::find_coordinator_response::Coordinator;
@@ -19,11 +19,11 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 
 use super::requests::{Cluster, NODE_ID};
 
-/// What FindCoordinator asks for where it is not a group, which is what it asks for before version 1.
+/// The key type for groups in FindCoordinator. Version 0 has no other.
 const GROUP_KEY: i8 = 0;
 /// The generation of every group.
 const GENERATION: i32 = 1;
-/// First version of JoinGroup whose members have names that outlive them.
+/// The first version of JoinGroup with static members.
 const VERSION_WITH_INSTANCES: i16 = 5;
 
 impl Cluster {
@@ -31,7 +31,7 @@ impl Cluster {
         let (host, port) = (self.host.clone(), self.port);
         let error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE;
         let is_group = request.key_type == GROUP_KEY;
-        // Versions that have a list have nothing beside it.
+        // A version has either a list of keys or a single key.
         if request.coordinator_keys.is_empty() {
             return match is_group {
                 true => FindCoordinatorResponse { node_id: NODE_ID, host, port, ..Default::default() },
@@ -46,7 +46,7 @@ impl Cluster {
         FindCoordinatorResponse { coordinators: coordinators.collect(), ..Default::default() }
     }
 
-    /// Whoever joins leads a group of its own.
+    /// Every member becomes the leader of a group of its own.
     pub(super) fn join_group(&mut self, request: JoinGroupRequest, version: i16) -> JoinGroupResponse {
         let Some(protocol) = request.protocols.into_iter().next() else {
             let error_code = ErrorCode::INCONSISTENT_GROUP_PROTOCOL;
@@ -77,7 +77,7 @@ impl Cluster {
     }
 }
 
-/// A member gets what it has given itself.
+/// Returns the assignment that the member made for itself.
 pub(super) fn sync_group(request: SyncGroupRequest) -> SyncGroupResponse {
     let own = request.assignments.into_iter().find(|given| given.member_id == request.member_id);
     SyncGroupResponse {
@@ -97,7 +97,7 @@ pub(super) fn leave_group(request: LeaveGroupRequest) -> LeaveGroupResponse {
     LeaveGroupResponse { members: members.collect(), ..Default::default() }
 }
 
-/// Commits are acknowledged and forgotten, so nothing was ever committed.
+/// Commits are acknowledged and discarded, so no offset is ever found.
 pub(super) fn offset_fetch(request: OffsetFetchRequest) -> OffsetFetchResponse {
     let topics = request.topics.unwrap_or_default().into_iter().map(|topic| {
         let partitions = topic.partition_indexes.into_iter().map(|partition_index| OffsetFetchResponsePartition {

@@ -1,11 +1,11 @@
-//! The newest batches of a partition in memory: blocks of bytes that lie as they are sent.
+//! The newest batches of a partition, kept in memory blocks in their wire format.
 
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::protocol::ErrorCode;
 
-/// Bytes of a block; a longer batch has a block to itself. As much as a client asks of a partition by default.
+/// The size of a block, equal to a client's default fetch size for a partition. A larger batch gets a block of its own.
 const BLOCK_BYTES: usize = 1024 * 1024;
 
 /// Where a batch begins.
@@ -21,13 +21,13 @@ struct Block {
     bytes: Bytes,
 }
 
-/// Blocks, oldest first. When they hold more than they may, the oldest goes.
+/// Blocks, oldest first. The oldest is evicted when the total exceeds the limit.
 pub(super) struct Ring {
     full: VecDeque<Block>,
     full_bytes: usize,
     entries: Vec<IndexEntry>,
     bytes: BytesMut,
-    /// The memory of a block that went.
+    /// The memory of an evicted block, kept for reuse.
     spare: Option<BytesMut>,
     bytes_max: usize,
 }
@@ -51,7 +51,7 @@ impl Ring {
         entries.first().map(|entry| entry.base_offset)
     }
 
-    /// Keeps a batch: its stamped front and the rest of it.
+    /// Stores a batch, given as its stamped first bytes and the rest.
     pub(super) fn append(&mut self, base_offset: i64, front: &[u8], rest: &[u8]) {
         let batch_bytes = front.len() + rest.len();
         let block_bytes = BLOCK_BYTES.min(self.bytes_max);
@@ -67,7 +67,7 @@ impl Ring {
         while self.full_bytes + self.bytes.len() > self.bytes_max {
             let Some(oldest) = self.full.pop_front() else { break };
             self.full_bytes -= oldest.bytes.len();
-            // Only where nobody reads it any more.
+            // The memory can be reused only if no response refers to it.
             if let Ok(mut memory) = oldest.bytes.try_into_mut() {
                 memory.clear();
                 self.spare = Some(memory);
@@ -82,8 +82,8 @@ impl Ring {
         self.full.push_back(block);
     }
 
-    /// Whole batches from the one that has `offset` on: at least one, and no more than `bytes_max` bytes unless it alone
-    /// is longer. They end with their block at the latest.
+    /// Whole batches, starting with the one that holds `offset`. Returns at least one batch, and otherwise at most
+    /// `bytes_max` bytes. A read never crosses the end of a block.
     ///
     /// # Errors
     /// `offset` lies before the oldest batch.
@@ -121,7 +121,7 @@ fn first(entries: &[IndexEntry]) -> i64 {
 mod tests {
     use super::*;
 
-    /// A batch of `length` bytes that all are `fill`; of its offset only the ring knows.
+    /// Appends a fake batch of `length` bytes with the value `fill`. Only the ring knows its offset.
     fn append(ring: &mut Ring, offset: i64, fill: u8, length: usize) {
         let (front, rest) = (vec![fill; 16], vec![fill; length - 16]);
         ring.append(offset, &front, &rest);

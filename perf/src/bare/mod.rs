@@ -1,12 +1,11 @@
-//! A stand-in for a broker, to measure loads against: the least work that a client can be given.
+//! A stand-in for a broker that does the least possible work, as a baseline for loads.
 //!
-//! **It is no broker.** It keeps nothing over its end, knows no transactions and no access rules, checks little, syncs
-//! nothing, and looks at no sequence numbers: a batch that is sent twice is there twice. Every member of a group is told
-//! that it is the only one, and what it commits is forgotten. It answers what producers and consumers ask, on one thread
-//! that waits for all sockets at once and spins never. What a load reaches against it is the load's own limit on a
-//! machine, and what a broker is held against as *bare*.
+//! **It is not a broker.** It persists nothing, has no transactions or ACLs, validates little, and never syncs. It
+//! ignores sequence numbers, so a retried batch is stored twice. Every member of a group appears to be the only one,
+//! and commits are discarded. One thread serves producers and consumers with epoll, and never spins. A load's result
+//! against it is the limit of the load itself on that machine. Benchmarks compare brokers with this result, as *bare*.
 //!
-//! [`Mode`] says what becomes of batches. Everything is bounded: connections, partitions, requests, answers that wait.
+//! [`Mode`] selects how batches are stored. Connections, partitions, requests and queued responses are all bounded.
 
 mod connection;
 mod fetch;
@@ -37,41 +36,39 @@ use fetch::Poll;
 use requests::{Cluster, RequestContext, decode};
 use topics::Topics;
 
-/// Connections at once; one more is closed where it is accepted.
+/// The limit on open connections. Further ones are closed right after `accept`.
 const CONNECTIONS_MAX: usize = 20_000;
 /// Events that are taken from the kernel at once.
 const EVENTS_MAX: usize = 256;
-/// What the kernel calls the listening socket and the end; slots of connections are below.
+/// The epoll tokens of the listener and the stop socket. Connections use their slot as the token.
 const LISTENER: u64 = u64::MAX;
 const STOP: u64 = u64::MAX - 1;
 
-/// What becomes of batches.
+/// How produced batches are stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// They are acknowledged and counted. Nothing can be read.
     Discard,
-    /// Their checksum is compared, and they are written to a file for each partition in this directory, which means into
-    /// the page cache, before they are acknowledged. Files from before are cut to nothing. Nothing can be read.
+    /// Batches are verified by checksum and written to one file for each partition. They are acknowledged once they are
+    /// in the page cache. Existing files are truncated. Nothing can be read.
     Append {
-        /// Where the files are; it has to be there.
+        /// The directory of the files. It must exist.
         directory: PathBuf,
     },
-    /// The newest are kept in memory and read from there; a fetch that waits is answered before the produce that ends
-    /// its wait.
+    /// The newest batches are kept in memory and can be fetched. A parked fetch gets its response before the produce
+    /// that wakes it.
     Memory {
-        /// Bytes of each partition at most, a batch that is longer not counted.
+        /// The limit for each partition. A single larger batch is still kept.
         bytes_max: usize,
     },
 }
 
-/// What to be.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Where to listen, which is also what clients are told; port 0 is any that is free.
+    /// The address to listen on and to advertise. Port 0 selects a free port.
     pub address: SocketAddr,
-    /// What becomes of batches.
     pub mode: Mode,
-    /// Partitions of a topic that exists because somebody named it; at least 1.
+    /// The partition count of automatically created topics, at least 1.
     pub partitions: usize,
 }
 
@@ -84,23 +81,23 @@ pub struct Bare {
     stopper: UnixStream,
     connections: Vec<Option<Connection>>,
     free: Vec<usize>,
-    /// When fetches that wait are answered at the latest.
+    /// The deadlines of parked fetches, with their connections' slots.
     deadlines: BTreeSet<(Instant, usize)>,
     topics: Topics,
     cluster: Cluster,
 }
 
-/// Ends a [`Bare`] from elsewhere.
+/// Stops a [`Bare`] from another thread.
 pub struct Stopper(UnixStream);
 
 impl Stopper {
-    /// Has [`Bare::run`] return.
+    /// Makes [`Bare::run`] return.
     pub fn stop(mut self) {
-        // It has ended if nobody reads.
+        // The write fails only if the server has already stopped.
         let _ = self.0.write_all(&[0]);
     }
 
-    /// The socket: one byte written to it stops, as a handler of signals can do.
+    /// The stop socket. Writing one byte to it stops the server, which a signal handler can do.
     #[must_use]
     pub fn into_socket(self) -> UnixStream {
         self.0
@@ -108,10 +105,8 @@ impl Stopper {
 }
 
 impl Bare {
-    /// Listens.
-    ///
     /// # Errors
-    /// The address is taken or not of this machine, or the kernel has no more descriptors.
+    /// The address is in use or not local, or there are no free file descriptors.
     pub fn bind(settings: &Settings) -> io::Result<Self> {
         let listener = TcpListener::bind(settings.address)?;
         listener.set_nonblocking(true)?;
@@ -141,24 +136,21 @@ impl Bare {
         })
     }
 
-    /// Where it listens.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// A handle that ends it.
-    ///
     /// # Errors
-    /// The kernel has no more descriptors.
+    /// There are no free file descriptors.
     pub fn stopper(&self) -> io::Result<Stopper> {
         self.stopper.try_clone().map(Stopper)
     }
 
-    /// Serves until it is stopped. `complain` is told of every connection that was closed for what its peer did.
+    /// Serves until it is stopped. Calls `log_fault` for each connection that it closes because of the peer.
     ///
     /// # Errors
-    /// The kernel refuses to wait.
+    /// Waiting for events or accepting a connection fails.
     pub fn run(mut self, mut log_fault: impl FnMut(&str)) -> io::Result<()> {
         let mut events = Vec::with_capacity(EVENTS_MAX);
         loop {
@@ -211,7 +203,7 @@ impl Bare {
         }
     }
 
-    /// What the kernel tells of a connection.
+    /// Handles an epoll event of a connection.
     fn handle(&mut self, slot: usize, flags: EventFlags, log_fault: &mut impl FnMut(&str)) {
         let Some(connection) = self.connections.get_mut(slot).and_then(Option::as_mut) else { return };
         let received = if flags.contains(EventFlags::IN) {
@@ -227,7 +219,7 @@ impl Bare {
         }
     }
 
-    /// Serves what a connection has sent, and what that makes possible for others: they get theirs first.
+    /// Serves a connection's requests and the fetches that they wake. Woken fetches get their responses first.
     fn process(&mut self, slot: usize, log_fault: &mut impl FnMut(&str)) {
         let mut slots = VecDeque::from([slot]);
         while let Some(slot) = slots.pop_front() {
@@ -239,10 +231,11 @@ impl Bare {
                 }
             }
             let Some(connection) = self.connections.get_mut(slot).and_then(Option::as_mut) else { continue };
-            // What was answered before a fault is still sent.
+            // Responses from before a fault are still sent.
             match connection.send().and(served) {
                 Ok(()) => {
-                    // It stood still for the answers that are gone now, and the kernel will not tell of it again.
+                    // Serving may have paused for a full outbox. Epoll does not report requests that are already
+                    // buffered.
                     if connection.has_work() {
                         slots.push_back(slot);
                     }
@@ -253,7 +246,7 @@ impl Bare {
         }
     }
 
-    /// Serves all requests that have come whole. Connections that wait for what was produced are in `woken` then.
+    /// Serves all complete requests. Adds the connections that wait for the produced records to `woken`.
     fn serve(&mut self, slot: usize, woken: &mut Vec<usize>) -> Result<(), End> {
         let Some(connection) = self.connections.get_mut(slot).and_then(Option::as_mut) else { return Ok(()) };
         if !connection.is_open() {
@@ -278,7 +271,7 @@ impl Bare {
         outcome
     }
 
-    /// Answers the fetch of a connection that waits, if it can be; true if it was.
+    /// Completes a connection's parked fetch if possible. Returns whether it did.
     fn answer_wait(&mut self, slot: usize, is_over: bool, log_fault: &mut impl FnMut(&str)) -> bool {
         let Some(connection) = self.connections.get_mut(slot).and_then(Option::as_mut) else { return false };
         let Some(poll) = &connection.poll else { return false };
@@ -302,7 +295,7 @@ impl Bare {
         }
     }
 
-    /// Answers the fetches that have waited long enough.
+    /// Completes the parked fetches whose deadline has passed.
     fn end_waits(&mut self, log_fault: &mut impl FnMut(&str)) {
         while let Some((deadline, slot)) = self.deadlines.first().copied()
             && deadline <= Instant::now()
@@ -314,7 +307,7 @@ impl Bare {
         }
     }
 
-    /// Has the kernel tell what the connection now wants to know.
+    /// Updates the connection's epoll interest.
     fn watch(&mut self, slot: usize) {
         let Some(connection) = self.connections.get_mut(slot).and_then(Option::as_mut) else { return };
         let interest = connection.wanted_interest();
@@ -325,7 +318,7 @@ impl Bare {
         let mut flags = EventFlags::empty();
         flags.set(EventFlags::IN, interest.0);
         flags.set(EventFlags::OUT, interest.1);
-        // The socket is open and known to the kernel: nothing can fail but memory for nothing new.
+        // This cannot fail: the socket is open and registered, and the change allocates nothing.
         let _ = epoll::modify(&self.epoll, &connection.socket, EventData::new_u64(slot as u64), flags);
     }
 
@@ -341,7 +334,6 @@ impl Bare {
     }
 }
 
-/// Serves one request.
 fn serve(
     reader: &mut Reader,
     slot: usize,

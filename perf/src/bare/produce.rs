@@ -1,4 +1,4 @@
-//! Produce: each batch to its partition.
+//! Produce: appends each batch to its partition.
 
 use bytes::Bytes;
 use corelane_core::base::Offset;
@@ -9,7 +9,7 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use super::connection::End;
 use super::topics::Topics;
 
-/// Appends everything, and notes in `woken` the connections that wait for any of it. No answer if none is asked for.
+/// Appends all batches, and adds the connections that wait for them to `woken`. With acks=0 there is no response.
 pub(super) fn serve(
     request: ProduceRequest,
     topics: &mut Topics,
@@ -35,19 +35,19 @@ pub(super) fn serve(
                 ..Default::default()
             });
         }
-        // No copy: the answer is written before its frame goes.
+        // The name needs no copy, because the response is encoded before the request frame is released.
         let name: KafkaString = topic.name;
         responses.push(TopicProduceResponse { name, partition_responses, ..Default::default() });
     }
     match (request.acks, fault) {
         (0, None) => Ok(None),
-        // There is no other way to tell somebody who wants no answers.
+        // With acks=0, closing the connection is the only way to report an error.
         (0, Some(fault)) => Err(End::Fault(format!("asked for no answers, and an append failed: {fault}"))),
         _ => Ok(Some(ProduceResponse { responses, ..Default::default() })),
     }
 }
 
-/// Gives the offset of the batch, and the first one of the partition.
+/// Returns the batch's base offset and the partition's log start offset.
 fn append(
     topics: &mut Topics,
     number: usize,

@@ -1,4 +1,4 @@
-//! What clients ask before and beside produce and fetch, and how any request is taken apart and answered.
+//! Request headers, response frames, and the dispatch of all requests but Produce and Fetch.
 
 use std::ops::RangeInclusive;
 
@@ -24,8 +24,9 @@ use super::connection::End;
 use super::group::{leave_group, offset_commit, offset_fetch, sync_group};
 use super::topics::{LEADER_EPOCH, Topics};
 
-/// What is listed. Topics are known by name only, so nothing is offered that asks by id. The versions of Produce before
-/// [`OLDEST_PRODUCE`], which are refused, are here for librdkafka: without them it compresses nothing but with Zstandard.
+/// The advertised versions. Topics are known only by name, so versions that use topic ids are left out. Produce
+/// versions before [`OLDEST_PRODUCE`] are refused, but listed for librdkafka: without them it compresses only with
+/// Zstandard.
 const LISTED: &[(ApiKey, RangeInclusive<i16>)] = &[
     (ApiKey::Produce, 0..=12),
     (ApiKey::Fetch, 4..=12),
@@ -43,18 +44,18 @@ const LISTED: &[(ApiKey, RangeInclusive<i16>)] = &[
     (ApiKey::InitProducerId, 0..=5),
 ];
 
-/// The first version of Produce with batches of today's format.
+/// The first version of Produce with record batches of format 2.
 pub(super) const OLDEST_PRODUCE: i16 = 3;
 
 /// The one broker there is.
 pub(super) const NODE_ID: NodeId = NodeId(1);
 const CLUSTER_ID: &str = "bare";
-/// First version of ListOffsets that can say under whose leadership a record was written.
+/// The first version of ListOffsets that returns a leader epoch.
 const VERSION_WITH_LEADER_EPOCH: i16 = 4;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// What a request is, and so how its answer looks.
+/// The header fields that are needed to decode a request and encode its response.
 #[derive(Clone, Copy)]
 pub(super) struct RequestContext {
     pub(super) api: ApiKey,
@@ -63,7 +64,7 @@ pub(super) struct RequestContext {
 }
 
 impl RequestContext {
-    /// Reads the header in front of a request; `reader` then stands before its body.
+    /// Reads a request header, and leaves `reader` at the start of the body.
     pub(super) fn read(reader: &mut Reader) -> Result<Self, End> {
         let mut ahead = reader.clone();
         let (key, version) = (ahead.i16().map_err(malformed)?, ahead.i16().map_err(malformed)?);
@@ -80,7 +81,7 @@ impl RequestContext {
         Ok(context)
     }
 
-    /// The frame of the answer.
+    /// Encodes the response frame.
     pub(super) fn answer<M: Message>(self, response: &M) -> Result<Vec<Bytes>, End> {
         let mut writer = Writer::frame();
         let header = ResponseHeader { correlation_id: self.correlation_id };
@@ -101,13 +102,13 @@ fn malformed(error: impl std::fmt::Display) -> End {
     End::Fault(format!("sends a request that is none: {error}"))
 }
 
-/// What the small requests need.
+/// The state for metadata, group and producer id requests.
 pub(super) struct Cluster {
-    /// Where it listens, as it is told to clients.
+    /// The advertised host.
     pub(super) host: KafkaString,
     pub(super) port: i32,
     pub(super) next_producer_id: i64,
-    /// Members of groups so far.
+    /// The number of member ids generated so far.
     pub(super) members: u64,
 }
 
@@ -136,7 +137,7 @@ impl Cluster {
     }
 
     fn metadata(&self, request: &MetadataRequest, version: i16, topics: &mut Topics) -> MetadataResponse {
-        // Version 0 has no null: there it is the empty list that asks for all.
+        // Version 0 has no null list. There, an empty list means all topics.
         let named = request.topics.as_ref().filter(|named| version > 0 || !named.is_empty());
         let found: Vec<(KafkaString, Result<usize, ErrorCode>)> = match named {
             Some(named) => {
@@ -158,7 +159,7 @@ impl Cluster {
         }
     }
 
-    /// Ids are given out; sequences are not looked at.
+    /// Assigns producer ids. Sequence numbers are never checked.
     fn init_producer_id(&mut self, request: &InitProducerIdRequest) -> InitProducerIdResponse {
         if request.transactional_id.is_some() {
             let error_code = ErrorCode::UNSUPPORTED_VERSION;
@@ -188,7 +189,7 @@ fn described(name: KafkaString, number: Result<usize, ErrorCode>, topics: &Topic
     });
     MetadataResponseTopic {
         name: Some(topic.name.clone()),
-        // Any but 0, which means that there is none.
+        // Zero would mean that the topic has no id.
         topic_id: Uuid((number as u128 + 1).to_be_bytes()),
         partitions: partitions.collect(),
         ..Default::default()

@@ -1,4 +1,4 @@
-//! The stand-in over real sockets: what comes back, when, and what is refused.
+//! Tests the stand-in over real sockets: its responses, their timing, and its handling of bad input.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -34,7 +34,7 @@ use crate::groups::link::{Access, Link};
 const VERSION: i16 = 12;
 const MEMORY: Mode = Mode::Memory { bytes_max: 64 << 20 };
 
-/// A stand-in on a thread of its own, and what it complains of.
+/// A stand-in on its own thread, with the faults that it logs.
 struct Running {
     address: String,
     stopper: Option<Stopper>,
@@ -102,7 +102,7 @@ fn fetch(link: &mut Link, partition: i32, offset: i64, max_wait_ms: i32) -> Part
     response.responses.remove(0).partitions.remove(0)
 }
 
-/// The offset that is asked for by a negative time.
+/// The earliest (-2) or latest (-1) offset of a partition.
 fn listed(link: &mut Link, partition: i32, timestamp: i64) -> i64 {
     let partition = ListOffsetsPartition { partition_index: partition, timestamp, ..Default::default() };
     let topic = ListOffsetsTopic { name: "t".into(), partitions: vec![partition] };
@@ -137,7 +137,7 @@ fn what_is_produced_is_fetched_with_its_offsets() {
     assert_eq!((metadata.brokers.len(), metadata.topics[0].partitions.len()), (1, 2));
     assert_eq!(format!("{}:{}", metadata.brokers[0].host.as_str(), metadata.brokers[0].port), bare.address);
 
-    // Short ones, and one that does not fit into what is received at once.
+    // Two small batches, and one that needs more than one read.
     let batches = [batch(3, b"one"), batch(2, &[7; 900_000]), batch(1, b"three")];
     let offsets = batches.iter().map(|batch| produce(&mut link, 1, batch.bytes().clone()).base_offset.0);
     assert_eq!(offsets.collect::<Vec<_>>(), [0, 3, 5]);
@@ -211,7 +211,7 @@ fn a_fetch_waits_for_what_is_produced_and_no_longer_than_it_asked() {
         })
         .collect();
     thread::sleep(Duration::from_millis(200));
-    // Another partition's news wakes nobody.
+    // A produce to another partition wakes no fetch.
     produce(&mut producer, 1, batch(1, b"elsewhere").bytes().clone());
     thread::sleep(Duration::from_millis(100));
     assert!(readers.iter().all(|reader| !reader.is_finished()));
@@ -229,7 +229,7 @@ fn answers_come_in_order_however_late_they_are_taken() {
     let bare = Running::start(MEMORY);
     let sent = batch(1, &[7; 500_000]);
     produce(&mut bare.link(), 0, sent.bytes().clone());
-    // 50 MB of answers, which nobody takes at first, and a fetch among them that waits.
+    // Requests 50 MB of responses without reading them. One fetch in the middle is parked.
     let mut socket = bare.socket();
     for number in 0..100 {
         let (offset, wait) = if number == 50 { (1, 300) } else { (0, 0) };

@@ -1,4 +1,4 @@
-//! The topics that somebody has named, and what becomes of their batches.
+//! The stand-in's topics, and the storage of their batches.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -16,12 +16,12 @@ use corelane_core::record::header::STAMP_BYTES;
 use super::Mode;
 use super::memory::Ring;
 
-/// Partitions of all topics together.
+/// The limit on the partitions of all topics together.
 const PARTITIONS_MAX: usize = 100_000;
-/// The leadership that every batch is stamped with.
+/// The leader epoch of every batch.
 pub(super) const LEADER_EPOCH: LeaderEpoch = LeaderEpoch(0);
 
-/// All topics; each has a number from 0 by which parked fetches know it.
+/// All topics. Each has a number from 0, by which parked fetches refer to it.
 pub(super) struct Topics {
     by_name: HashMap<String, usize>,
     list: Vec<Topic>,
@@ -30,19 +30,16 @@ pub(super) struct Topics {
     mode: Mode,
 }
 
-/// A topic.
 pub(super) struct Topic {
-    /// Its name, a copy.
+    /// A copy, so that it does not keep a request frame alive.
     pub(super) name: KafkaString,
-    /// Its partitions by number.
     pub(super) partitions: Vec<Partition>,
 }
 
-/// A partition: where it stands, and who waits for more.
 pub(super) struct Partition {
     next_offset: i64,
     store: Store,
-    /// Slots of connections whose fetch waits for more; some may have gone on since.
+    /// The slots of connections with a parked fetch. Some entries may be stale.
     pub(super) waiting: Vec<usize>,
 }
 
@@ -57,10 +54,10 @@ impl Topics {
         Self { by_name: HashMap::new(), list: Vec::new(), partitions_in_all: 0, partitions_by_default, mode }
     }
 
-    /// The number of a topic, which exists from now on if it did not.
+    /// The number of a topic. Creates the topic if it does not exist.
     ///
     /// # Errors
-    /// The name is none, or there is no room for more partitions.
+    /// The name is invalid, or the partition limit is reached.
     pub(super) fn named(&mut self, name: &str) -> Result<usize, ErrorCode> {
         match self.by_name.get(name) {
             Some(number) => Ok(*number),
@@ -68,10 +65,10 @@ impl Topics {
         }
     }
 
-    /// Makes a topic.
+    /// Creates a topic, and returns its number.
     ///
     /// # Errors
-    /// It exists, its name is none, or there is no room for so many partitions.
+    /// The topic exists, its name is invalid, or the partition count is zero or exceeds the limit.
     pub(super) fn create(&mut self, name: &str, partitions: usize) -> Result<usize, ErrorCode> {
         check_topic_name(name).map_err(|_| ErrorCode::INVALID_TOPIC_EXCEPTION)?;
         if self.by_name.contains_key(name) {
@@ -96,12 +93,10 @@ impl Topics {
         Ok(number)
     }
 
-    /// The topic of that number.
     pub(super) fn get(&self, number: usize) -> Option<&Topic> {
         self.list.get(number)
     }
 
-    /// A partition of the topic of that number.
     pub(super) fn partition(&mut self, number: usize, index: i32) -> Result<&mut Partition, ErrorCode> {
         let topic = self.list.get_mut(number);
         let partition =
@@ -109,7 +104,6 @@ impl Topics {
         partition.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     }
 
-    /// How many there are; their numbers are those below.
     pub(super) fn count(&self) -> usize {
         self.list.len()
     }
@@ -121,7 +115,7 @@ impl Partition {
         self.next_offset
     }
 
-    /// The first offset that can be read: the next one where nothing is kept.
+    /// The first readable offset. It equals the next offset if nothing is retained.
     pub(super) fn first_offset(&self) -> i64 {
         match &self.store {
             Store::Memory(ring) => ring.first_offset().unwrap_or(self.next_offset),
@@ -129,10 +123,10 @@ impl Partition {
         }
     }
 
-    /// Gives a batch its offset and keeps it as the mode says. Gives the offset.
+    /// Assigns offsets to a batch and stores it according to the mode. Returns the base offset.
     ///
     /// # Errors
-    /// It is not exactly one batch, its checksum is wrong where that is looked at, or the file cannot be written.
+    /// The bytes are not exactly one batch. In append mode also: the checksum is wrong, or the write fails.
     pub(super) fn append(&mut self, mut records: Bytes) -> Result<i64, ErrorCode> {
         let batch = Batch::split_from(&mut records).map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
         let count = i64::from(batch.header().last_offset_delta()) + 1;
@@ -163,10 +157,10 @@ impl Partition {
         Ok(base_offset)
     }
 
-    /// Whole batches from `offset` on; none if it is the next one.
+    /// Whole batches from `offset` on. The result is empty at the end of the log.
     ///
     /// # Errors
-    /// Nothing is kept there, or will ever be.
+    /// The offset is out of range.
     pub(super) fn read(&self, offset: i64, bytes_max: usize) -> Result<Bytes, ErrorCode> {
         match &self.store {
             _ if offset == self.next_offset => Ok(Bytes::new()),
@@ -176,7 +170,7 @@ impl Partition {
     }
 }
 
-/// Both pieces, one behind the other, in calls as long as a broker's.
+/// Writes both pieces in sequence, with system calls of the same size as the broker's.
 fn write_at(file: &File, front: &[u8], rest: &[u8], position: u64) -> std::io::Result<()> {
     let mut done = 0;
     while done < front.len() + rest.len() {

@@ -14,7 +14,7 @@ use super::GroupLoad;
 use super::link::Link;
 use super::member::{MemberStatus, Order, REBALANCE_TIMEOUT_MS, RETRY, find_coordinator, refused};
 
-/// The first version in which members make their ids.
+/// The first version in which members generate their own ids.
 const VERSION: i16 = 1;
 const LEAVES: i32 = -1;
 
@@ -31,9 +31,9 @@ pub(super) struct ConsumerMember<'a> {
     epoch: i32,
     assignment: Vec<TopicPartitions>,
     interval: Duration,
-    /// What it has is told with the next heartbeat: it has let go of some.
+    /// The assignment has changed, so the next heartbeat must report it.
     reports_assignment: bool,
-    /// It was told to come back and is not a member yet.
+    /// The member was ordered to rejoin, and has not completed that yet.
     returns: bool,
 }
 
@@ -65,7 +65,7 @@ impl<'a> ConsumerMember<'a> {
         })
     }
 
-    /// Joins, and stays until it is told to leave.
+    /// Joins, and stays until it is ordered to leave.
     pub(super) fn run(mut self, orders: &Receiver<Order>) -> io::Result<()> {
         self.beat()?;
         loop {
@@ -126,7 +126,7 @@ impl<'a> ConsumerMember<'a> {
                 .into_iter()
                 .map(|topic| TopicPartitions { topic_id: topic.topic_id, partitions: topic.partitions });
             self.assignment = assignment.collect();
-            // A consumer acknowledges what it was told as soon as it has let go, or taken on.
+            // A consumer acknowledges an assignment as soon as it has revoked or added the partitions.
             self.reports_assignment = true;
         }
         self.publish_status(self.epoch);
@@ -136,7 +136,7 @@ impl<'a> ConsumerMember<'a> {
         Ok(())
     }
 
-    /// Has the others see how far it is, and how many partitions it has.
+    /// Publishes the member's epoch and partition count to the main thread.
     fn publish_status(&self, epoch: i32) {
         let count: usize = self.assignment.iter().map(|topic| topic.partitions.len()).sum();
         self.status.size.store(i32::try_from(count).unwrap_or(i32::MAX), Ordering::Release);

@@ -1,4 +1,4 @@
-//! A connection that asks and waits: one thread, one request at a time.
+//! A blocking connection with one request in flight at a time.
 
 use std::io::{self, Read};
 use std::net::TcpStream;
@@ -14,30 +14,29 @@ use corelane_tls::TlsConnector;
 
 use crate::secure::{Channel, Taken, random_bits};
 
-/// Time that a broker has for an answer; joins take as long as the group needs.
+/// The timeout of a response. It is long because a join waits for the whole group.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
-/// Largest answer that is believed.
+/// The largest accepted response.
 const ANSWER_BYTES_MAX: usize = 16 << 20;
-/// Bytes that are read at once. Thousands of threads have a small stack each.
+/// The size of the read buffer. It is on the stack, and each of thousands of threads has a small one.
 const READ_BYTES: usize = 4096;
 const AUTHENTICATE_VERSION: i16 = 1;
 
-/// How brokers want to be reached.
+/// The TLS and SASL settings for connections to brokers.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
-    /// How connections are encrypted, if they are.
+    /// `None` means plaintext.
     pub tls: Option<TlsConnector>,
-    /// As whom to log in, if that is wanted.
+    /// `None` skips the login.
     pub credentials: Option<Arc<Credentials>>,
 }
 
-/// An open connection.
 pub(crate) struct Link {
     socket: TcpStream,
     channel: Channel,
     received: BytesMut,
     credentials: Option<Arc<Credentials>>,
-    /// When the next login is due, if the session has an end.
+    /// When to reauthenticate, if the session expires.
     renewal_at: Option<Instant>,
     client_id: KafkaString,
     next_correlation_id: i32,
@@ -84,7 +83,7 @@ impl Link {
         }
     }
 
-    /// Takes in what comes next.
+    /// Reads from the socket once.
     fn receive(&mut self) -> io::Result<()> {
         let mut buffer = [0; READ_BYTES];
         let length = self.socket.read(&mut buffer)?;
@@ -104,7 +103,7 @@ impl Link {
         Ok(())
     }
 
-    /// Takes so many bytes out of what has come.
+    /// Reads exactly `length` bytes.
     fn take(&mut self, length: usize) -> io::Result<BytesMut> {
         while self.received.len() < length {
             self.receive()?;

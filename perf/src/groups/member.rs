@@ -18,7 +18,7 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use super::GroupLoad;
 use super::link::Link;
 
-// Of Kafka 2.4, which every broker of today has: member ids are asked for, and a member can be let go by name.
+// The versions of Kafka 2.4, which all current brokers serve. They have MEMBER_ID_REQUIRED and static membership.
 const FIND_COORDINATOR_VERSION: i16 = 2;
 const JOIN_GROUP_VERSION: i16 = 5;
 const SYNC_GROUP_VERSION: i16 = 3;
@@ -27,12 +27,12 @@ const LEAVE_GROUP_VERSION: i16 = 3;
 const CLIENT_ID: &str = "corelane-perf";
 /// Bytes of a subscription and of an assignment: about those of a consumer of one topic.
 const METADATA_BYTES: usize = 48;
-/// Wait before a request that the broker could not serve yet is sent again.
+/// The delay before a retry.
 pub(super) const RETRY: Duration = Duration::from_millis(50);
 /// Milliseconds that a group gives its members to join again.
 pub(super) const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 
-/// What a member is told to do.
+/// A command from the main thread to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     /// Leave, and join as a new member.
@@ -41,14 +41,14 @@ pub(super) enum Order {
     Leave,
 }
 
-/// What the others see of a member: the generation or epoch that it has its assignment in, or -1.
+/// A member's state as the main thread sees it. `generation` is the generation or epoch of its assignment, or -1.
 #[derive(Debug)]
 pub(super) struct MemberStatus {
     pub(super) generation: AtomicI32,
-    /// How many members that generation has; only its leader knows, all others show 0. In the consumer protocol, how many
-    /// partitions the member has.
+    /// In the classic protocol, the leader stores the member count of that generation, and all others 0. In the
+    /// consumer protocol, this is the member's partition count.
     pub(super) size: AtomicI32,
-    /// How often the member has left and become a member again.
+    /// How often the member has left and rejoined.
     pub(super) returns: AtomicU32,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct Member<'a> {
     generation: i32,
 }
 
-/// What comes after a step.
+/// The member's next action after a heartbeat.
 enum Next {
     Join,
     Stay,
@@ -88,7 +88,7 @@ impl<'a> Member<'a> {
         Ok(Self { load, group, status, requests, link, id: KafkaString::default(), generation: -1 })
     }
 
-    /// Joins, and stays until it is told to leave.
+    /// Joins, and stays until it is ordered to leave.
     pub(super) fn run(mut self, orders: &Receiver<Order>) -> io::Result<()> {
         self.join()?;
         loop {
@@ -108,7 +108,7 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Gets into a generation and its assignment, however many tries that takes.
+    /// Joins and syncs, and retries until it has an assignment.
     fn join(&mut self) -> io::Result<()> {
         loop {
             self.status.generation.store(-1, Ordering::Release);

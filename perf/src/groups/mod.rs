@@ -1,8 +1,9 @@
-//! Many groups at once, at the level of the protocol: members that join, roll and leave, and read nothing.
+//! The group load: many groups whose members join, restart and leave. They use the group protocol only, and fetch
+//! nothing.
 //!
-//! Each member is a thread with a connection of its own, as a consumer is a process with one. A classic group is stable when
-//! all its members have an assignment of one and the same generation and that generation has them all; one of the consumer
-//! protocol, when all are in the same epoch and have all partitions between them, each as many as the others.
+//! Each member is a thread with its own connection. A classic group is stable when all its members have an assignment
+//! of the same generation, and that generation includes them all. A group of the consumer protocol is stable when all
+//! members have the same epoch, and all partitions are evenly assigned.
 
 mod consumer_member;
 pub(crate) mod link;
@@ -27,55 +28,52 @@ use member::{Member, MemberStatus, Order};
 const STACK_BYTES: usize = 256 * 1024;
 const CLIENT_ID: &str = "corelane-perf";
 const METADATA_VERSION: i16 = 9;
-/// How often the groups are looked at.
+/// How often the main thread checks the groups.
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
 
-/// What to put on.
+/// The settings of a group load.
 #[derive(Clone, Debug)]
 pub struct GroupLoad {
     /// A broker, `host:port`.
     pub address: String,
-    /// How it wants to be reached, and all others.
     pub access: Access,
-    /// Groups.
     pub groups: usize,
-    /// Members of each.
+    /// Members of each group.
     pub members: usize,
-    /// Names of groups begin with it.
+    /// The prefix of the group ids.
     pub prefix: String,
     /// `session.timeout.ms` of the members.
     pub session_timeout_ms: i32,
-    /// `heartbeat.interval.ms` of the members: the longest that one takes to hear of a rebalance.
+    /// `heartbeat.interval.ms` of the members. It bounds the time in which they notice a rebalance.
     pub heartbeat_interval: Duration,
-    /// Topic that the members read, in the consumer protocol (KIP-848), where the broker sets session and heartbeats;
-    /// without one they speak the classic protocol, and hold no partitions.
+    /// With a topic, members subscribe to it with the consumer protocol (KIP-848), and the broker sets the session
+    /// timeout and heartbeat interval. Without one, they use the classic protocol and own no partitions.
     pub topic: Option<String>,
     /// Time that each phase may take.
     pub patience: Duration,
 }
 
-/// What it came to.
+/// The durations of the phases of a group load.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupReport {
-    /// From when all members, which were connected by then, began to join until every group was stable.
+    /// From the first join until every group was stable. All members had connected before.
     pub joined: Duration,
-    /// From when one member of each group left and came back until every group was stable again.
+    /// From the restart of one member in each group until every group was stable again.
     pub rolled: Duration,
-    /// A rolling restart: in each group one member after another leaves and comes back, the next when the one before is a
-    /// member again. From the first one's leaving until every group was stable.
+    /// From the start of a rolling restart until every group was stable. In each group, a member leaves and rejoins
+    /// when the previous one is back.
     pub restarted: Duration,
-    /// The part of it from when the last one was back: time to stable after a rolling restart.
+    /// The part of `restarted` after the last member was back.
     pub settled: Duration,
-    /// From when all members were told to leave until the last one's leave was answered.
+    /// From the order to leave until the last member had its response.
     pub left: Duration,
-    /// Requests in all.
     pub requests: u64,
 }
 
-/// Puts the load on. `stable` is called when all groups are, before anybody rolls.
+/// Runs the load. Calls `stable` once all groups are stable, before any member restarts.
 ///
 /// # Errors
-/// A member lost its connection or was refused for good, or a phase took longer than it may.
+/// A member lost its connection or got a non-retriable error, or a phase timed out.
 pub fn run(load: &GroupLoad, stable: impl FnOnce()) -> io::Result<GroupReport> {
     let names: Vec<String> = (0..load.groups).map(|group| format!("{}{group}", load.prefix)).collect();
     let status: Vec<Vec<MemberStatus>> =
@@ -84,7 +82,7 @@ pub fn run(load: &GroupLoad, stable: impl FnOnce()) -> io::Result<GroupReport> {
     let is_stable = |group: &[MemberStatus]| is_stable(group, partitions);
     let requests = AtomicU64::new(0);
     let failure = Mutex::new(None);
-    // One after another, before anything is timed: a broker resets some of thousands that are opened at once.
+    // Connects sequentially, before the timing starts. A broker resets some connections if thousands open at once.
     let mut lives: Vec<Vec<Life<'_>>> = Vec::new();
     for (name, status) in names.iter().zip(&status) {
         let of_group = status.iter().enumerate();
@@ -139,7 +137,7 @@ pub fn run(load: &GroupLoad, stable: impl FnOnce()) -> io::Result<GroupReport> {
         let restarting = Instant::now();
         let restarts: Vec<Restart<'_>> =
             status.iter().zip(&orders).map(|(status, orders)| Restart::of(status, orders)).collect();
-        // Each goes on, also when another has not come to its end.
+        // `count` does not short-circuit, so every group advances in each pass.
         wait("was restarted", &|| restarts.iter().filter(|restart| !restart.advance()).count() == 0)?;
         let settled = wait("settled after the restart", &|| status.iter().all(|group| is_stable(group)))?;
         let restarted = restarting.elapsed();
@@ -161,7 +159,7 @@ pub fn run(load: &GroupLoad, stable: impl FnOnce()) -> io::Result<GroupReport> {
     })
 }
 
-/// What a member does once it is connected.
+/// The body of a connected member's thread.
 type Life<'a> = Box<dyn FnOnce(&Receiver<Order>) -> io::Result<()> + Send + 'a>;
 
 /// Connects member `number` of group `name` to its coordinator.
@@ -187,9 +185,9 @@ fn connect<'a>(
 struct Restart<'a> {
     status: &'a [MemberStatus],
     orders: &'a [Sender<Order>],
-    /// How often each had come back before.
+    /// Each member's rejoin count before the restart.
     returns: Vec<u32>,
-    /// How many were told to.
+    /// The number of members that were ordered to restart.
     restarted: Cell<usize>,
 }
 
@@ -199,7 +197,7 @@ impl<'a> Restart<'a> {
         Self { status, orders, returns, restarted: Cell::new(0) }
     }
 
-    /// Tells the next member if the one before is back; whether all are.
+    /// Restarts the next member if the previous one is back. Returns whether all are back.
     fn advance(&self) -> bool {
         let restarted = self.restarted.get();
         let is_back = |member: usize| self.status[member].returns.load(Ordering::Acquire) > self.returns[member];
@@ -215,7 +213,7 @@ impl<'a> Restart<'a> {
     }
 }
 
-/// Whoever has ended needs no order: what ended it is told elsewhere.
+/// Ignores members that have ended. Their errors are reported elsewhere.
 fn order(members: &[Sender<Order>], order: Order) {
     for member in members {
         let _ = member.send(order);
@@ -235,13 +233,12 @@ fn is_stable(group: &[MemberStatus], partitions: Option<usize>) -> bool {
     let (most, least) = (sizes.iter().max().copied().unwrap_or(0), sizes.iter().min().copied().unwrap_or(0));
     let is_whole = match partitions {
         None => most == group.len(),
-        // Also before the others have their share one member has everything.
+        // The sum is not enough: one member may own all partitions before the others get their share.
         Some(partitions) => sizes.iter().sum::<usize>() == partitions && most <= least + 1,
     };
     first >= 0 && same && is_whole
 }
 
-/// How many partitions a topic has.
 fn partitions_of(load: &GroupLoad, topic: &str) -> io::Result<usize> {
     let request = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic { name: Some(topic.to_owned().into()), ..Default::default() }]),

@@ -1,4 +1,4 @@
-//! A run that is kept: what it came to, what it was told, and where. The file is a FlatBuffer by `schema/run.fbs`.
+//! A saved run with its results, settings and host. The file is a FlatBuffer with the schema `schema/run.fbs`.
 
 #[allow(dead_code, missing_docs, unreachable_pub, clippy::all, clippy::pedantic, clippy::undocumented_unsafe_blocks)]
 #[rustfmt::skip]
@@ -13,41 +13,39 @@ use run_generated as file;
 /// Version of this program, which goes into each file.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// Names with values.
 pub type Settings = Vec<(String, String)>;
 
 /// A run of a load.
 #[derive(Clone, Debug)]
 pub struct Run {
-    /// What kind of load: producer, consumer or end-to-end.
+    /// The kind of load: producer, consumer or end-to-end.
     pub load: String,
-    /// Version of the program that put it on.
+    /// The version of the program that ran the load.
     pub version: String,
     /// When it began, in milliseconds since 1970.
     pub started_ms: i64,
     /// The machine that the load ran on.
     pub host: Host,
-    /// What the load was told.
+    /// The settings of the load.
     pub settings: Settings,
-    /// The broker that it asked first, as `host:port`.
+    /// The bootstrap broker, as `host:port`.
     pub broker: String,
-    /// What that broker is set to, where it differs from its defaults.
+    /// The settings of that broker that differ from its defaults.
     pub broker_settings: Settings,
-    /// All of it.
+    /// All records, including the warm-up.
     pub total: Report,
-    /// What came after the warm-up; none if there was none.
+    /// The records after the warm-up. `None` without a warm-up.
     pub steady: Option<Report>,
-    /// Piece by piece.
     pub windows: Vec<Window>,
 }
 
-/// Why bytes are no run.
+/// Why a run file cannot be read.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RunFileError {
-    /// It is a file of another kind.
+    /// The file identifier is wrong.
     #[error("it is no result file of corelane perf")]
     OfAnotherKind,
-    /// It begins as a run, and is damaged.
+    /// The file identifier is right, but the content is damaged.
     #[error("it is damaged: {}", first_line(.0))]
     Damaged(#[source] InvalidFlatbuffer),
 }
@@ -75,13 +73,12 @@ impl Run {
         }
     }
 
-    /// What counts: the steady state if there was a warm-up.
+    /// The steady state if there was a warm-up, and otherwise the total.
     #[must_use]
     pub fn counted(&self) -> &Report {
         self.steady.as_ref().unwrap_or(&self.total)
     }
 
-    /// The bytes of the file.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut builder = FlatBufferBuilder::new();
@@ -115,9 +112,9 @@ impl Run {
     /// Reads the bytes of a file.
     ///
     /// # Errors
-    /// They are no run.
+    /// The bytes are not a run file, or are damaged.
     pub fn decode(bytes: &[u8]) -> Result<Self, RunFileError> {
-        // The mark stands behind the first four bytes.
+        // The file identifier follows the first four bytes.
         if bytes.get(4..8) != Some(file::RUN_IDENTIFIER.as_bytes()) {
             return Err(RunFileError::OfAnotherKind);
         }
@@ -202,7 +199,7 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// A run whose latencies are `ms`, 2 ms, ... milliseconds.
+    /// A run with latencies of 1 to 1,000 times `ms` microseconds.
     pub(crate) fn sample(ms: u64) -> Run {
         let mut total = Report::new();
         (1..=1_000).for_each(|n| total.add(100, Duration::from_micros(n * ms)));

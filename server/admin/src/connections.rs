@@ -60,7 +60,7 @@ impl Endpoint {
         let listeners = std::mem::take(&mut self.listeners);
         let this = Arc::new(self);
         let accepting = listeners.into_iter().filter_map(|listener| {
-            // Whoever resolves names could have a browser read a local listener for a foreign page.
+            // An attacker who controls a DNS name could make a browser read a local listener for a foreign page.
             let is_guarded = !this.has_login && listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
             let router = if is_guarded { router.clone().layer(from_fn(host::only_local)) } else { router.clone() };
             let listener = tokio::net::TcpListener::from_std(listener).ok()?;

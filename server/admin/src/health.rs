@@ -1,7 +1,7 @@
 //! Health checks: is this process alive, and should it get clients?
 //!
-//! Liveness is about the process only. It does not ask for the cluster, the disk or a recovery: a restart mends none of
-//! these, and automation that restarts brokers because others are ill has taken whole clusters down.
+//! Liveness is about the process only. It ignores the cluster, the disk and recovery. A restart fixes none of these,
+//! and automation that restarts brokers because others are unhealthy has taken whole clusters down.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -16,21 +16,21 @@ use corelane_core::limits::{HEALTH_INTERVAL_MS, SHARD_ANSWER_MS_MAX};
 use corelane_server::metrics::queries::{Health, MetricsClient, MetricsQuery, Phase};
 use serde::Serialize;
 
-/// What a shard said last.
+/// The latest health report of a shard.
 #[derive(Clone, Copy)]
 struct LastAnswer {
     at: Instant,
     health: Health,
-    /// A question is on its way.
+    /// A query is in flight.
     is_query_pending: bool,
 }
 
-/// What all shards said last.
+/// The latest health reports of all shards.
 #[derive(Clone)]
 pub(crate) struct Watch(Arc<Mutex<Vec<LastAnswer>>>);
 
 impl Watch {
-    /// Asks the shards from now on, again and again.
+    /// Starts polling the shards.
     pub(crate) fn begin(client: MetricsClient) -> Self {
         let unknown = LastAnswer { at: Instant::now(), health: Health::default(), is_query_pending: false };
         let watch = Self(Arc::new(Mutex::new(vec![unknown; client.shards()])));
@@ -165,7 +165,7 @@ async fn strimzi_ready(State(watch): State<Watch>) -> StatusCode {
     if watch.status().number() >= 3 { StatusCode::NO_CONTENT } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 
-/// What Strimzi asks before it restarts a broker: one in state 2 is left alone.
+/// Strimzi reads this before it restarts a broker. It does not restart one in state 2 (recovery).
 async fn strimzi_state(State(watch): State<Watch>) -> Response {
     let status = watch.status();
     let broker_state = status.number();

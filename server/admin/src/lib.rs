@@ -1,7 +1,8 @@
 //! The admin plane: one ordinary thread that serves health checks and metrics over HTTP.
 //!
-//! It shares nothing with the shards. It asks them, and they answer when they have time, so it may be slow without making
-//! them slow. It starts before the shards do: a broker that recovers its logs for an hour is alive, and has to say so.
+//! It shares no state with the shards. It sends them queries, which they answer when they have time, so it cannot slow
+//! them down. It starts before the shards, because a broker must report that it is alive even during an hour of
+//! recovery.
 //!
 //! [`Web`] serves the console and the schema registry, on threads of their own.
 //!

@@ -1,4 +1,4 @@
-//! What a panic ends: one request on the threads of this crate, and the whole process on every other thread.
+//! The panic policy. A panic fails one request on the threads of this crate, and ends the process on any other thread.
 //!
 //! docs/decisions/0021-a-panic-fails-one-web-request.md has the reasons.
 

@@ -34,7 +34,7 @@ const REGISTRY_CONNECTIONS_MAX: usize = 256;
 /// A little more than the time that both allow a request.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(35);
 
-/// What to serve.
+/// The settings of the console and the schema registry.
 #[derive(Default)]
 pub struct WebOptions {
     /// Host and port of the console.
@@ -107,7 +107,7 @@ impl Web {
         self.servers().map(|it| format!("{} on {scheme}://{}", it.name, it.address)).collect::<Vec<_>>().join(", ")
     }
 
-    /// What the operator must know about access. `password_source` names the way to set the console's password.
+    /// Notices about access for the operator. `password_source` names the way to set the console's password.
     #[must_use]
     pub fn notices(&self, password_source: &str) -> Vec<String> {
         let mut notices = Vec::new();

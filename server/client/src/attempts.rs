@@ -1,4 +1,5 @@
-//! The limit on wrong passwords. The console and the registry of a process share it, since they take the same passwords.
+//! The limit on wrong passwords. The console and the registry of a process share it, since they take the same
+//! passwords.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;

@@ -19,8 +19,8 @@ pub struct Cluster {
     pub config: ClientConfig,
     /// How connections are encrypted, if they are.
     pub tls: Option<TlsConnector>,
-    /// The advertised address of the broker in this process, and the address that it listens on. Inside a container, the
-    /// advertised one often leads nowhere.
+    /// The advertised address of the broker in this process, and the address that it listens on. Inside a container,
+    /// the advertised one often leads nowhere.
     pub shortcut: Option<(Address, SocketAddr)>,
 }
 
@@ -58,7 +58,8 @@ impl Cluster {
         Client::new(self.clone())
     }
 
-    /// A client that acts as this user. The mechanisms are tried in order, since a user may have a password for only one.
+    /// A client that acts as this user. The mechanisms are tried in order, since a user may have a password for only
+    /// one.
     ///
     /// # Errors
     /// The broker refuses the login by every mechanism, or cannot be reached.

@@ -1,7 +1,7 @@
 //! An async Kafka client for the console and the schema registry.
 //!
-//! `corelane_client` speaks the protocol, and this crate moves its bytes over tokio's sockets. Each call borrows a
-//! set of connections for itself. So a long poll delays no other call, and a cancelled call just closes its connections.
+//! `corelane_client` speaks the protocol, and this crate moves its bytes over tokio's sockets. Each call borrows a set
+//! of connections for itself. So a long poll delays no other call, and a cancelled call just closes its connections.
 
 mod attempts;
 mod cluster;

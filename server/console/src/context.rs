@@ -35,7 +35,7 @@ impl FromRequest<Arc<Console>> for Context {
 }
 
 impl Context {
-    /// Waits for a turn to hold records or schemas in memory. A request must not take two.
+    /// Waits for a permit to hold records or schemas in memory. A request must not take two.
     pub(crate) async fn reader_permit(&self) -> Result<SemaphorePermit<'_>> {
         self.console.readers.acquire().await.map_err(Failure::unavailable)
     }

@@ -1,7 +1,7 @@
 //! A schema registry with Confluent's REST API and storage format.
 //!
-//! The registry is a Kafka client without an identity of its own. Each request reads the topic to its end as the user who
-//! sent it, so the broker's ACLs decide, and every instance sees every acknowledged change.
+//! The registry is a Kafka client without an identity of its own. Each request reads the topic to its end as the user
+//! who sent it, so the broker's ACLs decide, and every instance sees every acknowledged change.
 //!
 //! `api` decides without I/O: from a request and the `state` it makes a response and the `record`s to append. `store`
 //! appends them only if the `topic` has not grown meanwhile, and otherwise asks `api` again.

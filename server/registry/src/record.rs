@@ -13,7 +13,7 @@ pub(crate) struct Record {
     pub(crate) value: Option<String>,
 }
 
-/// What a record is about. A missing subject stands for the whole registry.
+/// The key of a record. A missing subject stands for the whole registry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(tag = "keytype", rename_all = "SCREAMING_SNAKE_CASE")]
 pub(crate) enum Key {
@@ -35,7 +35,8 @@ pub(crate) enum Key {
     ClearSubject {
         subject: Option<String>,
     },
-    /// Other registries do not read its value. Ours keeps the highest id there, which compaction could otherwise remove.
+    /// Other registries do not read its value. Ours keeps the highest id there, which compaction could otherwise
+    /// remove.
     Noop {},
 }
 

@@ -19,7 +19,7 @@ use crate::topic::{Leader, Topic, retrying, unreadable};
 pub(crate) struct Store {
     topic: String,
     snapshot: Mutex<Option<Snapshot>>,
-    /// Lets this instance's changes take turns. Without it they would be as correct, but all except one would start over.
+    /// Serializes this instance's changes. Without it they would still be correct, but all except one would start over.
     writer: tokio::sync::Mutex<()>,
     workers: Arc<Semaphore>,
 }
@@ -102,8 +102,8 @@ impl Store {
         })
     }
 
-    /// A snapshot with every change that was acknowledged before the call; `None` if the topic does not exist. It always
-    /// fetches at least once, which is how the broker checks that the user may read.
+    /// A snapshot with every change that was acknowledged before the call; `None` if the topic does not exist. It
+    /// always fetches at least once, which is how the broker checks that the user may read.
     async fn catch_up(&self, topic: Topic<'_>) -> Result<Option<Snapshot>> {
         let Some(leader) = topic.leader().await? else { return Ok(None) };
         let mut goal = None;

@@ -1,12 +1,13 @@
-//! A member of a classic consumer group: joins, gets partitions, stays in by heartbeats, commits, and leaves.
+//! A member of a classic consumer group. It joins, gets partitions, sends heartbeats, commits offsets, and leaves.
 //!
-//! It says which partitions are its own and from where ([`MemberEvent`]), and is told how far they were read
-//! ([`GroupMember::consumed`]). What was read is committed before a partition is given back, so that whoever gets it next goes
-//! on there.
+//! The member reports its partitions and their committed offsets as [`MemberEvent`]s. The caller reports its progress
+//! with [`GroupMember::consumed`]. The member commits that progress before it rejoins, so that a partition's next owner
+//! continues from there.
 //!
-//! A member that offers `cooperative-sticky` alone goes on reading while it joins again, and gives back only the partitions
-//! that its next assignment lacks (KIP-429). Any other gives back all of them first (the eager protocol), also if the group
-//! then agrees on `cooperative-sticky`: the next round may agree on `range`, which heeds nobody's partitions.
+//! A member that offers only `cooperative-sticky` keeps reading during a rebalance, and revokes only the partitions
+//! that its next assignment lacks (KIP-429). Any other member first revokes all partitions (the eager protocol). It
+//! does so even if the group then selects `cooperative-sticky`, because the next rebalance may select `range`, which
+//! ignores ownership.
 
 mod requests;
 
@@ -24,16 +25,13 @@ use corelane_core::protocol::messages::{
 };
 use corelane_core::protocol::{ErrorCode, KafkaString, Request};
 
-/// How a member takes part.
 #[derive(Clone, Debug)]
 pub struct MemberOptions {
-    /// The group (`group.id`).
     pub group: String,
-    /// Topics that it wants.
     pub topics: BTreeSet<String>,
-    /// Name that outlives a restart (`group.instance.id`, KIP-345).
+    /// Makes the member static (`group.instance.id`, KIP-345).
     pub instance_id: Option<String>,
-    /// Milliseconds without a heartbeat after which the coordinator lets a member go (`session.timeout.ms`).
+    /// Milliseconds without a heartbeat after which the coordinator removes a member (`session.timeout.ms`).
     pub session_timeout_ms: u32,
     /// Milliseconds that members have to join again (`max.poll.interval.ms`).
     pub rebalance_timeout_ms: u32,
@@ -41,14 +39,14 @@ pub struct MemberOptions {
     pub heartbeat_interval_ms: u64,
     /// Milliseconds between commits (`auto.commit.interval.ms`).
     pub commit_interval_ms: u64,
-    /// It commits what was read (`enable.auto.commit`).
+    /// Whether consumed offsets are committed (`enable.auto.commit`).
     pub commits: bool,
-    /// How it would have partitions shared out, what it likes best first (`partition.assignment.strategy`).
+    /// Assignors in order of preference (`partition.assignment.strategy`).
     pub assignors: Vec<Assignor>,
 }
 
 impl MemberOptions {
-    /// With the defaults of Kafka's Java consumer.
+    /// Options with the defaults of Kafka's Java consumer.
     #[must_use]
     pub fn new(group: &str, topics: BTreeSet<String>) -> Self {
         Self {
@@ -65,54 +63,52 @@ impl MemberOptions {
     }
 }
 
-/// A partition that the member has now.
+/// A newly assigned partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignedPartition {
-    /// Topic.
     pub topic: String,
-    /// Partition.
     pub partition: PartitionIndex,
-    /// Where the group has got to; none if it has committed nothing.
+    /// The group's committed offset, if it has one.
     pub committed: Option<Offset>,
 }
 
-/// What a member has to say.
+/// A change of the member's partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberEvent {
-    /// It has these partitions besides those that it kept, perhaps none.
+    /// These partitions were added to those that it kept. The list may be empty.
     Assigned(Vec<AssignedPartition>),
-    /// It has none until the next assignment.
+    /// All partitions were revoked.
     Revoked,
-    /// It has these no longer, and keeps the others.
+    /// These partitions were revoked, and the member keeps the others.
     GivenBack(Assignment),
 }
 
-/// Why a member cannot take part any longer.
+/// A fatal error of a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MemberError {
-    /// The coordinator said this to the request named.
+    /// The coordinator returned this error code for the named API.
     #[error("{0}: {1}")]
     Refused(&'static str, ErrorCode),
-    /// A request failed in a way that does not go away.
+    /// A request failed with a non-retriable error.
     #[error(transparent)]
     Request(RequestError),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Asks to be let in.
+    /// Sends JoinGroup.
     Join,
-    /// Asks for its partitions, or as the leader hands them out.
+    /// Sends SyncGroup, which the leader fills with all assignments.
     Sync,
-    /// Asks how far its partitions were read.
+    /// Fetches the committed offsets of its new partitions.
     FetchOffsets,
-    /// Reads, and stays in.
+    /// Consumes, and sends heartbeats.
     Stable,
-    /// Commits before it gives its partitions back.
+    /// Commits before it rejoins.
     Release,
     /// Commits for the last time.
     LastCommit,
-    /// Says that it goes.
+    /// Sends LeaveGroup.
     Leave,
     /// Has left, or failed.
     Ended,
@@ -129,13 +125,12 @@ enum Sent {
     Leave,
 }
 
-/// Heartbeats after which a member has heard that partitions have become free for it.
+/// Heartbeats within which a member learns that partitions have become free for it.
 const SETTLING_HEARTBEATS: u64 = 2;
 
-/// Next offset to read, and the leadership of the record before it.
+/// The next offset to read, and the leader epoch of the record before it.
 type Progress = BTreeMap<(String, PartitionIndex), (Offset, LeaderEpoch)>;
 
-/// A member of a group.
 #[derive(Debug)]
 pub struct GroupMember {
     options: MemberOptions,
@@ -149,28 +144,27 @@ pub struct GroupMember {
     not_before: Monotonic,
     next_heartbeat: Monotonic,
     next_commit: Monotonic,
-    /// When the coordinator was last heard to count us in.
+    /// The last time at which the coordinator confirmed the membership.
     last_contact: Monotonic,
 
-    /// What a leader was told of all members, until it has handed the partitions out.
+    /// The subscriptions of all members. Only the leader has them, until SyncGroup completes.
     to_assign: Option<BTreeMap<String, Subscription>>,
-    /// Partitions of the topics that the members wanted when a leader handed them out.
+    /// The partition counts from which the leader computed the assignment. A change triggers a rebalance.
     assigned_counts: Option<BTreeMap<String, i32>>,
-    /// What the group has agreed on.
+    /// The assignor that the group has selected.
     assignor: Assignor,
-    /// Partitions that it reads.
     assigned: Assignment,
-    /// Partitions that it gets once it knows where to begin in them.
+    /// New partitions whose committed offsets are not known yet.
     coming: Assignment,
-    /// It has given partitions back, and joins again so that others can have them.
+    /// The member has revoked partitions, and rejoins so that others can get them.
     rejoins: bool,
-    /// It leaves as soon as it can commit.
+    /// The member leaves as soon as it can commit.
     leaves: bool,
-    /// Until then partitions may still come that their last owners are giving back.
+    /// Until then, the member may still get partitions that their previous owners are revoking.
     settled: Monotonic,
-    /// Next offset to read, where that is not committed yet.
+    /// Consumed offsets that are not committed yet.
     uncommitted: Progress,
-    /// The same of the commit that is under way.
+    /// The offsets in the commit that is in flight.
     committing: Progress,
 
     events: VecDeque<MemberEvent>,
@@ -178,7 +172,6 @@ pub struct GroupMember {
 }
 
 impl GroupMember {
-    /// A member that has not joined yet.
     #[must_use]
     pub fn new(options: MemberOptions) -> Self {
         Self {
@@ -207,39 +200,38 @@ impl GroupMember {
         }
     }
 
-    /// Takes the next event.
     pub fn poll_event(&mut self) -> Option<MemberEvent> {
         self.events.pop_front()
     }
 
-    /// Why it has ended, if it did not leave by itself.
+    /// The error that ended the membership, if any.
     #[must_use]
     pub fn error(&self) -> Option<&MemberError> {
         self.error.as_ref()
     }
 
-    /// It has left, or failed.
+    /// Whether the member has left or failed.
     #[must_use]
     pub fn is_ended(&self) -> bool {
         self.phase == Phase::Ended
     }
 
-    /// It keeps its partitions while it joins again.
+    /// Whether the member keeps its partitions during a rebalance.
     fn is_cooperative(&self) -> bool {
         self.options.assignors.iter().all(|assignor| *assignor == Assignor::CooperativeSticky)
     }
 
-    /// Whether it has what it will have, as long as no member comes or goes. Before that, partitions can be on their way from
-    /// one member to another.
+    /// Whether the assignment is final, as long as no member joins or leaves. Before that, partitions may still be
+    /// moving between members.
     #[must_use]
     pub fn is_settled(&self, now: Monotonic) -> bool {
         self.phase == Phase::Stable && !self.rejoins && self.settled <= now
     }
 
-    /// Everything below `next` was read; it is committed from time to time, before partitions are given back, and in the
-    /// end. Told of a partition that the member does not have, it does nothing.
+    /// Records that all offsets below `next` were consumed. They are committed periodically, before a rebalance, and on
+    /// leaving. A partition that the member does not own is ignored.
     ///
-    /// `epoch` is the leadership of the last record that was read: by it a later reader notices that records were lost
+    /// `epoch` is the leader epoch of the last consumed record. A later consumer uses it to detect truncation
     /// (KIP-320).
     pub fn consumed(&mut self, topic: &str, partition: PartitionIndex, next: Offset, epoch: LeaderEpoch) {
         let is_ours = self.assigned.get(topic).is_some_and(|partitions| partitions.contains(&partition));
@@ -249,21 +241,21 @@ impl GroupMember {
         }
     }
 
-    /// Commits what was read, and leaves.
+    /// Commits the consumed offsets, and leaves the group.
     pub fn leave(&mut self) {
         match self.phase {
             Phase::Stable | Phase::Release => self.phase = Phase::LastCommit,
-            // The coordinator takes commits again when every member has heard of its partitions.
+            // The coordinator accepts commits again once the rebalance is complete.
             Phase::Sync | Phase::FetchOffsets if !self.uncommitted.is_empty() => self.leaves = true,
             Phase::Join if !self.uncommitted.is_empty() => self.phase = Phase::LastCommit,
-            // Nothing was read that could be committed; a member without an id was never let in.
+            // There is nothing to commit. A member without an id has never joined.
             Phase::Join | Phase::Sync | Phase::FetchOffsets if self.member_id.is_empty() => self.phase = Phase::Ended,
             Phase::Join | Phase::Sync | Phase::FetchOffsets => self.phase = Phase::Leave,
             Phase::LastCommit | Phase::Leave | Phase::Ended => {}
         }
     }
 
-    /// When [`advance`](Self::advance) is to be called if no answer comes before.
+    /// The time of the next [`advance`](Self::advance), unless a response arrives earlier.
     #[must_use]
     pub fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
         let session_end = self.last_contact.plus_ms(self.options.session_timeout_ms.into());
@@ -278,8 +270,8 @@ impl GroupMember {
         times.into_iter().filter(|at| *at > now).min()
     }
 
-    /// It reads partitions that the coordinator may give to others when it hears nothing. While a join waits for its answer,
-    /// the coordinator expects no other sign of life.
+    /// Whether the member owns partitions that it loses when its session times out. The coordinator expects no
+    /// heartbeat while a JoinGroup is pending.
     fn is_at_risk(&self) -> bool {
         self.phase == Phase::Stable || (!self.assigned.is_empty() && !self.is_waiting(Sent::Join))
     }
@@ -288,7 +280,7 @@ impl GroupMember {
         self.sent.values().any(|sent| *sent == kind)
     }
 
-    /// Asks for what is due by `now`.
+    /// Sends the requests that are due.
     pub fn advance(&mut self, now: Monotonic, client: &mut Client) {
         if self.phase == Phase::Ended || self.not_before > now {
             return;
@@ -297,7 +289,7 @@ impl GroupMember {
             client.want_topic(topic);
         }
         if self.is_at_risk() && self.last_contact.plus_ms(self.options.session_timeout_ms.into()) <= now {
-            // The coordinator has let us go by now, and others read these partitions.
+            // The session has timed out, so other members may own these partitions now.
             self.lose(now, client);
         }
         let Some(node) = self.coordinator else {
@@ -337,10 +329,10 @@ impl GroupMember {
         }
     }
 
-    /// Takes an answer that is for this member; gives back one that is not.
+    /// Handles a response to one of this member's requests.
     ///
     /// # Errors
-    /// The answer belongs to somebody else.
+    /// Returns the response if it belongs to another request.
     pub fn handle_answer(
         &mut self,
         now: Monotonic,
@@ -353,13 +345,13 @@ impl GroupMember {
             return Ok(());
         }
         if sent == Sent::Leave {
-            // Whatever the answer: the session ends by itself if the coordinator has not heard.
+            // The result does not matter: if the coordinator missed the request, the session times out.
             self.phase = Phase::Ended;
             return Ok(());
         }
         let outcome = self.apply_response(now, client, sent, result);
         if outcome != Ok(ErrorCode::NONE) && sent == Sent::Commit {
-            // What was read meanwhile stands, the rest is to be committed again.
+            // Newer offsets win. The others must be committed again.
             let committing = std::mem::take(&mut self.committing);
             for (partition, offset) in committing {
                 self.uncommitted.entry(partition).or_insert(offset);
@@ -373,7 +365,7 @@ impl GroupMember {
         Ok(())
     }
 
-    /// What an answer changes, and the error code that it carries.
+    /// Applies a response, and returns its error code.
     fn apply_response(
         &mut self,
         now: Monotonic,
@@ -436,7 +428,7 @@ impl GroupMember {
         code
     }
 
-    /// A request that got no answer, or one that nobody understands.
+    /// Handles a request that got no response, or a malformed one.
     fn handle_failure(&mut self, now: Monotonic, client: &Client, sent: Sent, error: RequestError) {
         if !error.is_retriable() {
             return self.fail(MemberError::Request(error));
@@ -444,10 +436,10 @@ impl GroupMember {
         self.coordinator = None;
         self.not_before = now.plus_ms(client.config().retry_backoff_ms);
         if sent == Sent::Join {
-            // Up to now the coordinator counted us in.
+            // The membership was alive while the JoinGroup was pending.
             self.last_contact = now;
         }
-        // An unreachable cluster is told to somebody who has not got in yet, or wants to get out.
+        // An unreachable cluster is fatal only while the member is joining or leaving.
         if sent == Sent::Find && matches!(self.phase, Phase::Join | Phase::LastCommit | Phase::Leave) {
             self.fail(MemberError::Request(error));
         }
@@ -477,7 +469,7 @@ impl GroupMember {
         ErrorCode::NONE
     }
 
-    /// Gives back what the new assignment lacks, and goes on to what it adds.
+    /// Revokes the partitions that the new assignment lacks, and moves on to fetch the offsets of those that it adds.
     fn apply_assignment(&mut self, next: &Assignment) {
         let given_back = difference(&self.assigned, next);
         self.coming = difference(next, &self.assigned);
@@ -490,7 +482,7 @@ impl GroupMember {
         self.phase = Phase::FetchOffsets;
     }
 
-    /// The partitions and where to go on are known.
+    /// Starts consuming the new partitions, now that their committed offsets are known.
     fn begin(&mut self, now: Monotonic, committed: &BTreeMap<(String, PartitionIndex), Offset>) {
         let mut partitions = Vec::new();
         for (topic, indexes) in std::mem::take(&mut self.coming) {
@@ -508,13 +500,14 @@ impl GroupMember {
         self.next_heartbeat = now.plus_ms(self.options.heartbeat_interval_ms);
         self.next_commit = now.plus_ms(self.options.commit_interval_ms);
         if self.assignor == Assignor::CooperativeSticky {
-            // Others hear of it with a heartbeat when a partition has become free.
+            // Members learn of freed partitions through a heartbeat.
             self.settled = now.plus_ms(SETTLING_HEARTBEATS * self.options.heartbeat_interval_ms);
         }
     }
 
-    /// Nothing is to be committed before the member joins again or leaves. One that reads on has always something; it is
-    /// enough that what it gave back is committed, and the rest was lately.
+    /// Whether the member may rejoin or leave without another commit. A cooperative member keeps consuming, so it
+    /// always has uncommitted offsets. It may rejoin if its revoked partitions are committed and its last commit is
+    /// recent.
     fn is_committed(&self, now: Monotonic) -> bool {
         let is_ours = |(topic, partition): &(String, PartitionIndex)| {
             self.assigned.get(topic).is_some_and(|partitions| partitions.contains(partition))
@@ -537,7 +530,7 @@ impl GroupMember {
         }
     }
 
-    /// Commits, to join again; gives the partitions back unless the group lets members keep theirs.
+    /// Starts the commit that precedes a rejoin. An eager member revokes all its partitions.
     fn release(&mut self) {
         if !self.is_cooperative() {
             self.events.push_back(MemberEvent::Revoked);
@@ -549,7 +542,7 @@ impl GroupMember {
         self.phase = Phase::Release;
     }
 
-    /// Lets go of everything, also of what was not committed.
+    /// Drops all partitions, and all uncommitted offsets.
     fn revoke(&mut self) {
         if self.phase == Phase::Stable || !self.assigned.is_empty() {
             self.events.push_back(MemberEvent::Revoked);
@@ -562,7 +555,7 @@ impl GroupMember {
         self.committing.clear();
     }
 
-    /// The coordinator does not count us in any longer.
+    /// Handles the loss of the membership.
     fn lose(&mut self, now: Monotonic, client: &Client) {
         self.revoke();
         self.generation = -1;
@@ -578,13 +571,13 @@ impl GroupMember {
         let backoff = now.plus_ms(client.config().retry_backoff_ms);
         match code {
             ErrorCode::REBALANCE_IN_PROGRESS => match self.phase {
-                // A commit is still taken while others join, so it comes first.
+                // The coordinator still accepts a commit while others join, so the member commits first.
                 Phase::Stable => self.release(),
                 Phase::Sync | Phase::FetchOffsets => {
                     self.coming.clear();
                     self.phase = Phase::Join;
                 }
-                // Too late for a commit: the others have joined already, and this is read again.
+                // It is too late to commit, because the others have joined. These records will be read again.
                 Phase::Release | Phase::LastCommit => {
                     self.uncommitted.clear();
                     self.after_commit(now);
@@ -601,7 +594,7 @@ impl GroupMember {
                 self.coordinator = None;
                 self.not_before = backoff;
             }
-            // Its partitions are not committed and are read again; that of a topic which is gone is no loss.
+            // The offsets are dropped, so their records will be read again. For the deleted topic nothing is lost.
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if sent == Sent::Commit => {
                 self.uncommitted.clear();
                 self.after_commit(now);
@@ -629,7 +622,7 @@ impl GroupMember {
     }
 }
 
-/// Partitions of those topics that exist.
+/// The partition counts of those topics that exist.
 fn partition_counts<'a>(client: &Client, topics: impl IntoIterator<Item = &'a String>) -> BTreeMap<String, i32> {
     let count = |topic: &'a String| match client.cluster().topic(topic) {
         Some(Ok(known)) => Some((topic.clone(), known.partition_count())),

@@ -1,4 +1,4 @@
-//! What a member of a group asks its coordinator.
+//! Builds the requests that a group member sends to its coordinator.
 
 use std::collections::BTreeSet;
 
@@ -21,10 +21,10 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::{KafkaString, Request};
 
 const PROTOCOL_TYPE: KafkaString = KafkaString::from_static("consumer");
-/// Last versions that name topics and ask for one group; their successors say the same with ids, for several.
+/// The last versions that identify topics by name and take one group. Later ones only add topic ids and batching.
 const COMMIT_BY_NAME_VERSION_MAX: i16 = 9;
 const FETCH_ONE_GROUP_VERSION_MAX: i16 = 7;
-/// Time that a join may take beyond what the group gives its members, for the answer to travel.
+/// Added to the rebalance timeout, to leave time for the response to arrive.
 const JOIN_SLACK_MS: u64 = 5_000;
 
 impl GroupMember {
@@ -87,7 +87,7 @@ impl GroupMember {
             for topic in &wanted {
                 client.want_topic(topic);
             }
-            // What nobody has told yet is waited for, or its partitions would go to nobody.
+            // Waits for the metadata of every topic. Otherwise its partitions would stay unassigned.
             if wanted.iter().any(|topic| client.cluster().topic(topic).is_none()) {
                 self.not_before = now.plus_ms(client.config().retry_backoff_ms);
                 return;
@@ -181,7 +181,7 @@ impl GroupMember {
         self.send(now, client, (node, Sent::Commit), request, options);
     }
 
-    /// A member with a name of its own does not leave: it is expected back under that name.
+    /// A static member sends no LeaveGroup, because it is expected to return under its instance id.
     pub(super) fn leave_group(&mut self, now: Monotonic, client: &mut Client, node: NodeId) {
         if self.options.instance_id.is_some() {
             self.phase = Phase::Ended;

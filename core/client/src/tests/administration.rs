@@ -1,4 +1,4 @@
-//! Single questions: whom they go to, when they are asked again, and when not.
+//! Admin calls: their routing, and when they are retried.
 
 use super::fake_broker::{FakeBroker, Fault};
 use super::world::World;

@@ -103,7 +103,7 @@ fn a_request_that_the_broker_passes_over_still_has_its_answer() {
     }
 }
 
-/// Whatever a broker answers, the client neither panics nor forgets a request nor takes memory by the peer's word.
+/// No response makes the client panic, lose a request, or allocate memory by an announced size.
 #[test]
 fn damaged_answers_end_requests_and_nothing_else() {
     for seed in seeds(200) {
@@ -131,7 +131,7 @@ fn damaged_answers_end_requests_and_nothing_else() {
             world
                 .wait([producer.poll_timeout(world.now), consumer.poll_timeout(world.now)].into_iter().flatten().min());
         }
-        // The last ones may wait for bytes that a damaged size promises; they end with their time.
+        // The last requests may wait for bytes that a damaged size announces, until they time out.
         world.now = world.now.plus_ms(60_000);
         for (id, result) in world.exchange() {
             let Err(result) = producer.handle_answer(world.now, &mut world.client, id, result) else { continue };

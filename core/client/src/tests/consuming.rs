@@ -1,4 +1,4 @@
-//! Where a consumer begins, what it survives and what it refuses to pass on.
+//! A consumer's start offsets, its recovery from faults, and its handling of damaged batches.
 
 use bytes::Bytes;
 
@@ -52,7 +52,7 @@ fn a_consumer_begins_where_it_is_told_and_reads_to_the_end() {
         ] {
             let mut world = World::new(filled(Compression { codec, level: None }));
             world.connect();
-            // Answers are cut within a batch, and each makes some progress.
+            // Responses are truncated within a batch, and each makes some progress.
             let mut consumer = Consumer::new(ConsumerOptions { partition_bytes_max: 400, ..Default::default() });
             consumer.assign(TOPIC, PartitionIndex(0), start);
             consumer.assign(TOPIC, PartitionIndex(1), start);

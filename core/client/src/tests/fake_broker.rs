@@ -1,5 +1,5 @@
-//! A small broker in memory, naive on purpose: it keeps batches in vectors and checks sequences by the rule's wording, so
-//! that the client's retries are judged by something that shares no code with it.
+//! A small broker in memory, naive on purpose. It keeps batches in vectors and checks sequence numbers literally, so
+//! that code independent of the client judges its retries.
 
 use std::collections::BTreeMap;
 
@@ -25,14 +25,14 @@ pub(super) const TOPIC: &str = "t";
 pub(super) const TOPIC_UUID: Uuid = Uuid([7; 16]);
 pub(super) const NODE: i32 = 1;
 
-/// What goes wrong with the next request of an API.
+/// A fault to inject into the next request of an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     /// The connection ends before the request is read.
     LoseRequest,
-    /// The connection ends after the request has acted.
+    /// The connection ends after the request has taken effect.
     LoseAnswer,
-    /// The request does not act, and every partition in it is answered with this.
+    /// The request has no effect, and every partition in it gets this error.
     Refuse(ErrorCode),
     /// No answer ever comes.
     Hang,
@@ -49,19 +49,17 @@ pub(super) struct FakePartition {
 
 pub(super) struct FakeBroker {
     pub(super) partitions: Vec<FakePartition>,
-    /// Version of ApiVersions above which the broker refuses.
+    /// The highest version of ApiVersions that the broker accepts.
     pub(super) api_versions_max: i16,
-    /// Versions that differ from what the codec knows.
+    /// Overrides of the supported version ranges, by API key.
     pub(super) versions: BTreeMap<i16, (i16, i16)>,
     pub(super) faults: Vec<(ApiKey, Fault)>,
     pub(super) next_producer: i64,
     /// Requests read: API and version.
     pub(super) seen: Vec<(ApiKey, i16)>,
-    /// Answers to Metadata until the topic is there.
+    /// The number of Metadata responses before the topic exists.
     pub(super) topic_appears_after: usize,
-    /// The topic was deleted.
     pub(super) is_deleted: bool,
-    /// The one group that there is.
     pub(super) group: FakeGroup,
 }
 
@@ -85,7 +83,7 @@ impl FakeBroker {
         self
     }
 
-    /// The answer to a frame; `Err` is the end of the connection, `Ok(None)` silence.
+    /// The response to a frame. `Err` closes the connection, and `Ok(None)` sends nothing.
     pub(super) fn serve(&mut self, frame: Bytes) -> Result<Option<Vec<u8>>, ()> {
         let mut reader = Reader::new(frame.clone());
         let key = i16::from_be_bytes([frame[0], frame[1]]);
@@ -109,7 +107,7 @@ impl FakeBroker {
             .unwrap();
         match api {
             ApiKey::ApiVersions if version > self.api_versions_max => {
-                // As a broker that does not know the version, which cannot read what follows.
+                // A broker that does not know the version cannot read the body.
                 reader.skip(reader.remaining()).unwrap();
                 self.refuse_api_versions(&mut writer);
             }
@@ -223,7 +221,7 @@ impl FakeBroker {
             for data in &topic.partition_data {
                 let (partition, records) = (self.partition(data.index), data.records.clone().unwrap());
                 let outcome = match injected_error.or_else(|| (!is_known).then_some(ErrorCode::UNKNOWN_TOPIC_ID)) {
-                    // What was stored before is not refused for good when it comes again.
+                    // A duplicate of a stored batch never gets a non-retriable error.
                     Some(code) if code.is_retriable() || !partition.is_known(records.clone()) => Err(code),
                     _ => partition.append(records),
                 };
@@ -336,7 +334,7 @@ impl FakePartition {
         known.is_some_and(|(_, known)| known.contains_key(&header.base_sequence().0))
     }
 
-    /// Whole batches from the one that holds `offset` on, then a part of the next, as a broker may cut it.
+    /// Whole batches from the one that holds `offset`, then a part of the next, as a broker may truncate it.
     pub(super) fn read(&self, offset: i64, max_bytes: usize) -> Vec<u8> {
         let mut out = Vec::new();
         for batch in self.batches.iter().filter(|batch| batch.header().last_offset().0 >= offset) {

@@ -1,5 +1,5 @@
-//! The group of the fake broker: as many members as join, and a leader who is whoever joined first. It answers at once, so
-//! a test plays one member of it and moves the others by hand.
+//! The group of the fake broker. Any member may join, and the member that sends JoinGroup becomes the leader. The group
+//! responds at once, so a test runs one real member and edits the others' state directly.
 
 use std::collections::BTreeMap;
 
@@ -24,9 +24,9 @@ pub(super) struct FakeGroup {
     pub(super) generation: i32,
     /// Subscription of each member.
     pub(super) members: BTreeMap<String, Bytes>,
-    /// Another member has joined, and the next heartbeat is told so.
+    /// Another member has joined, so the next heartbeat gets REBALANCE_IN_PROGRESS.
     pub(super) is_rebalancing: bool,
-    /// What the leader handed out last.
+    /// The leader's latest assignments.
     pub(super) assignments: BTreeMap<String, Bytes>,
     pub(super) committed: BTreeMap<(String, i32), i64>,
     /// Generation and offset of each commit, in order.
@@ -36,12 +36,12 @@ pub(super) struct FakeGroup {
 }
 
 impl FakeGroup {
-    /// What a member that the test plays by hand says when it joins.
+    /// The JoinGroup metadata for a member that the test simulates.
     pub(super) fn subscription(subscription: &Subscription) -> Bytes {
         encode_subscription(subscription).unwrap()
     }
 
-    /// Answers a request about the group; false if it is about something else.
+    /// Serves a group request. Returns false for any other API.
     pub(super) fn serve(
         &mut self,
         api: ApiKey,

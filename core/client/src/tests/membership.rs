@@ -1,4 +1,4 @@
-//! One member of a group: in, out, thrown out, and what is committed when.
+//! One group member: joining, leaving, eviction, and the timing of commits.
 
 use std::collections::BTreeSet;
 
@@ -13,14 +13,14 @@ fn member() -> GroupMember {
     GroupMember::new(MemberOptions::new("g", BTreeSet::from([TOPIC.to_owned()])))
 }
 
-/// One that keeps its partitions while it joins again.
+/// A member that keeps its partitions during a rebalance.
 fn cooperative_member() -> GroupMember {
     let mut options = MemberOptions::new("g", BTreeSet::from([TOPIC.to_owned()]));
     options.assignors = vec![Assignor::CooperativeSticky];
     GroupMember::new(options)
 }
 
-/// Moves everything for so long; the events that came.
+/// Runs the member for `ms` milliseconds, and returns its events.
 fn play(world: &mut World, member: &mut GroupMember, ms: u64) -> Vec<MemberEvent> {
     let end = world.now.plus_ms(ms);
     let mut events = Vec::new();
@@ -43,7 +43,7 @@ fn play(world: &mut World, member: &mut GroupMember, ms: u64) -> Vec<MemberEvent
     }
 }
 
-/// The event that tells of both partitions, with what is committed in the first.
+/// The event that assigns both partitions, with the committed offset of the first.
 fn both(committed: Option<i64>) -> MemberEvent {
     let partition = |index, committed: Option<i64>| AssignedPartition {
         topic: TOPIC.to_owned(),
@@ -59,7 +59,7 @@ fn a_member_joins_commits_and_leaves() {
     let mut member = member();
     assert_eq!(play(&mut world, &mut member, 1_000), [both(None)]);
     member.consumed(TOPIC, PartitionIndex(0), Offset(5), LeaderEpoch(0));
-    // Not its own.
+    // The member does not own this partition.
     member.consumed(TOPIC, PartitionIndex(7), Offset(5), LeaderEpoch(0));
     assert_eq!(play(&mut world, &mut member, 10_000), []);
     assert_eq!(world.broker.group.commits, [(1, 5)]);
@@ -124,7 +124,7 @@ fn a_cooperative_member_reads_on_and_commits_what_it_gives_back() {
     let others = decode_assignment(world.broker.group.assignments["z"].clone()).unwrap();
     assert_eq!(others[TOPIC], [PartitionIndex(1)]);
 
-    // What it kept goes on, what it gave back is no longer its business.
+    // Only the partition that it kept is still committed.
     member.consumed(TOPIC, PartitionIndex(0), Offset(8), LeaderEpoch(0));
     member.consumed(TOPIC, PartitionIndex(1), Offset(8), LeaderEpoch(0));
     member.leave();

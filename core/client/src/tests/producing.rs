@@ -224,7 +224,7 @@ fn a_topic_that_appears_later_is_found() {
         world.exchange();
     }
     assert!(world.append(&mut producer, None, b"a").is_ok());
-    // One question each 100 ms, not a storm.
+    // One Metadata request every 100 ms.
     let requests = world.broker.seen.iter().filter(|(api, _)| *api == ApiKey::Metadata).count();
     assert_eq!((requests, world.now.0 / 1_000_000), (4, 300));
 }
@@ -247,7 +247,7 @@ fn random_faults_neither_lose_nor_repeat_nor_reorder_a_record() {
                 1 => ApiKey::InitProducerId,
                 _ => ApiKey::Produce,
             };
-            // What ends a request for good is for Produce alone; the others have no such answer here.
+            // Only Produce gets the non-retriable error.
             let lasts = fault == Fault::Refuse(ErrorCode::MESSAGE_TOO_LARGE);
             broker.faults.push((if lasts { ApiKey::Produce } else { api }, fault));
         }

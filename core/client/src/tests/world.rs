@@ -10,18 +10,17 @@ use corelane_core::base::{Monotonic, PartitionIndex, Timestamp};
 use corelane_core::protocol::Request;
 use corelane_core::protocol::wire::{Frame, next_frame};
 
-/// Client and broker with the network between them.
 pub(super) struct World {
     pub(super) now: Monotonic,
     pub(super) client: Client,
     pub(super) broker: FakeBroker,
-    /// What the broker has received and not cut into frames, for each connection.
+    /// The bytes of each connection that the broker has not split into frames yet.
     pub(super) links: BTreeMap<LinkId, BytesMut>,
     /// Addresses at which nobody listens.
     pub(super) unreachable: BTreeSet<String>,
-    /// Bytes that the client gets at once.
+    /// The size of the chunks in which the client receives bytes.
     pub(super) chunk_bytes: usize,
-    /// Damages some answers, if it is there.
+    /// If set, corrupts some responses.
     pub(super) damage: Option<Random>,
 }
 
@@ -45,7 +44,7 @@ impl World {
         }
     }
 
-    /// Moves bytes until nothing moves. Returns the answers that came.
+    /// Moves bytes until both sides are idle. Returns the responses that arrived.
     pub(super) fn exchange(&mut self) -> Vec<(RequestId, Result<Answer, RequestError>)> {
         self.client.advance(self.now);
         let mut answers = Vec::new();
@@ -104,7 +103,7 @@ impl World {
         moved
     }
 
-    /// Lets the clock jump to whatever is due next.
+    /// Advances the clock to the next timeout.
     pub(super) fn wait(&mut self, other: Option<Monotonic>) {
         let next = [self.client.poll_timeout(), other].into_iter().flatten().min();
         self.now = next.map_or(self.now.plus_ms(1), |next| next.max(Monotonic(self.now.0 + 1)));
@@ -123,7 +122,7 @@ impl World {
         panic!("no answer");
     }
 
-    /// Drives a producer until everything it has is settled.
+    /// Drives a producer until all its batches have an outcome.
     pub(super) fn settle(&mut self, producer: &mut Producer) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         for _ in 0..10_000 {
@@ -139,7 +138,7 @@ impl World {
         panic!("the producer does not settle: {:?} {:?}", self.now, self.broker.seen.len());
     }
 
-    /// Sends what is due and takes the answers; false if nothing came.
+    /// Sends the batches that are due and handles the responses. Returns false if none arrived.
     pub(super) fn drive(&mut self, producer: &mut Producer) -> bool {
         producer.advance(self.now, &mut self.client);
         let answers = self.exchange();
@@ -194,11 +193,11 @@ pub(super) fn options() -> ProducerOptions {
     ProducerOptions { batch_bytes_max: 300, ..ProducerOptions::default() }
 }
 
-/// A small generator: the seed is all that there is to a failure.
+/// A small random generator. The seed alone reproduces a failure.
 pub(super) struct Random(pub(super) u64);
 
 impl Random {
-    /// Changes, cuts out or repeats a few bytes of a frame, often with its size made right again.
+    /// Changes, removes or repeats a few bytes of a frame, and usually corrects its size prefix.
     fn damage(&mut self, frame: &mut Vec<u8>) {
         for _ in 0..self.below(4) {
             let length = u64::try_from(frame.len()).unwrap();

@@ -1,5 +1,5 @@
-//! Prints an Avro schema with its attributes in the order of Avro's Java library. Confluent's registry stores and hashes
-//! that text. It is not the specification's Parsing Canonical Form, which drops defaults and documentation.
+//! Prints an Avro schema with its attributes in the order of Avro's Java library. Confluent's registry stores and
+//! hashes that text. It is not the specification's Parsing Canonical Form, which drops defaults and documentation.
 
 use super::parse::primitive;
 use super::{Avro, Field, Kind, Type, TypeId, split_name};

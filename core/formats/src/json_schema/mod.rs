@@ -1,8 +1,8 @@
 //! JSON Schema, from draft 4 to 2020-12.
 //!
 //! A schema is compiled into a table of nodes, each of which makes one kind of demand. A schema object with several,
-//! such as a `type` and an `enum`, becomes an `allOf` of them, and a list of types becomes an `anyOf`. Confluent's rules
-//! of compatibility are defined on this form.
+//! such as a `type` and an `enum`, becomes an `allOf` of them, and a list of types becomes an `anyOf`. Confluent's
+//! rules of compatibility are defined on this form.
 
 mod check;
 mod compare;

@@ -1,4 +1,5 @@
-//! Turns a serialized `FileDescriptorProto` into `.proto` text. Clients outside Java register their schemas in this form.
+//! Turns a serialized `FileDescriptorProto` into `.proto` text. Clients outside Java register their schemas in this
+//! form.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use prost_reflect::prost_types::uninterpreted_option::NamePart;

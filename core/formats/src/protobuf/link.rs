@@ -1,4 +1,5 @@
-//! Resolves the names in parsed Protobuf files. It also refuses what protoc refuses and `prost-reflect` takes for granted.
+//! Resolves the names in parsed Protobuf files. It also refuses what protoc refuses and `prost-reflect` takes for
+//! granted.
 
 use std::collections::{HashMap, HashSet};
 
@@ -154,8 +155,9 @@ impl Preparation {
     }
 }
 
-/// The library encodes the options that [`link`] keeps by the schema's own definition of them, decodes them by the standard
-/// one, and panics if the two differ. A true copy of descriptor.proto passes: serializers register it as a reference.
+/// The library encodes the options that [`link`] keeps by the schema's own definition of them, decodes them by the
+/// standard one, and panics if the two differ. A true copy of descriptor.proto passes: serializers register it as a
+/// reference.
 fn check_kept_option(full_name: &str, message: &DescriptorProto) -> Result<()> {
     let (name, number) = match full_name {
         "google.protobuf.FieldOptions" => ("packed", 2),
@@ -190,7 +192,8 @@ fn check_ranges(mut ranges: Vec<(i32, i32)>) -> Result<()> {
     Ok(())
 }
 
-/// Each `optional` field of proto3 has a oneof. Protobuf's runtimes refuse a descriptor unless these follow the real ones.
+/// Each `optional` field of proto3 has a oneof. Protobuf's runtimes refuse a descriptor unless these follow the real
+/// ones.
 fn move_synthetic_oneofs_last(message: &mut DescriptorProto) {
     let optional = message.field.iter().filter(|field| field.proto3_optional());
     let synthetic: HashSet<i32> = optional.filter_map(|field| field.oneof_index).collect();

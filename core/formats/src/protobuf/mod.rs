@@ -1,7 +1,8 @@
 //! Protocol Buffers, with `protox-parse` as the parser and `prost-reflect` for names and records.
 //!
 //! Both libraries trust their input: not every recursion has a limit, and some inconsistent descriptors cause a panic.
-//! `source`, `link` and `cost` check it first. A client's descriptor is printed and parsed again, and gets the same checks.
+//! `source`, `link` and `cost` check it first. A client's descriptor is printed and parsed again, and gets the same
+//! checks.
 
 mod builtin;
 mod compare;

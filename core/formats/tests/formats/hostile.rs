@@ -1,4 +1,5 @@
-//! No input may panic, overflow the stack or take unbounded work. Test threads have 2 MiB of stack, and the registry's have 8.
+//! No input may panic, overflow the stack or take unbounded work. Test threads have 2 MiB of stack, and the registry's
+//! have 8.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use corelane_formats::Format::{self, Avro, Json, Protobuf};

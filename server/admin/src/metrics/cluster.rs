@@ -1,4 +1,4 @@
-//! The cluster as a whole. One node only tells each of these, so that sums over all nodes are right.
+//! The cluster as a whole. Only one node reports each metric, so that sums over all nodes are right.
 
 use corelane_core::base::NodeId;
 use corelane_core::limits::METRICS_TOPICS_MAX;
@@ -11,7 +11,7 @@ use super::scrape::Reports;
 pub(super) fn write(page: &mut Page, reports: &Reports) {
     let Some(catalog) = reports.shards.first().map(|shard| &shard.catalog) else { return };
     let (image, node_id) = (&catalog.image, catalog.broker.node_id);
-    // The controllers of a cluster are Apache Kafka's, and tell this themselves.
+    // The controllers of a cluster are Apache Kafka's, and report this themselves.
     if catalog.broker.cluster.is_none() {
         write_as_controller(page, image, node_id);
     }
@@ -21,7 +21,7 @@ pub(super) fn write(page: &mut Page, reports: &Reports) {
     }
 }
 
-/// What Kafka's active controller tells.
+/// Writes the metrics of Kafka's active controller.
 fn write_as_controller(page: &mut Page, image: &MetadataImage, node_id: NodeId) {
     let partitions = |counts: fn(&Partition) -> bool| {
         let all = image.topics().flat_map(|topic| topic.partitions());
@@ -49,7 +49,7 @@ fn write_as_controller(page: &mut Page, image: &MetadataImage, node_id: NodeId) 
     page.single(&n::RAFT_LOG_END, position.end_offset);
 }
 
-/// What kafka_exporter tells, of which a cluster has one.
+/// Writes the metrics of kafka_exporter, which runs once for each cluster.
 fn write_as_exporter(page: &mut Page, image: &MetadataImage) {
     page.single(&n::BROKERS, image.brokers.len());
     let mut samples = page.metric(&n::BROKER_INFO);

@@ -1,7 +1,7 @@
 //! Consumer groups and their lag.
 //!
-//! A group is told by its coordinator alone: if each broker told it, sums over the brokers would multiply its lag. The end of
-//! a partition is known where a replica is, so a partition that is on other brokers only has no lag here.
+//! Only its coordinator reports a group. Otherwise a sum over the brokers would multiply its lag. A broker knows the
+//! end offsets of its own replicas only, so it reports no lag for other partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -107,7 +107,7 @@ fn committed_positions<'a>(reports: &Reports, groups: &[&'a GroupProgress]) -> V
         let positions = group.committed.iter().filter_map(|(topic, index, offset)| {
             first.catalog.image.topic(topic)?.partition(*index)?;
             let end = index_of(&locations, &reports.shards, topic, *index).map(|(_, log)| log.high_watermark);
-            // The commit may be newer than what the partition's shard told.
+            // The commit may be newer than the report of the partition's shard.
             let lag = end.map(|end| end.0.saturating_sub(offset.0).max(0));
             Some(Position { group: &group.group, topic, index: *index, committed: Some(*offset), lag })
         });
@@ -116,7 +116,7 @@ fn committed_positions<'a>(reports: &Reports, groups: &[&'a GroupProgress]) -> V
     groups.iter().map(of_group).collect()
 }
 
-/// The positions of one group in all partitions of its topics. `None` if these are more than `room`.
+/// The positions of one group in all partitions of its topics. `None` if these are more than `capacity`.
 fn with_uncommitted<'a>(reports: &Reports, committed: &[Position<'a>], capacity: usize) -> Option<Vec<Position<'a>>> {
     let image = &reports.shards.first()?.catalog.image;
     let names: BTreeSet<(&str, &str)> = committed.iter().map(|it| (it.group, it.topic)).collect();

@@ -29,7 +29,7 @@ use self::scrape::{Reports, Scraper};
 pub(crate) use self::shards::shard_totals;
 use crate::health::Watch;
 
-/// What answers a scrape.
+/// The state of the `/metrics` handler.
 #[derive(Clone)]
 struct Metrics {
     scraper: Arc<Scraper>,

@@ -1,10 +1,10 @@
 //! The names of all metrics, one row each.
 //!
-//! Kafka itself has no names for Prometheus: they depend on the rules of the exporter in front of it. The first name is that
-//! of jmx_exporter's examples and of Strimzi, or of kafka_exporter. The second, after a bar, is that of Confluent's rules,
-//! where it differs. What begins with `corelane_` is our own and has one name.
+//! Kafka itself has no names for Prometheus: they depend on the rules of the exporter in front of it. The first name is
+//! that of jmx_exporter's examples and of Strimzi, or of kafka_exporter. The second, after a bar, is that of
+//! Confluent's rules, where it differs. Metrics that begin with `corelane_` are our own and have one name.
 
-/// What a metric is to Prometheus.
+/// The Prometheus type of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// It only grows, until a restart.

@@ -21,7 +21,7 @@ const BUCKETS_NS: [u64; 20] = {
 const QUANTILES: [(&str, f64); 6] =
     [("0.50", 0.5), ("0.75", 0.75), ("0.95", 0.95), ("0.98", 0.98), ("0.99", 0.99), ("0.999", 0.999)];
 
-/// Whose names are used.
+/// The naming scheme of metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Dialect {
     /// Those of jmx_exporter's examples and Strimzi.
@@ -34,7 +34,7 @@ pub(crate) enum Dialect {
 /// Labels of a sample.
 pub(crate) type Labels<'a> = &'a [(&'a str, &'a dyn Display)];
 
-/// What a scrape gets.
+/// The body of a scrape response.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
     dialect: Dialect,

@@ -1,7 +1,7 @@
-//! Partitions: their logs, their replicas, and what of them is not on the device.
+//! Partition metrics: logs, replicas, and data that is not synced yet.
 //!
-//! A partition has some twenty series. From [`METRICS_PARTITIONS_MAX`] partitions on, only those that are not well keep their
-//! own, so that alerts name them; the others of a topic are added up in one series without the label `partition`.
+//! A partition has some twenty series. From [`METRICS_PARTITIONS_MAX`] partitions on, only unhealthy ones keep their
+//! own, so that alerts name them. The others of a topic are added up in one series without the label `partition`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +30,7 @@ struct Replica<'a> {
 }
 
 impl Replica<'_> {
-    /// As in Kafka, a topic that asks for more replicas in sync than it has gets by with all.
+    /// As in Kafka, `min.insync.replicas` is capped at the number of replicas.
     fn min_isr(&self) -> usize {
         self.min_isr.min(self.partition.replicas.len())
     }
@@ -64,7 +64,7 @@ impl Replica<'_> {
     }
 }
 
-/// What one of the series of a partition says; none for a partition that has no such series.
+/// Extracts the value of one series. Returns `None` if the partition has no such series.
 type Value = fn(&Replica<'_>) -> Option<i64>;
 
 /// Counts and sizes are far from the end of the range.
@@ -171,8 +171,8 @@ fn replicas(reports: &Reports) -> Vec<Replica<'_>> {
     .collect()
 }
 
-/// Those that get series of their own, at most `shown_max` of them, and the others by topic. Those that are not well come
-/// first, then the first by name, so that a partition has its series in every scrape.
+/// Returns at most `shown_max` partitions that get their own series, and the others by topic. Unhealthy partitions are
+/// chosen first, then the first by name, so that the choice is stable between scrapes.
 fn split<'a>(replicas: &[Replica<'a>], shown_max: usize) -> (Vec<Replica<'a>>, BTreeMap<&'a str, Vec<Replica<'a>>>) {
     let ill = replicas.iter().filter(|replica| !replica.is_well()).count().min(shown_max);
     let (mut ill_left, mut well_left) = (ill, shown_max - ill);

@@ -7,7 +7,7 @@ use rustix::param::{clock_ticks_per_second, page_size};
 use super::names as n;
 use super::page::Page;
 
-/// Writes what `/proc/self` says. What cannot be read is left out.
+/// Writes the process metrics from `/proc/self`. Unreadable values are left out.
 pub(super) fn write(page: &mut Page) {
     if let Some(stat) = fs::read_to_string("/proc/self/stat").ok().as_deref().and_then(Stat::parse) {
         let ticks = clock_ticks_per_second() as f64;
@@ -39,7 +39,7 @@ fn number_after(text: &str, name: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
 }
 
-/// What is used of `/proc/self/stat`.
+/// The fields of `/proc/self/stat` that the metrics need.
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
     cpu_ticks: u64,

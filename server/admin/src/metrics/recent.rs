@@ -1,4 +1,4 @@
-//! What was so in the last minute or two, for metrics of which Kafka's exporters give no total.
+//! Values over the last minute or two, for metrics of which Kafka's exporters give no total.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use corelane_server::metrics::Histogram;
 use corelane_server::metrics::report::ShardReport;
 
-/// Shortest time that is told of, once the broker has run for as long.
+/// The shortest window, once the broker has run for that long.
 const SPAN: Duration = Duration::from_secs(60);
 
 /// Times in nanoseconds by the name of what took them.
 pub(super) type Times = BTreeMap<&'static str, Histogram<u64>>;
 
-/// What was counted from the start up to a moment.
+/// The cumulative counters at one moment.
 #[derive(Debug)]
 pub(super) struct Totals {
     at: Instant,
@@ -44,12 +44,12 @@ impl Totals {
     }
 }
 
-/// What was counted lately.
+/// The values of the recent window.
 #[derive(Debug)]
 pub(super) struct Recent {
     /// Share of the time in which the shards had nothing to do, 0 to 1.
     pub(super) idle_share: f64,
-    /// As [`Totals::times`]; without those that nothing took.
+    /// Like [`Totals::times`], without empty histograms.
     pub(super) times: Times,
 }
 
@@ -65,14 +65,14 @@ impl Window {
         Self { before: Totals::new(start, &[]), next: None }
     }
 
-    /// What was counted since a minute ago, or since the scrape before that.
+    /// The change since a minute ago, or since the last scrape before that.
     pub(super) fn recent(&self, now: &Totals) -> Recent {
         let passed_ns = now.at.duration_since(self.before.at).as_nanos() as f64 * now.shards as f64;
         let worked_ns = now.worked_ns.saturating_sub(self.before.worked_ns) as f64;
         let mut times = now.times.clone();
         for (name, times) in &mut times {
             if let Some(before) = self.before.times.get(name) {
-                // What was counted then is among what was counted since.
+                // The earlier counts are a subset of the current ones, so this cannot fail.
                 let _ = times.subtract(before);
             }
         }

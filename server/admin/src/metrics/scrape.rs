@@ -1,4 +1,4 @@
-//! Gathers what the shards tell, once for all who scrape at about the same time.
+//! Collects the shards' reports. Scrapes at about the same time share one collection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::recent::{Recent, Times, Totals, Window};
 /// Age in seconds of the oldest record that a group has not read, by group and topic.
 pub(super) type LagSeconds = BTreeMap<(KafkaString, KafkaString), f64>;
 
-/// What all shards told.
+/// The reports of all shards.
 #[derive(Debug)]
 pub(super) struct Reports {
     pub(super) shards: Vec<ShardReport>,
@@ -28,13 +28,13 @@ pub(super) struct Reports {
     pub(super) lag_seconds: LagSeconds,
 }
 
-/// What is kept between scrapes.
+/// The state that is kept between scrapes.
 struct Kept {
     last: Option<(Instant, Arc<Reports>)>,
     window: Window,
 }
 
-/// Asks the shards.
+/// Queries the shards, and caches their reports.
 pub(super) struct Scraper {
     client: MetricsClient,
     /// Held while the shards are asked, so that a second scrape waits for the same answers.
@@ -46,7 +46,7 @@ impl Scraper {
         Self { client, kept: Mutex::new(Kept { last: None, window: Window::new(Instant::now()) }) }
     }
 
-    /// What the shards tell, or told a moment ago. The error is a shard that does not answer.
+    /// The shards' reports, which may be cached for a moment. The error is the index of a shard that does not answer.
     pub(super) async fn reports(&self) -> Result<Arc<Reports>, usize> {
         let mut kept = self.kept.lock().await;
         if let Some((at, reports)) = &kept.last
@@ -68,8 +68,8 @@ impl Scraper {
         Ok(reports)
     }
 
-    /// Asks the shards when the first record was written that each group has not read. What one of them cannot tell is left
-    /// out, as it may be the oldest.
+    /// Queries the shards for the timestamp of each group's first unread record. If one timestamp is unknown, the lag
+    /// that depends on it is left out, because that record may be the oldest.
     async fn lag_seconds(&self, shards: &[ShardReport]) -> Result<LagSeconds, usize> {
         let locations = locate_partitions(shards);
         let mut queries = vec![(Vec::new(), Vec::new()); shards.len()];
@@ -108,7 +108,7 @@ impl Scraper {
     }
 }
 
-/// Asks a shard at once, and gives its answer later.
+/// Sends a query to a shard immediately, and returns a future of the answer.
 pub(super) fn query_shard<T: Send + 'static, Q: FnOnce(Reply<T>) -> MetricsQuery>(
     client: &MetricsClient,
     shard: usize,

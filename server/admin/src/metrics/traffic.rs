@@ -1,4 +1,4 @@
-//! What went through the broker, in all and by topic.
+//! The broker's traffic, in total and by topic.
 //!
 //! The total has no label `topic` at all. With any value there, dashboards that add up the topics would count it twice.
 

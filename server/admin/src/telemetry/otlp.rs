@@ -56,7 +56,7 @@ pub(super) struct Sum {
     pub(super) is_monotonic: bool,
 }
 
-/// The temporality of a sum that tells what was added since the last push.
+/// The temporality of a sum that holds the increase since the last push.
 pub(super) const DELTA: i32 = 1;
 
 #[derive(Clone, PartialEq, Message)]

@@ -13,7 +13,7 @@ use prost::Message;
 use super::labels::{self, Attributes, name_of};
 use super::otlp::{DELTA, Metric, MetricsData, NumberDataPoint};
 
-/// What names of the broker's own metrics begin with.
+/// The prefix of the broker's own metrics.
 const OWN_PREFIX: &str = "corelane_";
 
 /// Memory of a value besides its texts. It is more than the rest of the value's line on the page.
@@ -39,11 +39,11 @@ struct Pushed {
     expires_at: Instant,
 }
 
-/// What all clients have sent.
+/// The metrics that clients have pushed.
 #[derive(Debug, Default)]
 pub(super) struct Values {
     clients: BTreeMap<Uuid, Pushed>,
-    /// Metrics that there was no room for or that cannot be shown, and pushes that could not be read.
+    /// Metrics that exceeded a limit or cannot be shown, and pushes that could not be read.
     left_out: u64,
     unreadable: u64,
 }
@@ -118,8 +118,8 @@ impl Values {
 }
 
 impl Pushed {
-    /// Takes over the values of a metric, as long as the client has no more than `bytes_max`. Gives how many are left out.
-    /// `work_bytes` counts the lines of the whole push, those of known values too.
+    /// Stores the values of a metric while the client stays within `bytes_max`. Returns the number left out.
+    /// `work_bytes` counts the lines of the whole push, including those of known values.
     fn add(&mut self, metric: Metric, about: Option<&Attributes>, bytes_max: usize, work_bytes: &mut usize) -> u64 {
         let Some(name) = name_of(&metric.name) else { return 1 };
         let (points, is_counter, is_delta) = match (metric.sum, metric.gauge) {

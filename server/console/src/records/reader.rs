@@ -88,7 +88,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Pauses after a turn of work. The byte rate alone would let small or compressed records occupy a whole core.
+    /// Pauses after a time slice. The byte rate alone would let small or compressed records occupy a whole core.
     pub(crate) async fn share_thread(&mut self) {
         if self.slice_start.elapsed() > TIME_SLICE_MAX {
             sleep(TIME_SLICE_MAX).await;
