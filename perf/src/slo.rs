@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// What an objective is about.
+/// The measurement that an objective bounds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Metric {
     /// A quantile of the latency, from 0 to 1.
@@ -18,24 +18,21 @@ pub enum Metric {
     Records,
 }
 
-/// One objective: the metric stays below its bound, or above it. Latencies are in microseconds, rates a second.
+/// An upper or lower bound on a metric. Latencies are in microseconds, and rates are per second.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Objective {
-    /// As it was written.
+    /// The objective as the user wrote it.
     pub text: String,
-    /// What it is about.
     pub metric: Metric,
-    /// The metric has to be below the bound; else above it.
+    /// Whether the metric must be below the bound, rather than above it.
     pub is_upper: bool,
-    /// The bound.
     pub bound: f64,
 }
 
-/// All of them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Objectives(pub Vec<Objective>);
 
-/// What a run came to, for objectives to be held against.
+/// The results of a run that objectives are checked against.
 pub trait Measured {
     /// A quantile of the latency in microseconds; none if the run measures none.
     fn latency_us(&self, quantile: f64) -> Option<f64>;
@@ -47,17 +44,16 @@ pub trait Measured {
     fn records_rate(&self) -> f64;
 }
 
-/// An objective that was missed, and what was measured instead.
+/// A missed objective, with the measured value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Missed {
-    /// The objective.
     pub objective: Objective,
-    /// What was measured; none if the run does not measure it.
+    /// `None` if the run does not measure this metric.
     pub measured: Option<f64>,
 }
 
 impl Objectives {
-    /// Those that a run misses. What it does not measure is missed.
+    /// The objectives that a run misses. An objective on a metric that the run does not measure is missed.
     #[must_use]
     pub fn missed(&self, run: &impl Measured) -> Vec<Missed> {
         let check = |objective: &Objective| {
@@ -78,26 +74,49 @@ impl Objectives {
     }
 }
 
-impl FromStr for Objectives {
-    type Err = String;
+/// A text that does not parse as an [`Objective`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("`{text}`: {kind}; write it as p99<5ms or throughput>100MB/s")]
+pub struct ObjectiveError {
+    pub text: String,
+    pub kind: ObjectiveErrorKind,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+/// The part of an objective that is wrong.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ObjectiveErrorKind {
+    #[error("it has neither < nor >")]
+    MissingComparison,
+    #[error("the bound is no number")]
+    Bound,
+    #[error("there are pNN, avg, max and throughput")]
+    Metric,
+    #[error("a throughput is in MB/s, MiB/s or their like, or in records/s")]
+    ThroughputUnit,
+    #[error("a latency is in us, ms or s")]
+    LatencyUnit,
+}
+
+impl FromStr for Objectives {
+    type Err = ObjectiveError;
+
+    fn from_str(text: &str) -> Result<Self, ObjectiveError> {
         text.split(',').map(|each| each.trim().parse()).collect::<Result<_, _>>().map(Self)
     }
 }
 
 impl FromStr for Objective {
-    type Err = String;
+    type Err = ObjectiveError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = |why: &str| format!("`{text}`: {why}; write it as p99<5ms or throughput>100MB/s");
-        let at = text.find(['<', '>']).ok_or_else(|| wrong("it has neither < nor >"))?;
+    fn from_str(text: &str) -> Result<Self, ObjectiveError> {
+        let wrong = |kind| ObjectiveError { text: text.to_owned(), kind };
+        let at = text.find(['<', '>']).ok_or_else(|| wrong(ObjectiveErrorKind::MissingComparison))?;
         let (name, rest) = text.split_at(at);
         let is_upper = rest.starts_with('<');
         let (name, value) = (name.trim(), rest[1..].trim());
         let unit_at = value.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(value.len());
         let (number, unit) = value.split_at(unit_at);
-        let number: f64 = number.parse().map_err(|_| wrong("the bound is no number"))?;
+        let number: f64 = number.parse().map_err(|_| wrong(ObjectiveErrorKind::Bound))?;
         let metric = match name {
             "avg" | "mean" => Metric::Mean,
             "max" => Metric::Max,
@@ -106,7 +125,7 @@ impl FromStr for Objective {
             _ => {
                 let percentile = name.strip_prefix('p').and_then(|digits| digits.parse::<f64>().ok());
                 let percentile = percentile.filter(|percentile| (0.0..=100.0).contains(percentile));
-                Metric::Quantile(percentile.ok_or_else(|| wrong("there are pNN, avg, max and throughput"))? / 100.0)
+                Metric::Quantile(percentile.ok_or_else(|| wrong(ObjectiveErrorKind::Metric))? / 100.0)
             }
         };
         let scale = match (metric, unit.trim()) {
@@ -119,12 +138,12 @@ impl FromStr for Objective {
             (Metric::Bytes, "GiB/s") => 1_073_741_824.0,
             (Metric::Records, "/s" | "records/s") => 1.0,
             (Metric::Bytes | Metric::Records, _) => {
-                return Err(wrong("a throughput is in MB/s, MiB/s or their like, or in records/s"));
+                return Err(wrong(ObjectiveErrorKind::ThroughputUnit));
             }
             (_, "us" | "µs") => 1.0,
             (_, "ms") => 1e3,
             (_, "s") => 1e6,
-            _ => return Err(wrong("a latency is in us, ms or s")),
+            _ => return Err(wrong(ObjectiveErrorKind::LatencyUnit)),
         };
         Ok(Self { text: text.to_owned(), metric, is_upper, bound: number * scale })
     }
@@ -184,7 +203,7 @@ mod tests {
             ["", "p99", "p99=5ms", "p101<5ms", "p99<5", "p99<5MB/s", "throughput>5", "throughput<5ms", "q<1ms", "p9<x"]
         {
             let error = bad.parse::<Objectives>().unwrap_err();
-            assert!(error.contains("write it as"), "{bad}: {error}");
+            assert!(error.to_string().contains("write it as"), "{bad}: {error}");
         }
     }
 }

@@ -1,6 +1,5 @@
-//! The threads of a load: where they run, and one who looks at all of them at even times.
+//! Load threads, their CPU affinity, and a periodic sampler.
 
-use std::fmt;
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -10,40 +9,34 @@ use std::time::{Duration, Instant};
 
 use crate::report::{Report, Window};
 
-/// Time between two looks at what the threads have done, which is what plots show.
+/// The sampling interval, which is the resolution of the plots.
 const SAMPLE: Duration = Duration::from_millis(500);
-/// Nanoseconds by which a wait may be too long; the system's own 50 µs would be seen in latencies.
+/// The default timer slack of 50 µs would show in latencies.
 const TIMER_SLACK_NS: NonZeroU64 = NonZeroU64::MIN;
 
-/// Processors that a set of them has room for.
+/// The size of a CPU set.
 const CPUS_MAX: usize = 1_024;
 
-/// The processors that threads of a load are pinned to, in turn; none is wherever the system puts them.
+/// The processors to which load threads are pinned, round-robin. If it is empty, threads are not pinned.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement(pub Vec<usize>);
 
-/// A thread cannot run where it was told to.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// A thread cannot be pinned to its processor.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a thread cannot be pinned to processor {cpu}: {reason}")]
 pub struct PlacementError {
-    /// The processor.
     pub cpu: usize,
-    /// The system's words.
+    /// The system's error message.
     pub reason: String,
 }
 
-impl fmt::Display for PlacementError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a thread cannot be pinned to processor {}: {}", self.cpu, self.reason)
-    }
-}
-
 impl Placement {
-    /// Makes the calling thread number `index` of a load.
+    /// Sets the timer slack and affinity of the calling thread, as thread `index` of a load.
     ///
     /// # Errors
     /// It cannot be pinned.
     pub fn settle(&self, index: usize) -> Result<(), PlacementError> {
-        // Where it is refused, waits are as long as they were.
+        // If this fails, the default slack stays.
         let _ = rustix::thread::set_current_timer_slack(Some(TIMER_SLACK_NS));
         let Some(&cpu) = self.0.get(index % self.0.len().max(1)) else { return Ok(()) };
         if cpu >= CPUS_MAX {
@@ -53,16 +46,15 @@ impl Placement {
     }
 }
 
-/// What a thread of a load shares with the one who looks.
+/// The state that a load thread shares with the sampler.
 pub(crate) struct Slot<'a> {
-    /// Number of the thread.
     pub(crate) index: usize,
     report: &'a Mutex<Report>,
     is_over: &'a AtomicBool,
 }
 
 impl Slot<'_> {
-    /// What was counted, to add records to it.
+    /// Locks the thread's report, to add records.
     pub(crate) fn report(&self) -> MutexGuard<'_, Report> {
         self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -74,50 +66,49 @@ impl Slot<'_> {
         report.bytes += bytes;
     }
 
-    /// Another thread has failed: what this one still does is for nothing.
+    /// Whether another thread has failed, so that this one should stop.
     pub(crate) fn is_over(&self) -> bool {
         self.is_over.load(Ordering::Relaxed)
     }
 }
 
-/// What the threads have done over time.
+/// The results of all threads over time.
 #[derive(Clone, Debug)]
 pub struct Course {
-    /// All of it; its time goes from the start of the threads to the end of the last.
+    /// Its time runs from the start of the threads to the end of the last one.
     pub total: Report,
-    /// Piece by piece.
     pub windows: Vec<Window>,
 }
 
-/// Looks at a load while it runs.
-pub(crate) struct Watch<F> {
+/// Samples a load while it runs.
+pub(crate) struct Sampler<F> {
     begun: Instant,
-    looked: Instant,
+    sampled_at: Instant,
     course: Course,
     interval: Duration,
-    /// What was done since the last interim report.
+    /// The results since the last interim report.
     pending: Report,
     interim: F,
 }
 
-impl<F: FnMut(&Report)> Watch<F> {
-    /// Calls `interim` every `interval` with what was done since.
+impl<F: FnMut(&Report)> Sampler<F> {
+    /// The sampler calls `interim` every `interval` with the results since the previous call.
     pub(crate) fn new(interval: Duration, interim: F) -> Self {
         let now = Instant::now();
         let course = Course { total: Report::new(), windows: Vec::new() };
-        Self { begun: now, looked: now, course, interval, pending: Report::new(), interim }
+        Self { begun: now, sampled_at: now, course, interval, pending: Report::new(), interim }
     }
 
-    /// When to look next.
+    /// The time of the next sample.
     pub(crate) fn due(&self) -> Instant {
-        self.looked + SAMPLE.min(self.interval)
+        self.sampled_at + SAMPLE.min(self.interval)
     }
 
-    /// Takes in what was done since the last look.
-    pub(crate) fn look(&mut self, mut done: Report) {
+    /// Records the results since the last sample.
+    pub(crate) fn sample(&mut self, mut done: Report) {
         let now = Instant::now();
-        done.seconds = (now - self.looked).as_secs_f64();
-        self.looked = now;
+        done.seconds = (now - self.sampled_at).as_secs_f64();
+        self.sampled_at = now;
         self.course.total.append(&done);
         self.course.windows.push(Window::of(&done, (now - self.begun).as_secs_f64()));
         self.pending.append(&done);
@@ -127,18 +118,18 @@ impl<F: FnMut(&Report)> Watch<F> {
         }
     }
 
-    /// The load has ended.
+    /// Takes the last sample.
     pub(crate) fn end(mut self, rest: Report) -> Course {
-        self.look(rest);
+        self.sample(rest);
         self.course
     }
 }
 
-/// Has `count` threads do `work`, which is given as long as none of them fails; gives what each of them returned.
+/// Runs `work` on `count` threads, and returns their results. The first failure stops all threads.
 pub(crate) fn run<T: Send, E: Send + From<PlacementError>>(
     placement: &Placement,
     count: usize,
-    mut watch: Watch<impl FnMut(&Report)>,
+    mut sampler: Sampler<impl FnMut(&Report)>,
     work: impl Fn(&Slot<'_>) -> Result<T, E> + Sync,
 ) -> Result<(Course, Vec<T>), E> {
     let reports: Vec<Mutex<Report>> = (0..count).map(|_| Mutex::new(Report::new())).collect();
@@ -161,7 +152,7 @@ pub(crate) fn run<T: Send, E: Send + From<PlacementError>>(
             scope.spawn(move || {
                 let slot = Slot { index, report, is_over };
                 let result = placement.settle(index).map_err(E::from).and_then(|()| work(&slot));
-                // Whoever looks has gone if another thread has failed.
+                // The receiver is gone if another thread has failed.
                 let _ = sender.send(result);
             });
         }
@@ -169,14 +160,14 @@ pub(crate) fn run<T: Send, E: Send + From<PlacementError>>(
         drop(sender);
         let mut results = Vec::new();
         loop {
-            match ended.recv_timeout(watch.due().saturating_duration_since(Instant::now())) {
+            match ended.recv_timeout(sampler.due().saturating_duration_since(Instant::now())) {
                 Ok(Ok(result)) => results.push(result),
                 Ok(Err(error)) => {
                     is_over.store(true, Ordering::Relaxed);
                     return Err(error);
                 }
-                Err(RecvTimeoutError::Timeout) => watch.look(take()),
-                Err(RecvTimeoutError::Disconnected) => return Ok((watch.end(take()), results)),
+                Err(RecvTimeoutError::Timeout) => sampler.sample(take()),
+                Err(RecvTimeoutError::Disconnected) => return Ok((sampler.end(take()), results)),
             }
         }
     })
@@ -199,19 +190,19 @@ mod tests {
 
     #[test]
     fn what_all_threads_do_is_counted_once() {
-        let (mut interims, looks) = (0, AtomicU32::new(0));
-        let watch = Watch::new(Duration::from_millis(20), |report: &Report| {
+        let (mut interims, samples) = (0, AtomicU32::new(0));
+        let sampler = Sampler::new(Duration::from_millis(20), |report: &Report| {
             interims += report.records;
-            looks.fetch_add(1, Ordering::Relaxed);
+            samples.fetch_add(1, Ordering::Relaxed);
         });
-        let (course, results) = run(&Placement::default(), 3, watch, |slot| {
+        let (course, results) = run(&Placement::default(), 3, sampler, |slot| {
             for _ in 0..100 {
                 slot.report().add(10, Duration::from_micros(50));
                 thread::sleep(Duration::from_millis(1));
             }
-            // The second interim report from now on has all of it, however long the machine does something else.
-            let before = looks.load(Ordering::Relaxed);
-            while looks.load(Ordering::Relaxed) < before + 2 {
+            // The second interim report from now includes all records, however busy the machine is.
+            let before = samples.load(Ordering::Relaxed);
+            while samples.load(Ordering::Relaxed) < before + 2 {
                 thread::sleep(Duration::from_millis(1));
             }
             Ok::<_, Failed>(slot.index)
@@ -226,8 +217,8 @@ mod tests {
 
     #[test]
     fn one_that_fails_ends_all() {
-        let watch = Watch::new(Duration::from_secs(1), |_: &Report| ());
-        let result = run(&Placement::default(), 2, watch, |slot| {
+        let sampler = Sampler::new(Duration::from_secs(1), |_: &Report| ());
+        let result = run(&Placement::default(), 2, sampler, |slot| {
             if slot.index == 1 {
                 return Err(Failed("no".to_owned()));
             }
@@ -242,12 +233,12 @@ mod tests {
     #[test]
     fn a_processor_that_is_not_there_is_named() {
         for cpu in [1_023, 100_000] {
-            let watch = Watch::new(Duration::from_secs(1), |_: &Report| ());
-            let error = run(&Placement(vec![cpu]), 1, watch, |_| Ok::<(), Failed>(())).unwrap_err();
+            let sampler = Sampler::new(Duration::from_secs(1), |_: &Report| ());
+            let error = run(&Placement(vec![cpu]), 1, sampler, |_| Ok::<(), Failed>(())).unwrap_err();
             assert!(error.0.contains(&format!("processor {cpu}:")), "{error:?}");
         }
-        let watch = Watch::new(Duration::from_secs(1), |_: &Report| ());
+        let sampler = Sampler::new(Duration::from_secs(1), |_: &Report| ());
         let on = |_: &Slot<'_>| Ok::<_, Failed>(affinity::get_thread_affinity().unwrap());
-        assert_eq!(run(&Placement(vec![0]), 2, watch, on).unwrap().1, vec![vec![0]; 2]);
+        assert_eq!(run(&Placement(vec![0]), 2, sampler, on).unwrap().1, vec![vec![0]; 2]);
     }
 }

@@ -1,4 +1,4 @@
-//! Finding the way in a segment, and what is remembered of its producers.
+//! Index lookups, walks through a segment, and checks of producer state.
 
 use std::hint::black_box;
 
@@ -11,7 +11,7 @@ use criterion::{BenchmarkId, Criterion, Throughput};
 
 use crate::samples::{NOW, batch, scattered, sequenced, stored_at};
 
-/// Questions asked in one timed pass.
+/// Lookups in one timed pass.
 const LOOKUPS: usize = 1024;
 /// Index entries: of a small segment, and of one of 1 GiB with Kafka's default interval.
 const ENTRY_COUNTS: [usize; 2] = [1_000, 250_000];
@@ -23,7 +23,7 @@ pub(crate) fn benches(criterion: &mut Criterion) {
     walk(criterion);
 }
 
-/// A batch of the indexed segment: each but the first has an entry.
+/// Size of a batch in the indexed segment. Each batch but the first gets an index entry.
 const INDEXED_BATCH_BYTES: u64 = 4097;
 const INDEXED_BATCH_RECORDS: usize = 10;
 
@@ -47,8 +47,8 @@ fn indexes(criterion: &mut Criterion) {
             assert_eq!(index.offsets().walk_start(*offset), start);
         }
         group.bench_function(BenchmarkId::new("offset", entries), |bencher| {
-            let ask = |offset: &Offset| index.offsets().walk_start(*offset).0;
-            bencher.iter(|| black_box(&wanted).iter().map(ask).fold(0, u64::wrapping_add));
+            let look_up = |offset: &Offset| index.offsets().walk_start(*offset).0;
+            bencher.iter(|| black_box(&wanted).iter().map(look_up).fold(0, u64::wrapping_add));
         });
 
         let wanted: Vec<_> = scattered(LOOKUPS, entries).into_iter().map(|number| NOW + number as i64).collect();
@@ -58,8 +58,8 @@ fn indexes(criterion: &mut Criterion) {
             assert_eq!(index.times().walk_start(*timestamp), start);
         }
         group.bench_function(BenchmarkId::new("time", entries), |bencher| {
-            let ask = |timestamp: &Timestamp| index.times().walk_start(*timestamp).0;
-            bencher.iter(|| black_box(&wanted).iter().map(ask).fold(0, i64::wrapping_add));
+            let look_up = |timestamp: &Timestamp| index.times().walk_start(*timestamp).0;
+            bencher.iter(|| black_box(&wanted).iter().map(look_up).fold(0, i64::wrapping_add));
         });
     }
     group.finish();
@@ -79,9 +79,9 @@ fn producer_check(criterion: &mut Criterion) {
             states.append(&header(producer, 0), Offset(producer as i64), NOW);
         }
         assert_eq!(states.len(), producers);
-        let asked = scattered(LOOKUPS, producers);
-        let next: Vec<_> = asked.iter().map(|producer| header(*producer, 1)).collect();
-        let repeated: Vec<_> = asked.iter().map(|producer| header(*producer, 0)).collect();
+        let producer_ids = scattered(LOOKUPS, producers);
+        let next: Vec<_> = producer_ids.iter().map(|producer| header(*producer, 1)).collect();
+        let repeated: Vec<_> = producer_ids.iter().map(|producer| header(*producer, 0)).collect();
         let missing = header(0, 2);
         assert!(matches!(states.check(&missing), ProducerVerdict::Reject(_)));
         for (name, headers, appends) in [("next", next, LOOKUPS), ("duplicate", repeated, 0)] {
@@ -108,7 +108,7 @@ fn walk(criterion: &mut Criterion) {
             base = base.plus(records as i64);
         }
 
-        // The last batch begins within the limit and ends behind it, so that a read ends where it begins.
+        // The last batch begins within the limit and ends past it, so a read ends at the start of that batch.
         let limits = ReadLimits {
             start: FilePosition(0),
             bytes_max: CHUNK_BYTES as u64,

@@ -1,4 +1,5 @@
-//! Who leads a partition: what each partition of each request asks the metadata image. And what a change of the image costs.
+//! The cost of a partition lookup in the metadata image, which every request needs for each partition, and the cost of
+//! changing the image.
 
 use std::hint::black_box;
 
@@ -8,7 +9,7 @@ use criterion::{BenchmarkId, Criterion, Throughput};
 
 use crate::samples::scattered;
 
-/// Questions asked in one timed pass.
+/// Lookups in one timed pass.
 const LOOKUPS: usize = 1024;
 const TOPIC_COUNTS: [usize; 3] = [10, 1_000, 10_000];
 const PARTITIONS: usize = 8;
@@ -23,21 +24,21 @@ pub(crate) fn benches(criterion: &mut Criterion) {
         let epochs: i64 = wanted.iter().map(|(topic, partition)| i64::from(leader_epoch(*topic, *partition).0)).sum();
 
         let by_name: Vec<_> = wanted.iter().map(|(topic, partition)| (name(*topic), index(*partition))).collect();
-        let ask_by_name = |wanted: &[(String, PartitionIndex)]| -> i64 {
+        let look_up_by_name = |wanted: &[(String, PartitionIndex)]| -> i64 {
             wanted.iter().map(|(name, index)| epoch_of(image.topic(name), *index)).sum()
         };
-        assert_eq!(ask_by_name(&by_name), epochs);
+        assert_eq!(look_up_by_name(&by_name), epochs);
         group.bench_function(BenchmarkId::new("by name, topics", topics), |bencher| {
-            bencher.iter(|| ask_by_name(black_box(&by_name)));
+            bencher.iter(|| look_up_by_name(black_box(&by_name)));
         });
 
         let by_id: Vec<_> = wanted.iter().map(|(topic, partition)| (id(*topic), index(*partition))).collect();
-        let ask_by_id = |wanted: &[(TopicId, PartitionIndex)]| -> i64 {
+        let look_up_by_id = |wanted: &[(TopicId, PartitionIndex)]| -> i64 {
             wanted.iter().map(|(id, index)| epoch_of(image.topic_by_id(*id), *index)).sum()
         };
-        assert_eq!(ask_by_id(&by_id), epochs);
+        assert_eq!(look_up_by_id(&by_id), epochs);
         group.bench_function(BenchmarkId::new("by id, topics", topics), |bencher| {
-            bencher.iter(|| ask_by_id(black_box(&by_id)));
+            bencher.iter(|| look_up_by_id(black_box(&by_id)));
         });
     }
     group.finish();
@@ -91,7 +92,7 @@ fn name(topic: usize) -> String {
     format!("service-{:02}.events-{topic}", topic % 40)
 }
 
-/// Spread as random ids are.
+/// Distributed like random ids.
 fn id(topic: usize) -> TopicId {
     Uuid::from_random((topic as u128 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835))
 }
@@ -100,7 +101,7 @@ fn index(partition: usize) -> PartitionIndex {
     PartitionIndex(partition as i32)
 }
 
-/// Another one for each partition, so that a wrong answer shows.
+/// Differs for each partition, so that a wrong lookup changes the sum.
 fn leader_epoch(topic: usize, partition: usize) -> LeaderEpoch {
     LeaderEpoch((topic * PARTITIONS + partition) as i32)
 }

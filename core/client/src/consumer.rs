@@ -1,7 +1,8 @@
-//! A consumer of partitions that it is told: finds where to begin, fetches from the leaders, and yields whole batches
-//! in the order of their offsets.
+//! A consumer of assigned partitions. It resolves start offsets, fetches from the leaders, and yields whole batches in
+//! offset order.
 //!
-//! Its work for one response follows the partitions that have news. It looks at the others when the metadata change.
+//! The work for a response is proportional to the partitions in it. The other partitions are revisited when the
+//! metadata changes.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use super::cluster::{Client, SendOptions};
 use super::connection::Answer;
 use super::error::is_stale_metadata;
 use super::fetch_session::{FetchSession, PartitionKey, Wanted};
-use super::fetched::{ConsumerError, ConsumerOptions, FetchedBatch, IsolationLevel, StartOffset};
+use super::fetched::{ConsumerError, ConsumerOptions, CorruptBatch, FetchedBatch, IsolationLevel, StartOffset};
 use super::request::{RequestError, RequestId, Target};
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex};
 use corelane_core::limits::{UNAVAILABLE_PARTITION_MS, UNKNOWN_TOPIC_MS_MAX};
@@ -21,9 +22,9 @@ use corelane_core::protocol::messages::{FetchRequest, ListOffsetsRequest};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::{BatchError, Batches};
 
-/// Last version of Fetch that names topics.
+/// The last version of Fetch that identifies topics by name.
 const FETCH_BY_NAME_VERSION_MAX: i16 = 12;
-/// Errors of a whole response that a new session cures.
+/// Top-level errors that a new fetch session resolves.
 const SESSION_ERRORS: [ErrorCode; 3] = [
     ErrorCode::FETCH_SESSION_ID_NOT_FOUND,
     ErrorCode::INVALID_FETCH_SESSION_EPOCH,
@@ -35,7 +36,7 @@ const EARLIEST: i64 = -2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
-    /// To be asked for.
+    /// Must be resolved with ListOffsets.
     Start(StartOffset),
     /// Next record to fetch.
     At(Offset),
@@ -44,20 +45,19 @@ enum Position {
 #[derive(Debug)]
 struct PartitionState {
     position: Position,
-    /// First offset that cannot be read yet, as last heard.
+    /// The high watermark or last stable offset in the latest response.
     end: Option<Offset>,
-    /// A request for its first offset is under way.
-    is_asked: bool,
-    /// The broker in whose session it is wanted.
+    is_listing_offsets: bool,
+    /// The broker whose fetch session includes the partition.
     node: Option<NodeId>,
-    /// Fetched batches of it are not taken yet.
+    /// The number of its batches that were fetched and not yet polled.
     pending: usize,
-    /// Not asked for again before this, after a failure.
+    /// The end of the retry backoff.
     not_before: Monotonic,
-    /// Since when the cluster says that there is no such topic. That passes while a topic is being made, and does not once
-    /// it was deleted.
+    /// Since when the cluster has reported the topic as unknown. This is temporary for a new topic, and permanent for a
+    /// deleted one.
     unknown_since: Option<Monotonic>,
-    /// When it is reported as unavailable, unless it can be read before. `MAX` once that is done.
+    /// When to report the partition as unavailable, unless it can be read before. `MAX` once it has been reported.
     reported_at: Option<Monotonic>,
 }
 
@@ -67,26 +67,24 @@ enum Sent {
     Fetch { node: NodeId },
 }
 
-/// A consumer.
 #[derive(Debug)]
 pub struct Consumer {
     options: ConsumerOptions,
     partitions: BTreeMap<PartitionKey, PartitionState>,
     sent: BTreeMap<RequestId, Sent>,
     sessions: BTreeMap<NodeId, FetchSession>,
-    /// Partitions that the next [`advance`](Self::advance) looks at, and those that it does from some time on.
+    /// The partitions for the next [`advance`](Self::advance), and those that become due after a backoff.
     due: BTreeSet<PartitionKey>,
-    resting: BTreeSet<(Monotonic, PartitionKey)>,
-    /// The changes of the metadata that it has seen.
+    backing_off: BTreeSet<(Monotonic, PartitionKey)>,
+    /// The metadata's change count at the last `advance`.
     metadata_changes: u64,
     fetched: VecDeque<FetchedBatch>,
     errors: VecDeque<(Arc<str>, PartitionIndex, ConsumerError)>,
-    /// Partitions that have been unavailable for a while, until that is taken.
+    /// Unavailable partitions that the caller has not polled yet.
     unavailable: BTreeMap<PartitionKey, ErrorCode>,
 }
 
 impl Consumer {
-    /// A consumer without partitions.
     #[must_use]
     pub fn new(options: ConsumerOptions) -> Self {
         Self {
@@ -95,7 +93,7 @@ impl Consumer {
             sent: BTreeMap::new(),
             sessions: BTreeMap::new(),
             due: BTreeSet::new(),
-            resting: BTreeSet::new(),
+            backing_off: BTreeSet::new(),
             metadata_changes: 0,
             fetched: VecDeque::new(),
             errors: VecDeque::new(),
@@ -103,7 +101,7 @@ impl Consumer {
         }
     }
 
-    /// Adds a partition of a topic that [`Client::want_topic`] was called for.
+    /// Adds a partition. [`Client::want_topic`] must have been called for its topic.
     pub fn assign(&mut self, topic: &str, partition: PartitionIndex, start: StartOffset) {
         let position = match start {
             StartOffset::At(offset) => Position::At(offset),
@@ -112,7 +110,7 @@ impl Consumer {
         let state = PartitionState {
             position,
             end: None,
-            is_asked: false,
+            is_listing_offsets: false,
             node: None,
             pending: 0,
             not_before: Monotonic::default(),
@@ -125,8 +123,8 @@ impl Consumer {
         self.partitions.insert(key, state);
     }
 
-    /// Takes a partition away, also what was fetched of it and not taken yet. What is still on its way counts for nothing, even
-    /// if the partition comes back before.
+    /// Removes a partition and its unpolled batches. Responses in flight for it are ignored, even if it is assigned
+    /// again before they arrive.
     pub fn unassign(&mut self, topic: &str, partition: PartitionIndex) {
         let is_other = |(name, index): &PartitionKey| &**name != topic || *index != partition;
         self.remove(&(Arc::from(topic), partition));
@@ -138,13 +136,13 @@ impl Consumer {
         }
     }
 
-    /// Whether there was such a partition.
+    /// Returns whether the partition was assigned.
     fn remove(&mut self, key: &PartitionKey) -> bool {
         let Some(state) = self.partitions.remove(key) else { return false };
         if let Some(session) = state.node.and_then(|node| self.sessions.get_mut(&node)) {
             session.set(key, None);
         }
-        // If it comes back, a session that still has it would not say where it ends.
+        // If the partition is assigned again, a session that still includes it would not report its end offset.
         self.sessions.values_mut().for_each(|session| session.requester.truncate_fully_and_start_at());
         true
     }
@@ -164,7 +162,7 @@ impl Consumer {
         }
     }
 
-    /// Every partition has been read up to where it ended when it was last fetched.
+    /// Whether every partition has been read up to the end offset of its last fetch.
     #[must_use]
     pub fn is_at_end(&self) -> bool {
         let at_end = |state: &PartitionState| match (state.position, state.end) {
@@ -174,7 +172,6 @@ impl Consumer {
         self.fetched.is_empty() && self.partitions.values().all(at_end)
     }
 
-    /// Takes the next batch.
     pub fn poll_batch(&mut self) -> Option<FetchedBatch> {
         let batch = self.fetched.pop_front()?;
         let key = (batch.topic.clone(), batch.partition);
@@ -185,13 +182,13 @@ impl Consumer {
         Some(batch)
     }
 
-    /// Takes the next partition that had to be given up.
+    /// Takes the next partition that was dropped because of an error.
     pub fn poll_error(&mut self) -> Option<(Arc<str>, PartitionIndex, ConsumerError)> {
         self.errors.pop_front()
     }
 
-    /// Takes the next partition that has had no leader, or a retriable error, for [`UNAVAILABLE_PARTITION_MS`]. The consumer goes
-    /// on trying.
+    /// Takes the next partition that has had no leader, or a retriable error, for [`UNAVAILABLE_PARTITION_MS`]. The
+    /// consumer keeps retrying it.
     pub fn poll_unavailable(&mut self) -> Option<(Arc<str>, PartitionIndex, ErrorCode)> {
         self.unavailable.pop_first().map(|((topic, index), code)| (topic, index, code))
     }
@@ -204,19 +201,19 @@ impl Consumer {
         }
     }
 
-    /// When [`advance`](Self::advance) is to be called if no answer comes before.
+    /// The time of the next [`advance`](Self::advance), unless a response arrives earlier.
     #[must_use]
     pub fn poll_timeout(&self, now: Monotonic) -> Option<Monotonic> {
-        self.resting.iter().map(|(at, _)| *at).find(|at| *at > now)
+        self.backing_off.iter().map(|(at, _)| *at).find(|at| *at > now)
     }
 
-    /// Asks for what is due by `now`.
+    /// Sends the requests that are due.
     pub fn advance(&mut self, now: Monotonic, client: &mut Client) {
         if std::mem::replace(&mut self.metadata_changes, client.cluster().changes()) != self.metadata_changes {
             self.due.extend(self.partitions.keys().cloned());
         }
-        while self.resting.first().is_some_and(|(at, _)| *at <= now) {
-            self.due.extend(self.resting.pop_first().map(|(_, key)| key));
+        while self.backing_off.first().is_some_and(|(at, _)| *at <= now) {
+            self.due.extend(self.backing_off.pop_first().map(|(_, key)| key));
         }
         let mut starts: BTreeMap<NodeId, Vec<(PartitionKey, StartOffset)>> = BTreeMap::new();
         for key in std::mem::take(&mut self.due) {
@@ -239,7 +236,7 @@ impl Consumer {
             }
         }
         for (node, partitions) in starts {
-            self.ask_for_offsets(now, client, node, &partitions);
+            self.list_offsets(now, client, node, &partitions);
         }
         let due: Vec<NodeId> = self.sessions.iter().filter(|(_, it)| it.is_due()).map(|(node, _)| *node).collect();
         for node in due {
@@ -247,11 +244,12 @@ impl Consumer {
         }
     }
 
-    /// The leader of a partition that may be asked for now, and how it is named there. Gives up one that cannot be read.
+    /// The leader, topic id and leader epoch of a partition that is ready for a request. Drops a partition that can
+    /// never be read.
     fn next_request(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey) -> Option<(NodeId, Wanted)> {
-        let state = self.partitions.get_mut(key).filter(|state| !state.is_asked && state.pending == 0)?;
+        let state = self.partitions.get_mut(key).filter(|state| !state.is_listing_offsets && state.pending == 0)?;
         if state.not_before > now {
-            self.resting.insert((state.not_before, key.clone()));
+            self.backing_off.insert((state.not_before, key.clone()));
             return None;
         }
         let error = match client.cluster().topic(&key.0) {
@@ -288,7 +286,7 @@ impl Consumer {
         }
     }
 
-    fn ask_for_offsets(
+    fn list_offsets(
         &mut self,
         now: Monotonic,
         client: &mut Client,
@@ -317,7 +315,7 @@ impl Consumer {
             ..ListOffsetsRequest::default()
         };
         let id = client.send(now, Target::Node(node), request);
-        let partitions = self.mark_asked(wanted.iter().map(|(key, _)| key.clone()));
+        let partitions = self.mark_listing_offsets(wanted.iter().map(|(key, _)| key.clone()));
         self.sent.insert(id, Sent::Offsets { partitions });
     }
 
@@ -330,26 +328,26 @@ impl Consumer {
             ..FetchRequest::default()
         };
         let session = self.sessions.entry(node).or_default();
-        session.ask(&mut request, self.options.partition_bytes_max);
+        session.build_request(&mut request, self.options.partition_bytes_max);
         let version_max = if session.is_by_id() { i16::MAX } else { FETCH_BY_NAME_VERSION_MAX };
         let options = SendOptions { version_max, ..SendOptions::default() };
         self.sent.insert(client.send_with(now, Target::Node(node), request, options), Sent::Fetch { node });
     }
 
-    fn mark_asked(&mut self, keys: impl Iterator<Item = PartitionKey>) -> Vec<PartitionKey> {
+    fn mark_listing_offsets(&mut self, keys: impl Iterator<Item = PartitionKey>) -> Vec<PartitionKey> {
         let keys: Vec<PartitionKey> = keys.collect();
         for key in &keys {
             if let Some(state) = self.partitions.get_mut(key) {
-                state.is_asked = true;
+                state.is_listing_offsets = true;
             }
         }
         keys
     }
 
-    /// Takes an answer that is for this consumer; gives back one that is not.
+    /// Handles a response to one of this consumer's requests.
     ///
     /// # Errors
-    /// The answer belongs to somebody else.
+    /// Returns the response if it belongs to another request.
     pub fn handle_answer(
         &mut self,
         now: Monotonic,
@@ -362,7 +360,7 @@ impl Consumer {
             Sent::Offsets { partitions } => {
                 for key in &partitions {
                     if let Some(state) = self.partitions.get_mut(key) {
-                        state.is_asked = false;
+                        state.is_listing_offsets = false;
                     }
                 }
                 self.handle_offsets(now, client, &partitions, result);
@@ -377,15 +375,15 @@ impl Consumer {
         &mut self,
         now: Monotonic,
         client: &mut Client,
-        asked: &[PartitionKey],
+        requested: &[PartitionKey],
         result: Result<Answer, RequestError>,
     ) {
         let response =
             match result.and_then(|answer| answer.decode::<ListOffsetsRequest>().map_err(RequestError::Malformed)) {
                 Ok(response) => response,
-                Err(error) => return self.handle_failure(now, client, asked, &error),
+                Err(error) => return self.handle_failure(now, client, requested, &error),
             };
-        for key in asked {
+        for key in requested {
             let of_topic = response.topics.iter().find(|topic| topic.name == *key.0);
             let part = of_topic.and_then(|topic| topic.partitions.iter().find(|p| p.partition_index == key.1.0));
             let code = part.map_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, |part| part.error_code);
@@ -425,7 +423,7 @@ impl Consumer {
         for topic in response.responses {
             let Some(name) = session.name_of(&topic) else { continue };
             let parts = topic.partitions.into_iter().map(|part| ((Arc::clone(&name), part.partition_index), part));
-            news.extend(parts.filter(|(key, _)| session.takes(key)));
+            news.extend(parts.filter(|(key, _)| session.accepts(key)));
         }
         if let Some((key, _)) = news.iter().rfind(|(_, part)| part.records.as_ref().is_some_and(|it| !it.is_empty())) {
             session.last_served = Some(key.clone());
@@ -436,7 +434,7 @@ impl Consumer {
         }
     }
 
-    /// A fetch has no answer, or one error for all its partitions.
+    /// Handles a fetch that got no response, or a top-level error.
     fn handle_failed_fetch(
         &mut self,
         now: Monotonic,
@@ -451,12 +449,12 @@ impl Consumer {
             return;
         }
         let is_here = |key: &&PartitionKey| self.partitions.get(*key).is_some_and(|state| state.node == Some(node));
-        let asked: Vec<PartitionKey> = session.asked().filter(is_here).cloned().collect();
+        let requested: Vec<PartitionKey> = session.sent_partitions().filter(is_here).cloned().collect();
         match failure {
-            Ok(code) => asked.iter().for_each(|key| self.handle_error(now, client, key, code)),
-            Err(error) => self.handle_failure(now, client, &asked, &error),
+            Ok(code) => requested.iter().for_each(|key| self.handle_error(now, client, key, code)),
+            Err(error) => self.handle_failure(now, client, &requested, &error),
         }
-        self.due.extend(asked);
+        self.due.extend(requested);
     }
 
     fn handle_partition(&mut self, now: Monotonic, client: &mut Client, key: &PartitionKey, part: PartitionData) {
@@ -479,13 +477,13 @@ impl Consumer {
             let batch = match batch {
                 Ok(batch) if !self.options.check_crc || batch.is_crc_valid() => batch,
                 Ok(_) => {
-                    failure = Some("the checksum is wrong".to_owned());
+                    failure = Some(CorruptBatch::Checksum);
                     break;
                 }
-                // The broker cuts the answer at a number of bytes, so the last batch may be there in part.
+                // The broker truncates the records at a byte limit, so the last batch may be incomplete.
                 Err(BatchError::Incomplete { .. }) => break,
                 Err(error) => {
-                    failure = Some(error.to_string());
+                    failure = Some(error.into());
                     break;
                 }
             };
@@ -537,10 +535,16 @@ impl Consumer {
         }
     }
 
-    /// The request has no answer.
-    fn handle_failure(&mut self, now: Monotonic, client: &mut Client, asked: &[PartitionKey], error: &RequestError) {
+    /// Handles a request that got no response.
+    fn handle_failure(
+        &mut self,
+        now: Monotonic,
+        client: &mut Client,
+        requested: &[PartitionKey],
+        error: &RequestError,
+    ) {
         client.refresh_metadata();
-        for key in asked {
+        for key in requested {
             if !error.is_retriable() {
                 self.give_up(key, ConsumerError::Request(error.clone()));
             } else if let Some(state) = self.partitions.get_mut(key) {

@@ -1,5 +1,5 @@
-//! The consumer's side of an incremental fetch session with one broker (KIP-227): a request names only the partitions that
-//! have changed, and its response only those with news.
+//! The consumer's side of an incremental fetch session with one broker (KIP-227). A request lists only the partitions
+//! that have changed, and a response only those with new data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,10 +13,10 @@ use corelane_core::protocol::messages::fetch_response::FetchableTopicResponse;
 
 pub(crate) type PartitionKey = (Arc<str>, PartitionIndex);
 
-/// What a fetch asks of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Wanted {
-    /// Zero if the broker has not said it.
+    /// Zero if the broker did not report one.
     pub(crate) topic_id: TopicId,
     pub(crate) leader_epoch: LeaderEpoch,
     pub(crate) offset: Offset,
@@ -28,18 +28,19 @@ pub(crate) struct FetchSession {
     pub(crate) requester: Requester,
     pub(crate) is_in_flight: bool,
     wanted: BTreeMap<PartitionKey, Wanted>,
-    /// What the broker was asked for and not told to forget.
-    asked: BTreeMap<PartitionKey, Wanted>,
-    /// Partitions for which the two may differ.
+    /// The partitions as the broker's session has them: sent, and not forgotten since.
+    sent: BTreeMap<PartitionKey, Wanted>,
+    /// Partitions for which `wanted` and `sent` may differ.
     changed: BTreeSet<PartitionKey>,
-    /// The names of the topics in the session. It names them by id unless one has none.
+    /// The topics in the session. Requests identify them by id, unless one has no id.
     names: BTreeMap<TopicId, Arc<str>>,
-    /// The last partition that had records. A full request begins behind it, so that each gets its turn in a full response.
+    /// The last partition that returned records. A full request starts after it, so that no partition starves when
+    /// responses reach their size limit.
     pub(crate) last_served: Option<PartitionKey>,
 }
 
 impl FetchSession {
-    /// Fetches a partition from this broker, or with `None` no longer.
+    /// Adds or updates a partition, or removes it with `None`.
     pub(crate) fn set(&mut self, key: &PartitionKey, wanted: Option<Wanted>) {
         let before = match wanted {
             Some(wanted) => self.wanted.insert(key.clone(), wanted),
@@ -61,19 +62,19 @@ impl FetchSession {
     }
 
     /// The partitions of the request in flight, and of those before it in the session.
-    pub(crate) fn asked(&self) -> impl Iterator<Item = &PartitionKey> {
-        self.asked.keys()
+    pub(crate) fn sent_partitions(&self) -> impl Iterator<Item = &PartitionKey> {
+        self.sent.keys()
     }
 
-    /// Whether the response in flight continues a partition from where it is wanted now. If not, the session is over: it would
-    /// not tell again what the response says.
-    pub(crate) fn takes(&mut self, key: &PartitionKey) -> bool {
-        let place = |wanted: &Wanted| (wanted.topic_id, wanted.offset);
-        let takes = self.asked.get(key).is_some_and(|asked| self.wanted.get(key).map(place) == Some(place(asked)));
-        if !takes {
+    /// Whether the response in flight continues a partition at its current position. If not, the session is reset,
+    /// because the broker would not repeat the discarded data.
+    pub(crate) fn accepts(&mut self, key: &PartitionKey) -> bool {
+        let position = |wanted: &Wanted| (wanted.topic_id, wanted.offset);
+        let accepts = self.sent.get(key).is_some_and(|sent| self.wanted.get(key).map(position) == Some(position(sent)));
+        if !accepts {
             self.requester.truncate_fully_and_start_at();
         }
-        takes
+        accepts
     }
 
     /// The name of a topic in a response.
@@ -82,18 +83,18 @@ impl FetchSession {
     }
 
     /// Fills in the partitions of the next request.
-    pub(crate) fn ask(&mut self, request: &mut FetchRequest, partition_bytes_max: i32) {
+    pub(crate) fn build_request(&mut self, request: &mut FetchRequest, partition_bytes_max: i32) {
         let id_of = |all: &BTreeMap<PartitionKey, Wanted>, key| all.get(key).map(|wanted| wanted.topic_id);
-        // A session keeps one way to name topics, and one id for each.
+        // Within a session, the way to identify topics is fixed, and so is the id of each topic.
         let needs_another = |key| {
             id_of(&self.wanted, key).is_some_and(|id| {
-                id_of(&self.asked, key).is_some_and(|asked| asked != id) || id == Uuid::ZERO && self.is_by_id()
+                id_of(&self.sent, key).is_some_and(|sent| sent != id) || id == Uuid::ZERO && self.is_by_id()
             })
         };
         if self.requester.is_next_full() || self.changed.iter().any(needs_another) {
             self.requester.truncate_fully_and_start_at();
             self.changed = self.wanted.keys().cloned().collect();
-            self.asked.clear();
+            self.sent.clear();
             self.names.clear();
         }
         self.requester.fill_in(request);
@@ -103,14 +104,14 @@ impl FetchSession {
         changed.rotate_left(served);
         for key in changed {
             match self.wanted.get(&key) {
-                Some(wanted) if self.asked.insert(key.clone(), *wanted) != Some(*wanted) => {
+                Some(wanted) if self.sent.insert(key.clone(), *wanted) != Some(*wanted) => {
                     self.names.entry(wanted.topic_id).or_insert_with(|| Arc::clone(&key.0));
                     add(&mut request.topics, &key, wanted, partition_bytes_max);
                 }
                 Some(_) => {}
                 None => {
-                    if let Some(asked) = self.asked.remove(&key) {
-                        forget(&mut request.forgotten_topics_data, &key, asked.topic_id);
+                    if let Some(sent) = self.sent.remove(&key) {
+                        forget(&mut request.forgotten_topics_data, &key, sent.topic_id);
                     }
                 }
             }
@@ -153,8 +154,8 @@ mod tests {
         let mut session = FetchSession { last_served: Some(key(1)), ..FetchSession::default() };
         (0..4).for_each(|index| session.set(&key(index), Some(wanted)));
         let mut request = FetchRequest::default();
-        session.ask(&mut request, 1);
-        let asked = request.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition);
-        assert_eq!(asked.collect::<Vec<_>>(), [2, 3, 0, 1]);
+        session.build_request(&mut request, 1);
+        let sent = request.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.partition);
+        assert_eq!(sent.collect::<Vec<_>>(), [2, 3, 0, 1]);
     }
 }

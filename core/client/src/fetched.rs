@@ -1,6 +1,5 @@
-//! What goes into a consumer, and what comes out of it.
+//! The consumer's options, errors and fetched batches.
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,39 +8,36 @@ use super::request::RequestError;
 use corelane_core::base::{Offset, PartitionIndex, Timestamp};
 use corelane_core::limits::OPENED_BYTES_MAX;
 use corelane_core::protocol::ErrorCode;
-use corelane_core::record::{Batch, Record, TimestampType};
+use corelane_core::record::{Batch, BatchError, CodecError, Record, RecordError, TimestampType};
 
 /// Which records a consumer sees.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
-    /// All of them.
     #[default]
     ReadUncommitted,
-    /// Not those of transactions that were aborted or are open.
+    /// Hides the records of aborted and open transactions.
     ReadCommitted,
 }
 
-/// How a consumer works.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsumerOptions {
-    /// Which records it sees.
     pub isolation: IsolationLevel,
     /// Milliseconds that the broker waits for records (`fetch.max.wait.ms`).
     pub wait_ms_max: i32,
     /// Bytes for which the broker waits (`fetch.min.bytes`).
     pub bytes_min: i32,
-    /// Bytes of one answer (`fetch.max.bytes`).
+    /// Bytes of one response (`fetch.max.bytes`).
     pub bytes_max: i32,
-    /// Bytes of one partition in an answer (`max.partition.fetch.bytes`).
+    /// Bytes of one partition in a response (`max.partition.fetch.bytes`).
     pub partition_bytes_max: i32,
-    /// Where to go on when the offset is not in the log (`auto.offset.reset`); none is to fail.
+    /// Where to continue when the offset is out of range (`auto.offset.reset`). With `None`, the partition fails.
     pub reset: Option<StartOffset>,
-    /// Compare the checksum of each batch (`check.crcs`).
+    /// Verifies the checksum of each batch (`check.crcs`).
     pub check_crc: bool,
 }
 
 impl Default for ConsumerOptions {
-    /// Those of Kafka's Java consumer.
+    /// The defaults of Kafka's Java consumer.
     fn default() -> Self {
         Self {
             isolation: IsolationLevel::ReadUncommitted,
@@ -58,73 +54,74 @@ impl Default for ConsumerOptions {
 /// Where to begin in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartOffset {
-    /// At the first record there is.
     Earliest,
-    /// Behind the last.
     Latest,
-    /// At this offset.
     At(Offset),
-    /// So many records before the end, or at the first.
+    /// This many records before the end, or at the first record.
     BeforeEnd(i64),
-    /// At the first record that is not older; behind the last if there is none.
+    /// At the first record with this timestamp or a later one, or at the end if there is none.
     Time(Timestamp),
 }
 
 /// Why a partition is no longer consumed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConsumerError {
-    /// The broker said this.
+    /// The broker returned this error code.
+    #[error("{0}")]
     Refused(ErrorCode),
-    /// A request failed in a way that does not go away.
+    /// A request failed with a non-retriable error.
+    #[error(transparent)]
     Request(RequestError),
-    /// The partition does not exist.
-    NoSuchPartition {
-        /// How many there are.
-        count: i32,
-    },
-    /// What was fetched is not whole batches, or a checksum is wrong.
+    #[error("the topic has {count} partitions, numbered from 0")]
+    NoSuchPartition { count: i32 },
+    /// The fetched records are malformed, or a checksum is wrong.
+    #[error("the records at offset {offset} are damaged: {reason}")]
     Corrupt {
-        /// Offset from which it was fetched.
+        /// The offset at which reading stopped.
         offset: Offset,
-        /// What is wrong.
-        reason: String,
+        #[source]
+        reason: CorruptBatch,
     },
 }
 
-impl fmt::Display for ConsumerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(code) => write!(f, "{code}"),
-            Self::Request(error) => write!(f, "{error}"),
-            Self::NoSuchPartition { count } => write!(f, "the topic has {count} partitions, numbered from 0"),
-            Self::Corrupt { offset, reason } => write!(f, "the records at offset {offset} are damaged: {reason}"),
-        }
-    }
+/// Why a fetched batch cannot be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CorruptBatch {
+    #[error(transparent)]
+    Header(#[from] BatchError),
+    #[error("the checksum is wrong")]
+    Checksum,
+    /// The payload cannot be decompressed, or exceeds the limit.
+    #[error(transparent)]
+    Codec(#[from] CodecError),
+    #[error(transparent)]
+    Record(#[from] RecordError),
 }
 
-impl std::error::Error for ConsumerError {}
-
-/// A batch that was fetched, uncompressed.
+/// A fetched batch with its decompressed records.
 #[derive(Clone, Debug)]
 pub struct FetchedBatch {
-    /// Topic.
     pub topic: Arc<str>,
-    /// Partition.
     pub partition: PartitionIndex,
-    /// The batch as the broker keeps it.
+    /// The batch as the broker stores it.
     pub batch: Batch,
-    /// Records before this one were not asked for.
+    /// The fetch offset. Records before it are skipped.
     pub from: Offset,
     opened: Bytes,
 }
 
 impl FetchedBatch {
-    /// Uncompresses a batch and checks that its records are whole.
-    pub(crate) fn open(topic: Arc<str>, partition: PartitionIndex, batch: Batch, from: Offset) -> Result<Self, String> {
+    /// Decompresses a batch and checks that its records are well-formed.
+    pub(crate) fn open(
+        topic: Arc<str>,
+        partition: PartitionIndex,
+        batch: Batch,
+        from: Offset,
+    ) -> Result<Self, CorruptBatch> {
         Self::open_within(topic, partition, batch, from, OPENED_BYTES_MAX)
     }
 
-    /// Uncompresses a batch to at most `bytes_max` and checks that its records are whole.
+    /// Decompresses a batch to at most `bytes_max`, and checks that its records are well-formed.
     ///
     /// # Errors
     /// The batch is damaged or too large.
@@ -134,15 +131,15 @@ impl FetchedBatch {
         batch: Batch,
         from: Offset,
         bytes_max: usize,
-    ) -> Result<Self, String> {
-        let opened = batch.open(bytes_max).map_err(|error| error.to_string())?;
+    ) -> Result<Self, CorruptBatch> {
+        let opened = batch.open(bytes_max)?;
         match batch.records(&opened).find_map(Result::err) {
             None => Ok(Self { topic, partition, batch, from, opened }),
-            Some(error) => Err(error.to_string()),
+            Some(error) => Err(error.into()),
         }
     }
 
-    /// The records that were asked for, with their offsets and timestamps.
+    /// The records from the fetch offset on, with their offsets and timestamps.
     pub fn records(&self) -> impl Iterator<Item = (Offset, Timestamp, Record<'_>)> {
         let header = *self.batch.header();
         let append_time = match header.attributes().timestamp_type() {

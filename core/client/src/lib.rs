@@ -1,8 +1,7 @@
 //! A Kafka client without I/O: bytes in, bytes out, time as an argument.
 //!
-//! [`Client`] keeps connections and knows the cluster; [`Producer`] and [`Consumer`] send their requests through it and
-//! take their answers from it, and so do an [`AdminCall`] and a [`GroupMember`]. Whoever drives them owns the sockets and
-//! the clock: see [`Client`].
+//! [`Client`] manages connections and metadata. [`Producer`], [`Consumer`], [`AdminCall`] and [`GroupMember`] send
+//! their requests through it and handle its responses. The caller owns the sockets and the clock; see [`Client`].
 
 mod aborted;
 mod admin;
@@ -32,9 +31,9 @@ pub use connection::{Answer, ConnectionError};
 pub use consumer::Consumer;
 pub use corelane_core::protocol::ErrorCode;
 pub use delivery::{Acks, AppendError, Delivery, DeliveryError, ProducerOptions, RecordId, RecordToSend};
-pub use fetched::{ConsumerError, ConsumerOptions, FetchedBatch, IsolationLevel, StartOffset};
+pub use fetched::{ConsumerError, ConsumerOptions, CorruptBatch, FetchedBatch, IsolationLevel, StartOffset};
 pub use member::{AssignedPartition, GroupMember, MemberError, MemberEvent, MemberOptions};
-pub use metadata::{Address, ClusterMetadata, PartitionMetadata, TopicMetadata};
+pub use metadata::{Address, AddressError, ClusterMetadata, PartitionMetadata, TopicMetadata};
 pub use partitioner::{StickyPartition, murmur2, partition_of_key};
 pub use producer::Producer;
 pub use request::{RequestError, RequestId, Target};

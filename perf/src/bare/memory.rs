@@ -1,33 +1,33 @@
-//! The newest batches of a partition in memory: blocks of bytes that lie as they are sent.
+//! The newest batches of a partition, kept in memory blocks in their wire format.
 
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::protocol::ErrorCode;
 
-/// Bytes of a block; a longer batch has a block to itself. As much as a client asks of a partition by default.
+/// The size of a block, equal to a client's default fetch size for a partition. A larger batch gets a block of its own.
 const BLOCK_BYTES: usize = 1024 * 1024;
 
 /// Where a batch begins.
 #[derive(Clone, Copy)]
-struct Place {
+struct IndexEntry {
     base_offset: i64,
     position: usize,
 }
 
 /// A block that is full.
 struct Block {
-    places: Vec<Place>,
+    entries: Vec<IndexEntry>,
     bytes: Bytes,
 }
 
-/// Blocks, oldest first. When they hold more than they may, the oldest goes.
+/// Blocks, oldest first. The oldest is evicted when the total exceeds the limit.
 pub(super) struct Ring {
     full: VecDeque<Block>,
     full_bytes: usize,
-    places: Vec<Place>,
+    entries: Vec<IndexEntry>,
     bytes: BytesMut,
-    /// The memory of a block that went.
+    /// The memory of an evicted block, kept for reuse.
     spare: Option<BytesMut>,
     bytes_max: usize,
 }
@@ -38,7 +38,7 @@ impl Ring {
         Self {
             full: VecDeque::new(),
             full_bytes: 0,
-            places: Vec::new(),
+            entries: Vec::new(),
             bytes: BytesMut::new(),
             spare: None,
             bytes_max: bytes_max.max(1),
@@ -47,27 +47,27 @@ impl Ring {
 
     /// Offset of the oldest batch.
     pub(super) fn first_offset(&self) -> Option<i64> {
-        let places = self.full.front().map_or(&self.places, |block| &block.places);
-        places.first().map(|place| place.base_offset)
+        let entries = self.full.front().map_or(&self.entries, |block| &block.entries);
+        entries.first().map(|entry| entry.base_offset)
     }
 
-    /// Keeps a batch: its stamped front and the rest of it.
+    /// Stores a batch, given as its stamped first bytes and the rest.
     pub(super) fn append(&mut self, base_offset: i64, front: &[u8], rest: &[u8]) {
         let batch_bytes = front.len() + rest.len();
         let block_bytes = BLOCK_BYTES.min(self.bytes_max);
         if self.bytes.len() + batch_bytes > block_bytes && !self.bytes.is_empty() {
-            self.turn_over();
+            self.roll();
         }
         if self.bytes.capacity() == 0 {
             self.bytes = self.spare.take().unwrap_or_else(|| BytesMut::with_capacity(block_bytes.max(batch_bytes)));
         }
-        self.places.push(Place { base_offset, position: self.bytes.len() });
+        self.entries.push(IndexEntry { base_offset, position: self.bytes.len() });
         self.bytes.extend_from_slice(front);
         self.bytes.extend_from_slice(rest);
         while self.full_bytes + self.bytes.len() > self.bytes_max {
             let Some(oldest) = self.full.pop_front() else { break };
             self.full_bytes -= oldest.bytes.len();
-            // Only where nobody reads it any more.
+            // The memory can be reused only if no response refers to it.
             if let Ok(mut memory) = oldest.bytes.try_into_mut() {
                 memory.clear();
                 self.spare = Some(memory);
@@ -75,35 +75,35 @@ impl Ring {
         }
     }
 
-    fn turn_over(&mut self) {
-        let (places, bytes) = (std::mem::take(&mut self.places), std::mem::take(&mut self.bytes));
-        let block = Block { places, bytes: bytes.freeze() };
+    fn roll(&mut self) {
+        let (entries, bytes) = (std::mem::take(&mut self.entries), std::mem::take(&mut self.bytes));
+        let block = Block { entries, bytes: bytes.freeze() };
         self.full_bytes += block.bytes.len();
         self.full.push_back(block);
     }
 
-    /// Whole batches from the one that has `offset` on: at least one, and no more than `bytes_max` bytes unless it alone
-    /// is longer. They end with their block at the latest.
+    /// Whole batches, starting with the one that holds `offset`. Returns at least one batch, and otherwise at most
+    /// `bytes_max` bytes. A read never crosses the end of a block.
     ///
     /// # Errors
     /// `offset` lies before the oldest batch.
     pub(super) fn read(&self, offset: i64, bytes_max: usize) -> Result<Bytes, ErrorCode> {
-        let after = self.full.partition_point(|block| first(&block.places) <= offset);
-        let in_open = first(&self.places) <= offset;
+        let after = self.full.partition_point(|block| first(&block.entries) <= offset);
+        let in_open = first(&self.entries) <= offset;
         let block = after.checked_sub(1).and_then(|index| self.full.get(index));
-        let (places, length) = match block {
-            _ if in_open => (&self.places, self.bytes.len()),
-            Some(block) => (&block.places, block.bytes.len()),
+        let (entries, length) = match block {
+            _ if in_open => (&self.entries, self.bytes.len()),
+            Some(block) => (&block.entries, block.bytes.len()),
             None => return Err(ErrorCode::OFFSET_OUT_OF_RANGE),
         };
-        let begin = places.partition_point(|place| place.base_offset <= offset).saturating_sub(1);
-        let start = places.get(begin).map_or(length, |place| place.position);
+        let begin = entries.partition_point(|entry| entry.base_offset <= offset).saturating_sub(1);
+        let start = entries.get(begin).map_or(length, |entry| entry.position);
         let limit = start.saturating_add(bytes_max);
         let end = if length <= limit {
             length
         } else {
-            let beyond = places.partition_point(|place| place.position <= limit);
-            let end = places.get(beyond.saturating_sub(1).max(begin + 1)).map_or(length, |place| place.position);
+            let beyond = entries.partition_point(|entry| entry.position <= limit);
+            let end = entries.get(beyond.saturating_sub(1).max(begin + 1)).map_or(length, |entry| entry.position);
             end.max(start)
         };
         Ok(match block {
@@ -113,15 +113,15 @@ impl Ring {
     }
 }
 
-fn first(places: &[Place]) -> i64 {
-    places.first().map_or(i64::MAX, |place| place.base_offset)
+fn first(entries: &[IndexEntry]) -> i64 {
+    entries.first().map_or(i64::MAX, |entry| entry.base_offset)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A batch of `length` bytes that all are `fill`; of its offset only the ring knows.
+    /// Appends a fake batch of `length` bytes with the value `fill`. Only the ring knows its offset.
     fn append(ring: &mut Ring, offset: i64, fill: u8, length: usize) {
         let (front, rest) = (vec![fill; 16], vec![fill; length - 16]);
         ring.append(offset, &front, &rest);

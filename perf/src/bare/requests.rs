@@ -1,4 +1,4 @@
-//! What clients ask before and beside produce and fetch, and how any request is taken apart and answered.
+//! Request headers, response frames, and the dispatch of all requests but Produce and Fetch.
 
 use std::ops::RangeInclusive;
 
@@ -24,8 +24,9 @@ use super::connection::End;
 use super::group::{leave_group, offset_commit, offset_fetch, sync_group};
 use super::topics::{LEADER_EPOCH, Topics};
 
-/// What is listed. Topics are known by name only, so nothing is offered that asks by id. The versions of Produce before
-/// [`OLDEST_PRODUCE`], which are refused, are here for librdkafka: without them it compresses nothing but with Zstandard.
+/// The advertised versions. Topics are known only by name, so versions that use topic ids are left out. Produce
+/// versions before [`OLDEST_PRODUCE`] are refused, but listed for librdkafka: without them it compresses only with
+/// Zstandard.
 const LISTED: &[(ApiKey, RangeInclusive<i16>)] = &[
     (ApiKey::Produce, 0..=12),
     (ApiKey::Fetch, 4..=12),
@@ -43,27 +44,27 @@ const LISTED: &[(ApiKey, RangeInclusive<i16>)] = &[
     (ApiKey::InitProducerId, 0..=5),
 ];
 
-/// The first version of Produce with batches of today's format.
+/// The first version of Produce with record batches of format 2.
 pub(super) const OLDEST_PRODUCE: i16 = 3;
 
 /// The one broker there is.
 pub(super) const NODE_ID: NodeId = NodeId(1);
 const CLUSTER_ID: &str = "bare";
-/// First version of ListOffsets that can say under whose leadership a record was written.
+/// The first version of ListOffsets that returns a leader epoch.
 const VERSION_WITH_LEADER_EPOCH: i16 = 4;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// What a request is, and so how its answer looks.
+/// The header fields that are needed to decode a request and encode its response.
 #[derive(Clone, Copy)]
-pub(super) struct Asked {
+pub(super) struct RequestContext {
     pub(super) api: ApiKey,
     pub(super) version: i16,
     correlation_id: i32,
 }
 
-impl Asked {
-    /// Reads the header in front of a request; `reader` then stands before its body.
+impl RequestContext {
+    /// Reads a request header, and leaves `reader` at the start of the body.
     pub(super) fn read(reader: &mut Reader) -> Result<Self, End> {
         let mut ahead = reader.clone();
         let (key, version) = (ahead.i16().map_err(malformed)?, ahead.i16().map_err(malformed)?);
@@ -73,14 +74,14 @@ impl Asked {
         let oldest = if *api == ApiKey::Produce { OLDEST_PRODUCE } else { *versions.start() };
         let served = oldest..=*versions.end();
         let header = RequestHeader::decode(reader, api.request_header_version(version)).map_err(malformed)?;
-        let asked = Self { api: *api, version, correlation_id: header.correlation_id };
+        let context = Self { api: *api, version, correlation_id: header.correlation_id };
         if !served.contains(&version) && *api != ApiKey::ApiVersions {
             return Err(End::Fault(format!("asks for {} in version {version}, not {served:?}", api.name())));
         }
-        Ok(asked)
+        Ok(context)
     }
 
-    /// The frame of the answer.
+    /// Encodes the response frame.
     pub(super) fn answer<M: Message>(self, response: &M) -> Result<Vec<Bytes>, End> {
         let mut writer = Writer::frame();
         let header = ResponseHeader { correlation_id: self.correlation_id };
@@ -93,45 +94,50 @@ impl Asked {
 }
 
 /// Reads the body of a request.
-pub(super) fn decode<M: Message>(asked: Asked, reader: &mut Reader) -> Result<M, End> {
-    M::decode(reader, asked.version).map_err(malformed)
+pub(super) fn decode<M: Message>(context: RequestContext, reader: &mut Reader) -> Result<M, End> {
+    M::decode(reader, context.version).map_err(malformed)
 }
 
 fn malformed(error: impl std::fmt::Display) -> End {
     End::Fault(format!("sends a request that is none: {error}"))
 }
 
-/// What the small requests need.
+/// The state for metadata, group and producer id requests.
 pub(super) struct Cluster {
-    /// Where it listens, as it is told to clients.
+    /// The advertised host.
     pub(super) host: KafkaString,
     pub(super) port: i32,
     pub(super) next_producer_id: i64,
-    /// Members of groups so far.
+    /// The number of member ids generated so far.
     pub(super) members: u64,
 }
 
 impl Cluster {
     /// Serves everything but produce and fetch.
-    pub(super) fn serve(&mut self, asked: Asked, reader: &mut Reader, topics: &mut Topics) -> Result<Vec<Bytes>, End> {
-        match asked.api {
-            ApiKey::Metadata => asked.answer(&self.metadata(&decode(asked, reader)?, asked.version, topics)),
-            ApiKey::ListOffsets => asked.answer(&list_offsets(decode(asked, reader)?, asked.version, topics)),
-            ApiKey::CreateTopics => asked.answer(&create_topics(decode(asked, reader)?, topics)),
-            ApiKey::InitProducerId => asked.answer(&self.init_producer_id(&decode(asked, reader)?)),
-            ApiKey::FindCoordinator => asked.answer(&self.find_coordinator(decode(asked, reader)?)),
-            ApiKey::JoinGroup => asked.answer(&self.join_group(decode(asked, reader)?, asked.version)),
-            ApiKey::SyncGroup => asked.answer(&sync_group(decode(asked, reader)?)),
-            ApiKey::Heartbeat => asked.answer(&HeartbeatResponse::default()),
-            ApiKey::LeaveGroup => asked.answer(&leave_group(decode(asked, reader)?)),
-            ApiKey::OffsetFetch => asked.answer(&offset_fetch(decode(asked, reader)?)),
-            ApiKey::OffsetCommit => asked.answer(&offset_commit(decode(asked, reader)?)),
-            _ => api_versions(asked),
+    pub(super) fn serve(
+        &mut self,
+        context: RequestContext,
+        reader: &mut Reader,
+        topics: &mut Topics,
+    ) -> Result<Vec<Bytes>, End> {
+        match context.api {
+            ApiKey::Metadata => context.answer(&self.metadata(&decode(context, reader)?, context.version, topics)),
+            ApiKey::ListOffsets => context.answer(&list_offsets(decode(context, reader)?, context.version, topics)),
+            ApiKey::CreateTopics => context.answer(&create_topics(decode(context, reader)?, topics)),
+            ApiKey::InitProducerId => context.answer(&self.init_producer_id(&decode(context, reader)?)),
+            ApiKey::FindCoordinator => context.answer(&self.find_coordinator(decode(context, reader)?)),
+            ApiKey::JoinGroup => context.answer(&self.join_group(decode(context, reader)?, context.version)),
+            ApiKey::SyncGroup => context.answer(&sync_group(decode(context, reader)?)),
+            ApiKey::Heartbeat => context.answer(&HeartbeatResponse::default()),
+            ApiKey::LeaveGroup => context.answer(&leave_group(decode(context, reader)?)),
+            ApiKey::OffsetFetch => context.answer(&offset_fetch(decode(context, reader)?)),
+            ApiKey::OffsetCommit => context.answer(&offset_commit(decode(context, reader)?)),
+            _ => api_versions(context),
         }
     }
 
     fn metadata(&self, request: &MetadataRequest, version: i16, topics: &mut Topics) -> MetadataResponse {
-        // Version 0 has no null: there it is the empty list that asks for all.
+        // Version 0 has no null list. There, an empty list means all topics.
         let named = request.topics.as_ref().filter(|named| version > 0 || !named.is_empty());
         let found: Vec<(KafkaString, Result<usize, ErrorCode>)> = match named {
             Some(named) => {
@@ -153,7 +159,7 @@ impl Cluster {
         }
     }
 
-    /// Ids are given out; sequences are not looked at.
+    /// Assigns producer ids. Sequence numbers are never checked.
     fn init_producer_id(&mut self, request: &InitProducerIdRequest) -> InitProducerIdResponse {
         if request.transactional_id.is_some() {
             let error_code = ErrorCode::UNSUPPORTED_VERSION;
@@ -183,7 +189,7 @@ fn described(name: KafkaString, number: Result<usize, ErrorCode>, topics: &Topic
     });
     MetadataResponseTopic {
         name: Some(topic.name.clone()),
-        // Any but 0, which means that there is none.
+        // Zero would mean that the topic has no id.
         topic_id: Uuid((number as u128 + 1).to_be_bytes()),
         partitions: partitions.collect(),
         ..Default::default()
@@ -194,15 +200,15 @@ fn list_offsets(request: ListOffsetsRequest, version: i16, topics: &mut Topics) 
     let mut answers = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
         let number = topics.named(&topic.name);
-        let partitions = topic.partitions.iter().map(|asked| {
-            let partition = number.and_then(|number| topics.partition(number, asked.partition_index));
-            let offset = partition.and_then(|partition| match asked.timestamp {
+        let partitions = topic.partitions.iter().map(|requested| {
+            let partition = number.and_then(|number| topics.partition(number, requested.partition_index));
+            let offset = partition.and_then(|partition| match requested.timestamp {
                 LATEST => Ok(partition.next_offset()),
                 EARLIEST => Ok(partition.first_offset()),
                 _ => Err(ErrorCode::UNSUPPORTED_VERSION),
             });
             ListOffsetsPartitionResponse {
-                partition_index: asked.partition_index,
+                partition_index: requested.partition_index,
                 error_code: offset.err().unwrap_or_default(),
                 offset: Offset(offset.unwrap_or(-1)),
                 leader_epoch: if version >= VERSION_WITH_LEADER_EPOCH { LEADER_EPOCH } else { LeaderEpoch::NONE },
@@ -231,17 +237,17 @@ fn create_topics(request: CreateTopicsRequest, topics: &mut Topics) -> CreateTop
     CreateTopicsResponse { topics: answers.collect(), ..Default::default() }
 }
 
-fn api_versions(asked: Asked) -> Result<Vec<Bytes>, End> {
+fn api_versions(context: RequestContext) -> Result<Vec<Bytes>, End> {
     let api_keys = LISTED.iter().map(|(api, versions)| ApiVersion {
         api_key: *api as i16,
         min_version: *versions.start(),
         max_version: *versions.end(),
     });
     let mut response = ApiVersionsResponse { api_keys: api_keys.collect(), ..Default::default() };
-    if ApiKey::ApiVersions.versions().contains(&asked.version) {
-        return asked.answer(&response);
+    if ApiKey::ApiVersions.versions().contains(&context.version) {
+        return context.answer(&response);
     }
     // In version 0, which every client can read.
     response.error_code = ErrorCode::UNSUPPORTED_VERSION;
-    Asked { version: 0, ..asked }.answer(&response)
+    RequestContext { version: 0, ..context }.answer(&response)
 }

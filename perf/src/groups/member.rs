@@ -18,7 +18,7 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use super::GroupLoad;
 use super::link::Link;
 
-// Of Kafka 2.4, which every broker of today has: member ids are asked for, and a member can be let go by name.
+// The versions of Kafka 2.4, which all current brokers serve. They have MEMBER_ID_REQUIRED and static membership.
 const FIND_COORDINATOR_VERSION: i16 = 2;
 const JOIN_GROUP_VERSION: i16 = 5;
 const SYNC_GROUP_VERSION: i16 = 3;
@@ -27,12 +27,12 @@ const LEAVE_GROUP_VERSION: i16 = 3;
 const CLIENT_ID: &str = "corelane-perf";
 /// Bytes of a subscription and of an assignment: about those of a consumer of one topic.
 const METADATA_BYTES: usize = 48;
-/// Wait before a request that the broker could not serve yet is sent again.
+/// The delay before a retry.
 pub(super) const RETRY: Duration = Duration::from_millis(50);
 /// Milliseconds that a group gives its members to join again.
 pub(super) const REBALANCE_TIMEOUT_MS: i32 = 60_000;
 
-/// What a member is told to do.
+/// A command from the main thread to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Order {
     /// Leave, and join as a new member.
@@ -41,18 +41,18 @@ pub(super) enum Order {
     Leave,
 }
 
-/// What the others see of a member: the generation or epoch that it has its assignment in, or -1.
+/// A member's state as the main thread sees it. `generation` is the generation or epoch of its assignment, or -1.
 #[derive(Debug)]
-pub(super) struct Shown {
+pub(super) struct MemberStatus {
     pub(super) generation: AtomicI32,
-    /// How many members that generation has; only its leader knows, all others show 0. In the consumer protocol, how many
-    /// partitions the member has.
+    /// In the classic protocol, the leader stores the member count of that generation, and all others 0. In the
+    /// consumer protocol, this is the member's partition count.
     pub(super) size: AtomicI32,
-    /// How often the member has left and become a member again.
+    /// How often the member has left and rejoined.
     pub(super) returns: AtomicU32,
 }
 
-impl Default for Shown {
+impl Default for MemberStatus {
     fn default() -> Self {
         Self { generation: AtomicI32::new(-1), size: AtomicI32::new(0), returns: AtomicU32::new(0) }
     }
@@ -62,14 +62,14 @@ impl Default for Shown {
 pub(super) struct Member<'a> {
     pub(super) load: &'a GroupLoad,
     pub(super) group: KafkaString,
-    pub(super) shown: &'a Shown,
+    pub(super) status: &'a MemberStatus,
     pub(super) requests: &'a AtomicU64,
     link: Link,
     id: KafkaString,
     generation: i32,
 }
 
-/// What comes after a step.
+/// The member's next action after a heartbeat.
 enum Next {
     Join,
     Stay,
@@ -80,15 +80,15 @@ impl<'a> Member<'a> {
     pub(super) fn connect(
         load: &'a GroupLoad,
         group: &str,
-        shown: &'a Shown,
+        status: &'a MemberStatus,
         requests: &'a AtomicU64,
     ) -> io::Result<Self> {
         let group = KafkaString::from(group.to_owned());
         let link = find_coordinator(load, &group, requests)?;
-        Ok(Self { load, group, shown, requests, link, id: KafkaString::default(), generation: -1 })
+        Ok(Self { load, group, status, requests, link, id: KafkaString::default(), generation: -1 })
     }
 
-    /// Joins, and stays until it is told to leave.
+    /// Joins, and stays until it is ordered to leave.
     pub(super) fn run(mut self, orders: &Receiver<Order>) -> io::Result<()> {
         self.join()?;
         loop {
@@ -101,17 +101,17 @@ impl<'a> Member<'a> {
                 Ok(Order::ComeBack) => {
                     self.leave()?;
                     self.join()?;
-                    self.shown.returns.fetch_add(1, Ordering::Release);
+                    self.status.returns.fetch_add(1, Ordering::Release);
                 }
                 Ok(Order::Leave) | Err(RecvTimeoutError::Disconnected) => return self.leave(),
             }
         }
     }
 
-    /// Gets into a generation and its assignment, however many tries that takes.
+    /// Joins and syncs, and retries until it has an assignment.
     fn join(&mut self) -> io::Result<()> {
         loop {
-            self.shown.generation.store(-1, Ordering::Release);
+            self.status.generation.store(-1, Ordering::Release);
             let request = JoinGroupRequest {
                 group_id: self.group.clone(),
                 session_timeout_ms: self.load.session_timeout_ms,
@@ -154,8 +154,8 @@ impl<'a> Member<'a> {
             let synced = self.call(SYNC_GROUP_VERSION, &request)?;
             match synced.error_code {
                 ErrorCode::NONE => {
-                    self.shown.size.store(size, Ordering::Release);
-                    self.shown.generation.store(self.generation, Ordering::Release);
+                    self.status.size.store(size, Ordering::Release);
+                    self.status.generation.store(self.generation, Ordering::Release);
                     return Ok(());
                 }
                 error => self.recover("SyncGroup", error)?,
@@ -177,7 +177,7 @@ impl<'a> Member<'a> {
     }
 
     fn leave(&mut self) -> io::Result<()> {
-        self.shown.generation.store(-1, Ordering::Release);
+        self.status.generation.store(-1, Ordering::Release);
         let member = MemberIdentity { member_id: std::mem::take(&mut self.id), ..Default::default() };
         let request = LeaveGroupRequest { group_id: self.group.clone(), members: vec![member], ..Default::default() };
         match self.call(LEAVE_GROUP_VERSION, &request)?.error_code {

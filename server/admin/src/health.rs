@@ -1,7 +1,7 @@
 //! Health checks: is this process alive, and should it get clients?
 //!
-//! Liveness is about the process only. It does not ask for the cluster, the disk or a recovery: a restart mends none of
-//! these, and automation that restarts brokers because others are ill has taken whole clusters down.
+//! Liveness is about the process only. It ignores the cluster, the disk and recovery. A restart fixes none of these,
+//! and automation that restarts brokers because others are unhealthy has taken whole clusters down.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -14,29 +14,30 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use corelane_core::limits::{HEALTH_INTERVAL_MS, SHARD_ANSWER_MS_MAX};
 use corelane_server::metrics::queries::{Health, MetricsClient, MetricsQuery, Phase};
+use serde::Serialize;
 
-/// What a shard said last.
+/// The latest health report of a shard.
 #[derive(Clone, Copy)]
 struct LastAnswer {
     at: Instant,
     health: Health,
-    /// A question is on its way.
-    is_asked: bool,
+    /// A query is in flight.
+    is_query_pending: bool,
 }
 
-/// What all shards said last.
+/// The latest health reports of all shards.
 #[derive(Clone)]
 pub(crate) struct Watch(Arc<Mutex<Vec<LastAnswer>>>);
 
 impl Watch {
-    /// Asks the shards from now on, again and again.
-    pub(crate) fn begin(asker: MetricsClient) -> Self {
-        let unknown = LastAnswer { at: Instant::now(), health: Health::default(), is_asked: false };
-        let watch = Self(Arc::new(Mutex::new(vec![unknown; asker.shards()])));
+    /// Starts polling the shards.
+    pub(crate) fn begin(client: MetricsClient) -> Self {
+        let unknown = LastAnswer { at: Instant::now(), health: Health::default(), is_query_pending: false };
+        let watch = Self(Arc::new(Mutex::new(vec![unknown; client.shards()])));
         let this = watch.clone();
         tokio::spawn(async move {
             loop {
-                (0..asker.shards()).for_each(|shard| this.ask(&asker, shard));
+                (0..client.shards()).for_each(|shard| this.query(&client, shard));
                 tokio::time::sleep(Duration::from_millis(HEALTH_INTERVAL_MS)).await;
             }
         });
@@ -47,14 +48,15 @@ impl Watch {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn ask(&self, asker: &MetricsClient, shard: usize) {
-        if std::mem::replace(&mut self.answers()[shard].is_asked, true) {
+    fn query(&self, client: &MetricsClient, shard: usize) {
+        if std::mem::replace(&mut self.answers()[shard].is_query_pending, true) {
             return;
         }
         let this = self.clone();
-        let reply = move |health| this.answers()[shard] = LastAnswer { at: Instant::now(), health, is_asked: false };
-        if !asker.send(shard, MetricsQuery::Health(Box::new(reply))) {
-            self.answers()[shard].is_asked = false;
+        let reply =
+            move |health| this.answers()[shard] = LastAnswer { at: Instant::now(), health, is_query_pending: false };
+        if !client.send(shard, MetricsQuery::Health(Box::new(reply))) {
+            self.answers()[shard].is_query_pending = false;
         }
     }
 
@@ -118,17 +120,44 @@ pub(crate) fn routes(watch: Watch) -> Router {
         .with_state(watch)
 }
 
+#[derive(Serialize)]
+#[serde(tag = "status", rename_all = "lowercase")]
+enum Liveness {
+    Alive,
+    Stuck { shard: usize },
+}
+
+#[derive(Serialize)]
+struct Readiness {
+    status: &'static str,
+    logs_left: usize,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct StrimziState {
+    broker_state: u8,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovery_state: Option<RecoveryState>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RecoveryState {
+    remaining_logs_to_recover: usize,
+}
+
 async fn alive(State(watch): State<Watch>) -> Response {
     match watch.stuck_shard() {
-        None => json(StatusCode::OK, r#"{"status":"alive"}"#.to_owned()),
-        Some(shard) => json(StatusCode::SERVICE_UNAVAILABLE, format!(r#"{{"status":"stuck","shard":{shard}}}"#)),
+        None => json(StatusCode::OK, &Liveness::Alive),
+        Some(shard) => json(StatusCode::SERVICE_UNAVAILABLE, &Liveness::Stuck { shard }),
     }
 }
 
 async fn ready(State(watch): State<Watch>) -> Response {
     let status = watch.status();
     let code = if status.is_ready() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    json(code, format!(r#"{{"status":"{}","logs_left":{}}}"#, status.name(), status.unopened_logs))
+    json(code, &Readiness { status: status.name(), logs_left: status.unopened_logs })
 }
 
 /// Strimzi's readiness probe: whether the broker has got as far as to serve.
@@ -136,18 +165,17 @@ async fn strimzi_ready(State(watch): State<Watch>) -> StatusCode {
     if watch.status().number() >= 3 { StatusCode::NO_CONTENT } else { StatusCode::SERVICE_UNAVAILABLE }
 }
 
-/// What Strimzi asks before it restarts a broker: one in state 2 is left alone.
+/// Strimzi reads this before it restarts a broker. It does not restart one in state 2 (recovery).
 async fn strimzi_state(State(watch): State<Watch>) -> Response {
     let status = watch.status();
-    let number = status.number();
-    let recovery = match number {
-        2 => format!(r#","recoveryState":{{"remainingLogsToRecover":{}}}"#, status.unopened_logs),
-        _ => String::new(),
-    };
-    json(StatusCode::OK, format!(r#"{{"brokerState":{number}{recovery}}}"#))
+    let broker_state = status.number();
+    let recovery_state =
+        (broker_state == 2).then_some(RecoveryState { remaining_logs_to_recover: status.unopened_logs });
+    json(StatusCode::OK, &StrimziState { broker_state, recovery_state })
 }
 
-fn json(code: StatusCode, text: String) -> Response {
+fn json(code: StatusCode, body: &impl Serialize) -> Response {
+    let text = serde_json::to_string(body).expect("numbers and strings have a JSON form");
     (code, [(CONTENT_TYPE, "application/json")], text + "\n").into_response()
 }
 
@@ -162,7 +190,7 @@ mod tests {
         let answer = |(age_ms, health): &(u64, Health)| LastAnswer {
             at: now - Duration::from_millis(*age_ms),
             health: *health,
-            is_asked: false,
+            is_query_pending: false,
         };
         Watch(Arc::new(Mutex::new(answers.iter().map(answer).collect())))
     }
@@ -193,9 +221,9 @@ mod tests {
 
     #[test]
     fn a_shard_that_does_not_answer_is_asked_once() {
-        let (asker, _pushes, _questions) = queries(1);
+        let (client, _pushes, _queries) = queries(1);
         let watch = watch(&[(0, Health::default())]);
-        (0..100).for_each(|_| watch.ask(&asker, 0));
-        assert!(watch.answers()[0].is_asked, "the first question is still on its way");
+        (0..100).for_each(|_| watch.query(&client, 0));
+        assert!(watch.answers()[0].is_query_pending, "the first question is still on its way");
     }
 }

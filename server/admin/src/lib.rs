@@ -1,7 +1,8 @@
 //! The admin plane: one ordinary thread that serves health checks and metrics over HTTP.
 //!
-//! It shares nothing with the shards. It asks them, and they answer when they have time, so it may be slow without making
-//! them slow. It starts before the shards do: a broker that recovers its logs for an hour is alive, and has to say so.
+//! It shares no state with the shards. It sends them queries, which they answer when they have time, so it cannot slow
+//! them down. It starts before the shards, because a broker must report that it is alive even during an hour of
+//! recovery.
 //!
 //! [`Web`] serves the console and the schema registry, on threads of their own.
 //!
@@ -33,13 +34,14 @@ pub use self::web::{Web, WebOptions};
 ///
 /// # Errors
 /// The address cannot be listened on.
-pub fn start(address: &(String, u16), asker: MetricsClient, pushes: Receiver<ClientPush>) -> io::Result<()> {
+pub fn start(address: &(String, u16), metrics_client: MetricsClient, pushes: Receiver<ClientPush>) -> io::Result<()> {
     let endpoint = Endpoint::bind("corelane.admin.address=", address, ADMIN_CONNECTIONS_MAX)?;
     let (runtime, telemetry) = (panics::runtime("admin")?, telemetry::routes(pushes)?);
     panics::spawn("corelane-admin", move || {
         runtime.block_on(async {
-            let watch = Watch::begin(asker.clone());
-            let router = Router::new().merge(metrics::routes(asker, watch.clone())).merge(health::routes(watch));
+            let watch = Watch::begin(metrics_client.clone());
+            let router =
+                Router::new().merge(metrics::routes(metrics_client, watch.clone())).merge(health::routes(watch));
             endpoint.serve(router.merge(telemetry)).await;
         });
     })

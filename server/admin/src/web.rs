@@ -9,7 +9,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use axum::Router;
-use corelane_console::{Login, Registry, Shards, random_password};
+use corelane_console::{CallError, Login, Registry, Shards, random_password};
 use corelane_core::config::{ConfigError, ListenerSecurity};
 use corelane_server::metrics::queries::MetricsClient;
 use corelane_tls::Parts;
@@ -34,7 +34,7 @@ const REGISTRY_CONNECTIONS_MAX: usize = 256;
 /// A little more than the time that both allow a request.
 const RESPONSE_TIME_MAX: Duration = Duration::from_secs(35);
 
-/// What to serve.
+/// The settings of the console and the schema registry.
 #[derive(Default)]
 pub struct WebOptions {
     /// Host and port of the console.
@@ -107,7 +107,7 @@ impl Web {
         self.servers().map(|it| format!("{} on {scheme}://{}", it.name, it.address)).collect::<Vec<_>>().join(", ")
     }
 
-    /// What the operator must know about access. `password_source` names the way to set the console's password.
+    /// Notices about access for the operator. `password_source` names the way to set the console's password.
     #[must_use]
     pub fn notices(&self, password_source: &str) -> Vec<String> {
         let mut notices = Vec::new();
@@ -149,7 +149,9 @@ impl Web {
                 login: self.console_login,
                 attempts,
                 registry,
-                shards: shards.map(|asker| -> Shards { Arc::new(move || Box::pin(shard_totals(asker.clone()))) }),
+                shards: shards.map(|metrics_client| -> Shards {
+                    Arc::new(move || Box::pin(shard_totals(metrics_client.clone())))
+                }),
                 search_bytes_per_second,
                 is_https: https.is_some(),
             }));
@@ -192,8 +194,8 @@ fn calls_on(runtime: Handle, router: Router) -> Registry {
         Box::pin(async move {
             match call.join_next().await {
                 Some(Ok(Ok(response))) => Ok(response),
-                Some(Err(error)) if error.is_panic() => Err(PANICKED.to_owned()),
-                _ => Err("the schema registry has stopped".to_owned()),
+                Some(Err(error)) if error.is_panic() => Err(CallError::Panicked(PANICKED)),
+                _ => Err(CallError::RegistryStopped),
             }
         })
     })

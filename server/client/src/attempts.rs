@@ -1,7 +1,7 @@
-//! The limit on wrong passwords. The console and the registry of a process share it, since they take the same passwords.
+//! The limit on wrong passwords. The console and the registry of a process share it, since they take the same
+//! passwords.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -33,14 +33,9 @@ pub struct Attempt {
 }
 
 /// A login is refused before its password is checked.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("Too many failed logins. Try again in a minute.")]
 pub struct TooManyAttempts;
-
-impl fmt::Display for TooManyAttempts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Too many failed logins. Try again in a minute.")
-    }
-}
 
 #[derive(Debug, Default)]
 struct Recent {
@@ -85,7 +80,7 @@ impl Attempts {
         let mut recent = lock(&self.0);
         recent.counted.retain(|old| now.duration_since(old.at) < ATTEMPT_TIME_MAX);
         if !recent.counted.iter().any(|old| old.is_same_guess(&entry)) {
-            if !recent.has_room_for(pair) {
+            if !recent.allows(pair) {
                 return Err(TooManyAttempts);
             }
             recent.counted.push(entry);
@@ -114,12 +109,12 @@ impl Attempt {
 }
 
 impl Recent {
-    fn has_room_for(&self, pair: Pair) -> bool {
+    fn allows(&self, pair: Pair) -> bool {
         let count = |is_counted: &dyn Fn(Pair) -> bool| self.counted.iter().filter(|old| is_counted(old.pair)).count();
-        let has_shared_room = count(&|old| old.name == pair.name) < ATTEMPTS_OF_EITHER_MAX
+        let is_below_shared_limits = count(&|old| old.name == pair.name) < ATTEMPTS_OF_EITHER_MAX
             && count(&|old| old.address == pair.address) < ATTEMPTS_OF_EITHER_MAX
             && self.counted.len() < ATTEMPTS_MAX;
-        count(&|old| old == pair) < ATTEMPTS_OF_PAIR_MAX && (has_shared_room || self.known.contains(&pair))
+        count(&|old| old == pair) < ATTEMPTS_OF_PAIR_MAX && (is_below_shared_limits || self.known.contains(&pair))
     }
 }
 

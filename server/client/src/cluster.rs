@@ -1,6 +1,5 @@
 //! How a cluster is reached, and how a user logs in there.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -20,8 +19,8 @@ pub struct Cluster {
     pub config: ClientConfig,
     /// How connections are encrypted, if they are.
     pub tls: Option<TlsConnector>,
-    /// The advertised address of the broker in this process, and the address that it listens on. Inside a container, the
-    /// advertised one often leads nowhere.
+    /// The advertised address of the broker in this process, and the address that it listens on. Inside a container,
+    /// the advertised one often leads nowhere.
     pub shortcut: Option<(Address, SocketAddr)>,
 }
 
@@ -36,24 +35,15 @@ pub struct SessionLogin {
 }
 
 /// Why a user is not logged in.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub enum LoginError {
     /// The broker refuses the login, for this reason.
+    #[error("{0}")]
     Refused(String),
     /// The broker could not be asked.
+    #[error(transparent)]
     Unavailable(RequestError),
 }
-
-impl fmt::Display for LoginError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused(reason) => f.write_str(reason),
-            Self::Unavailable(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for LoginError {}
 
 impl Cluster {
     /// The cluster of these brokers, without TLS or a login.
@@ -68,7 +58,8 @@ impl Cluster {
         Client::new(self.clone())
     }
 
-    /// A client that acts as this user. The mechanisms are tried in order, since a user may have a password for only one.
+    /// A client that acts as this user. The mechanisms are tried in order, since a user may have a password for only
+    /// one.
     ///
     /// # Errors
     /// The broker refuses the login by every mechanism, or cannot be reached.

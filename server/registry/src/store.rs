@@ -19,7 +19,7 @@ use crate::topic::{Leader, Topic, retrying, unreadable};
 pub(crate) struct Store {
     topic: String,
     snapshot: Mutex<Option<Snapshot>>,
-    /// Lets this instance's changes take turns. Without it they would be as correct, but all except one would start over.
+    /// Serializes this instance's changes. Without it they would still be correct, but all except one would start over.
     writer: tokio::sync::Mutex<()>,
     workers: Arc<Semaphore>,
 }
@@ -61,7 +61,7 @@ impl Store {
     /// Runs a request as the client's user, and returns the body of the response once its changes are stored.
     pub(crate) async fn run(&self, client: &Client, request: Request) -> Result<String> {
         let (topic, request) = (Topic { name: &self.topic, client }, Arc::new(request));
-        let mut turn = None;
+        let mut write_guard = None;
         loop {
             let snapshot = retrying(|| self.catch_up(topic)).await?;
             let position = snapshot.as_ref().map(|snapshot| (snapshot.leader, snapshot.end));
@@ -74,9 +74,9 @@ impl Store {
                 retrying(|| topic.create()).await?;
                 continue;
             };
-            if turn.is_none() {
+            if write_guard.is_none() {
                 retrying(|| topic.check_compacted()).await?;
-                turn = Some(self.writer.lock().await);
+                write_guard = Some(self.writer.lock().await);
             }
             // Deciding and waiting take time. A last look narrows the race with programs that append unconditionally.
             let is_current = retrying(|| self.catch_up(topic)).await?.map(|now| (now.leader, now.end)) == position;
@@ -102,8 +102,8 @@ impl Store {
         })
     }
 
-    /// A snapshot with every change that was acknowledged before the call; `None` if the topic does not exist. It always
-    /// fetches at least once, which is how the broker checks that the user may read.
+    /// A snapshot with every change that was acknowledged before the call; `None` if the topic does not exist. It
+    /// always fetches at least once, which is how the broker checks that the user may read.
     async fn catch_up(&self, topic: Topic<'_>) -> Result<Option<Snapshot>> {
         let Some(leader) = topic.leader().await? else { return Ok(None) };
         let mut goal = None;
@@ -166,7 +166,7 @@ impl Snapshot {
                 && self.warnings < WARNINGS_MAX
             {
                 self.warnings += 1;
-                tracing::warn!(%offset, ?reason, "the schema registry cannot fully use a record of its topic");
+                tracing::warn!(%offset, reason = ?reason.to_string(), "the schema registry cannot fully use a record of its topic");
             }
         }
         self.end = header.last_offset().plus(1);

@@ -1,5 +1,5 @@
-//! A small broker in memory, naive on purpose: it keeps batches in vectors and checks sequences by the rule's wording, so
-//! that the client's retries are judged by something that shares no code with it.
+//! A small broker in memory, naive on purpose. It keeps batches in vectors and checks sequence numbers literally, so
+//! that code independent of the client judges its retries.
 
 use std::collections::BTreeMap;
 
@@ -25,14 +25,14 @@ pub(super) const TOPIC: &str = "t";
 pub(super) const TOPIC_UUID: Uuid = Uuid([7; 16]);
 pub(super) const NODE: i32 = 1;
 
-/// What goes wrong with the next request of an API.
+/// A fault to inject into the next request of an API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     /// The connection ends before the request is read.
     LoseRequest,
-    /// The connection ends after the request has acted.
+    /// The connection ends after the request has taken effect.
     LoseAnswer,
-    /// The request does not act, and every partition in it is answered with this.
+    /// The request has no effect, and every partition in it gets this error.
     Refuse(ErrorCode),
     /// No answer ever comes.
     Hang,
@@ -49,19 +49,17 @@ pub(super) struct FakePartition {
 
 pub(super) struct FakeBroker {
     pub(super) partitions: Vec<FakePartition>,
-    /// Version of ApiVersions above which the broker refuses.
+    /// The highest version of ApiVersions that the broker accepts.
     pub(super) api_versions_max: i16,
-    /// Versions that differ from what the codec knows.
+    /// Overrides of the supported version ranges, by API key.
     pub(super) versions: BTreeMap<i16, (i16, i16)>,
     pub(super) faults: Vec<(ApiKey, Fault)>,
     pub(super) next_producer: i64,
     /// Requests read: API and version.
     pub(super) seen: Vec<(ApiKey, i16)>,
-    /// Answers to Metadata until the topic is there.
+    /// The number of Metadata responses before the topic exists.
     pub(super) topic_appears_after: usize,
-    /// The topic was deleted.
     pub(super) is_deleted: bool,
-    /// The one group that there is.
     pub(super) group: FakeGroup,
 }
 
@@ -85,7 +83,7 @@ impl FakeBroker {
         self
     }
 
-    /// The answer to a frame; `Err` is the end of the connection, `Ok(None)` silence.
+    /// The response to a frame. `Err` closes the connection, and `Ok(None)` sends nothing.
     pub(super) fn serve(&mut self, frame: Bytes) -> Result<Option<Vec<u8>>, ()> {
         let mut reader = Reader::new(frame.clone());
         let key = i16::from_be_bytes([frame[0], frame[1]]);
@@ -99,7 +97,7 @@ impl FakeBroker {
             Some(Fault::Hang) => return Ok(None),
             _ => {}
         }
-        let refusal = match fault {
+        let injected_error = match fault {
             Some(Fault::Refuse(code)) => Some(code),
             _ => None,
         };
@@ -109,7 +107,7 @@ impl FakeBroker {
             .unwrap();
         match api {
             ApiKey::ApiVersions if version > self.api_versions_max => {
-                // As a broker that does not know the version, which cannot read what follows.
+                // A broker that does not know the version cannot read the body.
                 reader.skip(reader.remaining()).unwrap();
                 self.refuse_api_versions(&mut writer);
             }
@@ -125,7 +123,7 @@ impl FakeBroker {
                 let request = InitProducerIdRequest::decode(&mut reader, version).unwrap();
                 assert_eq!(request.transactional_id, None);
                 self.next_producer += 1;
-                let error_code = refusal.unwrap_or_default();
+                let error_code = injected_error.unwrap_or_default();
                 InitProducerIdResponse {
                     error_code,
                     producer_id: ProducerId(self.next_producer),
@@ -136,7 +134,7 @@ impl FakeBroker {
             }
             ApiKey::Produce => {
                 let request = ProduceRequest::decode(&mut reader, version).unwrap();
-                let response = self.produce(&request, refusal);
+                let response = self.produce(&request, injected_error);
                 if request.acks == 0 {
                     return Ok(None);
                 }
@@ -148,9 +146,9 @@ impl FakeBroker {
             }
             ApiKey::Fetch => {
                 let request = FetchRequest::decode(&mut reader, version).unwrap();
-                self.fetch(&request, refusal).encode(&mut writer, version).unwrap();
+                self.fetch(&request, injected_error).encode(&mut writer, version).unwrap();
             }
-            other if self.group.serve(other, version, &mut reader, &mut writer, refusal) => {}
+            other if self.group.serve(other, version, &mut reader, &mut writer, injected_error) => {}
             other => panic!("{other:?} is not asked by the client"),
         }
         reader.finish().unwrap();
@@ -164,8 +162,8 @@ impl FakeBroker {
     pub(super) fn refuse_api_versions(&self, writer: &mut Writer) {
         let only = ApiVersion { api_key: 18, min_version: 0, max_version: self.api_versions_max };
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
-        let refusal = ApiVersionsResponse { error_code, api_keys: vec![only], ..Default::default() };
-        refusal.encode(writer, 0).unwrap();
+        let response = ApiVersionsResponse { error_code, api_keys: vec![only], ..Default::default() };
+        response.encode(writer, 0).unwrap();
     }
 
     pub(super) fn api_versions(&self) -> ApiVersionsResponse {
@@ -215,15 +213,15 @@ impl FakeBroker {
         &mut self.partitions[usize::try_from(index).unwrap()]
     }
 
-    pub(super) fn produce(&mut self, request: &ProduceRequest, refusal: Option<ErrorCode>) -> ProduceResponse {
+    pub(super) fn produce(&mut self, request: &ProduceRequest, injected_error: Option<ErrorCode>) -> ProduceResponse {
         let mut responses = Vec::new();
         for topic in &request.topic_data {
             let is_known = topic.name == TOPIC || topic.topic_id == TOPIC_UUID;
             let mut answers = Vec::new();
             for data in &topic.partition_data {
                 let (partition, records) = (self.partition(data.index), data.records.clone().unwrap());
-                let outcome = match refusal.or_else(|| (!is_known).then_some(ErrorCode::UNKNOWN_TOPIC_ID)) {
-                    // What was stored before is not refused for good when it comes again.
+                let outcome = match injected_error.or_else(|| (!is_known).then_some(ErrorCode::UNKNOWN_TOPIC_ID)) {
+                    // A duplicate of a stored batch never gets a non-retriable error.
                     Some(code) if code.is_retriable() || !partition.is_known(records.clone()) => Err(code),
                     _ => partition.append(records),
                 };
@@ -247,15 +245,15 @@ impl FakeBroker {
         let mut topics = Vec::new();
         for topic in &request.topics {
             let mut answers = Vec::new();
-            for asked in &topic.partitions {
-                let partition = self.partition(asked.partition_index);
-                let offset = match asked.timestamp {
+            for requested in &topic.partitions {
+                let partition = self.partition(requested.partition_index);
+                let offset = match requested.timestamp {
                     -1 => partition.end,
                     -2 => partition.start,
                     timestamp => partition.first_at(timestamp),
                 };
                 answers.push(ListOffsetsPartitionResponse {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     offset: Offset(offset),
                     ..Default::default()
                 });
@@ -265,24 +263,25 @@ impl FakeBroker {
         ListOffsetsResponse { topics, ..Default::default() }
     }
 
-    pub(super) fn fetch(&mut self, request: &FetchRequest, refusal: Option<ErrorCode>) -> FetchResponse {
+    pub(super) fn fetch(&mut self, request: &FetchRequest, injected_error: Option<ErrorCode>) -> FetchResponse {
         let mut responses = Vec::new();
         for topic in &request.topics {
             let mut answers = Vec::new();
-            for asked in &topic.partitions {
-                let max_bytes = usize::try_from(asked.partition_max_bytes).unwrap();
+            for requested in &topic.partitions {
+                let max_bytes = usize::try_from(requested.partition_max_bytes).unwrap();
                 let is_deleted = self.is_deleted;
-                let partition = self.partition(asked.partition);
-                let in_range = (partition.start..=partition.end).contains(&asked.fetch_offset);
-                let code = match refusal {
+                let partition = self.partition(requested.partition);
+                let in_range = (partition.start..=partition.end).contains(&requested.fetch_offset);
+                let code = match injected_error {
                     Some(code) => code,
                     None if is_deleted => ErrorCode::UNKNOWN_TOPIC_ID,
                     None if in_range => ErrorCode::NONE,
                     None => ErrorCode::OFFSET_OUT_OF_RANGE,
                 };
-                let records = if code.is_none() { partition.read(asked.fetch_offset, max_bytes) } else { Vec::new() };
+                let records =
+                    if code.is_none() { partition.read(requested.fetch_offset, max_bytes) } else { Vec::new() };
                 answers.push(PartitionData {
-                    partition_index: PartitionIndex(asked.partition),
+                    partition_index: PartitionIndex(requested.partition),
                     error_code: code,
                     high_watermark: Offset(partition.end),
                     last_stable_offset: Offset(partition.end),
@@ -335,7 +334,7 @@ impl FakePartition {
         known.is_some_and(|(_, known)| known.contains_key(&header.base_sequence().0))
     }
 
-    /// Whole batches from the one that holds `offset` on, then a part of the next, as a broker may cut it.
+    /// Whole batches from the one that holds `offset`, then a part of the next, as a broker may truncate it.
     pub(super) fn read(&self, offset: i64, max_bytes: usize) -> Vec<u8> {
         let mut out = Vec::new();
         for batch in self.batches.iter().filter(|batch| batch.header().last_offset().0 >= offset) {

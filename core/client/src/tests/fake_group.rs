@@ -1,5 +1,5 @@
-//! The group of the fake broker: as many members as join, and a leader who is whoever joined first. It answers at once, so
-//! a test plays one member of it and moves the others by hand.
+//! The group of the fake broker. Any member may join, and the member that sends JoinGroup becomes the leader. The group
+//! responds at once, so a test runs one real member and edits the others' state directly.
 
 use std::collections::BTreeMap;
 
@@ -24,9 +24,9 @@ pub(super) struct FakeGroup {
     pub(super) generation: i32,
     /// Subscription of each member.
     pub(super) members: BTreeMap<String, Bytes>,
-    /// Another member has joined, and the next heartbeat is told so.
+    /// Another member has joined, so the next heartbeat gets REBALANCE_IN_PROGRESS.
     pub(super) is_rebalancing: bool,
-    /// What the leader handed out last.
+    /// The leader's latest assignments.
     pub(super) assignments: BTreeMap<String, Bytes>,
     pub(super) committed: BTreeMap<(String, i32), i64>,
     /// Generation and offset of each commit, in order.
@@ -36,21 +36,21 @@ pub(super) struct FakeGroup {
 }
 
 impl FakeGroup {
-    /// What a member that the test plays by hand says when it joins.
+    /// The JoinGroup metadata for a member that the test simulates.
     pub(super) fn subscription(subscription: &Subscription) -> Bytes {
         encode_subscription(subscription).unwrap()
     }
 
-    /// Answers a request about the group; false if it is about something else.
+    /// Serves a group request. Returns false for any other API.
     pub(super) fn serve(
         &mut self,
         api: ApiKey,
         version: i16,
         reader: &mut Reader,
         writer: &mut Writer,
-        refusal: Option<ErrorCode>,
+        injected_error: Option<ErrorCode>,
     ) -> bool {
-        let error_code = refusal.unwrap_or_default();
+        let error_code = injected_error.unwrap_or_default();
         match api {
             ApiKey::FindCoordinator => {
                 FindCoordinatorRequest::decode(reader, version).unwrap();
@@ -61,7 +61,7 @@ impl FakeGroup {
             }
             ApiKey::JoinGroup => {
                 let request = JoinGroupRequest::decode(reader, version).unwrap();
-                self.join(request, refusal).encode(writer, version).unwrap();
+                self.join(request, injected_error).encode(writer, version).unwrap();
             }
             ApiKey::SyncGroup => {
                 let request = SyncGroupRequest::decode(reader, version).unwrap();
@@ -75,7 +75,7 @@ impl FakeGroup {
             ApiKey::Heartbeat => {
                 let request = HeartbeatRequest::decode(reader, version).unwrap();
                 self.heartbeats += 1;
-                let code = refusal.unwrap_or(self.standing(&request.member_id, request.generation_id));
+                let code = injected_error.unwrap_or(self.standing(&request.member_id, request.generation_id));
                 let response = HeartbeatResponse { error_code: code, ..Default::default() };
                 response.encode(writer, version).unwrap();
             }
@@ -119,8 +119,8 @@ impl FakeGroup {
         }
     }
 
-    fn join(&mut self, request: JoinGroupRequest, refusal: Option<ErrorCode>) -> JoinGroupResponse {
-        if let Some(code) = refusal {
+    fn join(&mut self, request: JoinGroupRequest, injected_error: Option<ErrorCode>) -> JoinGroupResponse {
+        if let Some(code) = injected_error {
             return JoinGroupResponse { error_code: code, ..Default::default() };
         }
         if request.member_id.is_empty() {

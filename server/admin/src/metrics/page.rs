@@ -9,10 +9,10 @@ use super::names::{Kind, Metric};
 /// Bounds of a histogram's buckets in nanoseconds: from 50 µs, each twice the one before, to 26 s.
 const BUCKETS_NS: [u64; 20] = {
     let mut bounds = [50_000; 20];
-    let mut place = 1;
-    while place < bounds.len() {
-        bounds[place] = bounds[place - 1] * 2;
-        place += 1;
+    let mut index = 1;
+    while index < bounds.len() {
+        bounds[index] = bounds[index - 1] * 2;
+        index += 1;
     }
     bounds
 };
@@ -21,7 +21,7 @@ const BUCKETS_NS: [u64; 20] = {
 const QUANTILES: [(&str, f64); 6] =
     [("0.50", 0.5), ("0.75", 0.75), ("0.95", 0.95), ("0.98", 0.98), ("0.99", 0.99), ("0.999", 0.999)];
 
-/// Whose names are used.
+/// The naming scheme of metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Dialect {
     /// Those of jmx_exporter's examples and Strimzi.
@@ -34,7 +34,7 @@ pub(crate) enum Dialect {
 /// Labels of a sample.
 pub(crate) type Labels<'a> = &'a [(&'a str, &'a dyn Display)];
 
-/// What a scrape gets.
+/// The body of a scrape response.
 #[derive(Debug, Default)]
 pub(crate) struct Page {
     dialect: Dialect,
@@ -97,8 +97,8 @@ impl Samples<'_> {
             let _ = writeln!(self.text, "# HELP {} {}\n# TYPE {0} {kind}", self.name, self.metric.help);
         }
         let _ = write!(self.text, "{}{suffix}", self.name);
-        for (place, (name, value)) in labels.iter().enumerate() {
-            let _ = write!(self.text, "{}{name}=\"", if place == 0 { '{' } else { ',' });
+        for (index, (name, value)) in labels.iter().enumerate() {
+            let _ = write!(self.text, "{}{name}=\"", if index == 0 { '{' } else { ',' });
             let _ = write!(Escaped(self.text), "{value}");
             self.text.push('"');
         }

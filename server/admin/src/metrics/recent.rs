@@ -1,4 +1,4 @@
-//! What was so in the last minute or two, for metrics of which Kafka's exporters give no total.
+//! Values over the last minute or two, for metrics of which Kafka's exporters give no total.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use corelane_server::metrics::Histogram;
 use corelane_server::metrics::report::ShardReport;
 
-/// Shortest time that is told of, once the broker has run for as long.
+/// The shortest window, once the broker has run for that long.
 const SPAN: Duration = Duration::from_secs(60);
 
 /// Times in nanoseconds by the name of what took them.
 pub(super) type Times = BTreeMap<&'static str, Histogram<u64>>;
 
-/// What was counted from the start up to a moment.
+/// The cumulative counters at one moment.
 #[derive(Debug)]
 pub(super) struct Totals {
     at: Instant,
@@ -44,12 +44,12 @@ impl Totals {
     }
 }
 
-/// What was counted lately.
+/// The values of the recent window.
 #[derive(Debug)]
 pub(super) struct Recent {
     /// Share of the time in which the shards had nothing to do, 0 to 1.
     pub(super) idle_share: f64,
-    /// As [`Totals::times`]; without those that nothing took.
+    /// Like [`Totals::times`], without empty histograms.
     pub(super) times: Times,
 }
 
@@ -65,14 +65,14 @@ impl Window {
         Self { before: Totals::new(start, &[]), next: None }
     }
 
-    /// What was counted since a minute ago, or since the scrape before that.
+    /// The change since a minute ago, or since the last scrape before that.
     pub(super) fn recent(&self, now: &Totals) -> Recent {
         let passed_ns = now.at.duration_since(self.before.at).as_nanos() as f64 * now.shards as f64;
         let worked_ns = now.worked_ns.saturating_sub(self.before.worked_ns) as f64;
         let mut times = now.times.clone();
         for (name, times) in &mut times {
             if let Some(before) = self.before.times.get(name) {
-                // What was counted then is among what was counted since.
+                // The earlier counts are a subset of the current ones, so this cannot fail.
                 let _ = times.subtract(before);
             }
         }
@@ -104,18 +104,18 @@ mod tests {
             Totals { at, worked_ns: worked_seconds * 1_000_000_000, shards: 2, times }
         };
         let mut window = Window::new(start);
-        let mut tell = |now: Totals| {
+        let mut scrape = |now: Totals| {
             let Recent { idle_share, times } = window.recent(&now);
             window.keep(now);
             (idle_share, times.get("Fetch").map(|times| times.len()))
         };
         // Two shards, one of which works all the time.
-        assert_eq!(tell(totals(10, 10, Some(1_000))), (0.5, Some(1)));
-        assert_eq!(tell(totals(40, 40, Some(1_000))), (0.5, Some(2)));
+        assert_eq!(scrape(totals(10, 10, Some(1_000))), (0.5, Some(1)));
+        assert_eq!(scrape(totals(40, 40, Some(1_000))), (0.5, Some(2)));
         // Then nobody does.
-        assert_eq!(tell(totals(80, 40, None)), (0.75, Some(2)));
-        assert_eq!(tell(totals(100, 40, None)), (1.0 - 30.0 / 180.0, Some(1)), "since second 10");
-        assert_eq!(tell(totals(150, 40, None)), (1.0 - 30.0 / 280.0, Some(1)));
-        assert_eq!(tell(totals(200, 40, None)), (1.0, None), "since second 80");
+        assert_eq!(scrape(totals(80, 40, None)), (0.75, Some(2)));
+        assert_eq!(scrape(totals(100, 40, None)), (1.0 - 30.0 / 180.0, Some(1)), "since second 10");
+        assert_eq!(scrape(totals(150, 40, None)), (1.0 - 30.0 / 280.0, Some(1)));
+        assert_eq!(scrape(totals(200, 40, None)), (1.0, None), "since second 80");
     }
 }
