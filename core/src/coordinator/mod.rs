@@ -4,7 +4,6 @@
 pub mod relocation;
 
 use std::collections::VecDeque;
-use std::fmt;
 
 use bytes::Bytes;
 
@@ -213,32 +212,21 @@ pub(crate) fn record_bytes<R: Record>(record: &R, prefix: i16, version: i16) -> 
 
 /// Why a partition of an internal topic cannot be loaded; `E` is what can be wrong with its records. Nothing of it is served
 /// then: what is passed over would be lost.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError<E> {
     /// The payload of the batch at this offset cannot be decompressed.
-    Codec(Offset, CodecError),
+    #[error("batch at offset {0}: {1}")]
+    Codec(Offset, #[source] CodecError),
     /// The payload of the batch at this offset is not the records that it promises.
-    Records(Offset, RecordError),
+    #[error("batch at offset {0}: {1}")]
+    Records(Offset, #[source] RecordError),
     /// The record at this offset cannot be understood.
-    Record(Offset, E),
+    #[error("record at offset {0}: {1}")]
+    Record(Offset, #[source] E),
     /// All of it takes more memory than it may, with the record at this offset; how to mend that.
+    #[error("what this partition holds takes too much memory at offset {0}; {1}")]
     TooMuch(Offset, &'static str),
 }
-
-impl<E: fmt::Display> fmt::Display for LoadError<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Codec(offset, error) => write!(f, "batch at offset {offset}: {error}"),
-            Self::Records(offset, error) => write!(f, "batch at offset {offset}: {error}"),
-            Self::Record(offset, error) => write!(f, "record at offset {offset}: {error}"),
-            Self::TooMuch(offset, remedy) => {
-                write!(f, "what this partition holds takes too much memory at offset {offset}; {remedy}")
-            }
-        }
-    }
-}
-
-impl<E: fmt::Debug + fmt::Display> std::error::Error for LoadError<E> {}
 
 /// The payload of a batch of an internal topic.
 pub(crate) fn open<E>(batch: &Batch) -> Result<Bytes, LoadError<E>> {

@@ -3,8 +3,6 @@
 //! A key begins with an i16 that says what the record is about, a value with an i16 version; no value deletes. Written
 //! are the versions that Kafka 4.3 writes; read are all that there ever were.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 use super::consumer::Part;
@@ -97,27 +95,18 @@ pub enum DecodedRecord {
 }
 
 /// Why bytes are no record that can be understood.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogRecordError {
     /// The record has no key.
+    #[error("the record has no key")]
     NoKey,
     /// The key is malformed.
-    Key(DecodeError),
+    #[error("malformed key: {0}")]
+    Key(#[source] DecodeError),
     /// The value of a record of this type is malformed, or has a version that this broker does not know.
-    Value(i16, DecodeError),
+    #[error("malformed value of a record of type {0}: {1}")]
+    Value(i16, #[source] DecodeError),
 }
-
-impl fmt::Display for LogRecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoKey => f.write_str("the record has no key"),
-            Self::Key(error) => write!(f, "malformed key: {error}"),
-            Self::Value(id, error) => write!(f, "malformed value of a record of type {id}: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for LogRecordError {}
 
 /// Reads one record. What it returns keeps the bytes alive.
 ///

@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, Flag, Flags, Visitor};
 
+use super::PatternError;
 use crate::limits::{REQUEST_PATTERN_CLASSES_MAX, REQUEST_PATTERN_FOLDED_CLASSES_MAX};
 
 /// A range of more characters is a large class.
@@ -17,16 +18,14 @@ const SMALL_RANGE_CHARS_MAX: usize = 256;
 const ALL_CHARS: usize = char::MAX as usize + 1;
 
 /// Checks the syntax of a pattern, and that it has few large classes.
-pub(super) fn check(pattern: &str) -> Result<(), String> {
-    let tree = Parser::new().parse(pattern).map_err(|error| error.kind().to_string())?;
+pub(super) fn check(pattern: &str) -> Result<(), PatternError> {
+    let tree = Parser::new().parse(pattern).map_err(|error| PatternError::Syntax(error.kind().to_string()))?;
     let Ok(Classes { large, folded_chars, ignores_case, .. }) = ast::visit(&tree, Classes::default());
-    let (count, count_max, remedy) = if ignores_case {
-        (folded_chars / ALL_CHARS, REQUEST_PATTERN_FOLDED_CLASSES_MAX, "use fewer, or do not ignore case")
-    } else {
-        (large, REQUEST_PATTERN_CLASSES_MAX, "use fewer")
-    };
-    if count > count_max {
-        return Err(format!(r"it has more than {count_max} large classes of characters, such as \pL; {remedy}"));
+    if ignores_case && folded_chars / ALL_CHARS > REQUEST_PATTERN_FOLDED_CLASSES_MAX {
+        return Err(PatternError::TooManyFoldedClasses { count_max: REQUEST_PATTERN_FOLDED_CLASSES_MAX });
+    }
+    if !ignores_case && large > REQUEST_PATTERN_CLASSES_MAX {
+        return Err(PatternError::TooManyClasses { count_max: REQUEST_PATTERN_CLASSES_MAX });
     }
     Ok(())
 }

@@ -6,6 +6,22 @@ use regex::{RegexSet, RegexSetBuilder, escape};
 
 use crate::limits::{REQUEST_PATTERN_BYTES_MAX, REQUEST_PATTERN_COMPILED_BYTES_MAX};
 
+/// Why a pattern from a request is refused. The text is short and does not quote the pattern.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error("it is longer than {REQUEST_PATTERN_BYTES_MAX} bytes; use a shorter one")]
+    TooLong,
+    /// Holds only the reason from the engine's error, because the rest of that error quotes the pattern.
+    #[error("{0}")]
+    Syntax(String),
+    #[error(r"it has more than {count_max} large classes of characters, such as \pL; use fewer")]
+    TooManyClasses { count_max: usize },
+    #[error(r"it has more than {count_max} large classes of characters, such as \pL; use fewer, or do not ignore case")]
+    TooManyFoldedClasses { count_max: usize },
+    #[error("it is too large when it is compiled; use fewer repetitions and classes of Unicode")]
+    CompiledTooLarge,
+}
+
 /// A pattern from a setting that matches whole texts, compiled into at most `bytes_max` bytes.
 ///
 /// # Errors
@@ -18,16 +34,18 @@ pub fn whole_match(pattern: &str, bytes_max: usize) -> Result<RegexSet, regex::E
 ///
 /// # Errors
 /// What is wrong with it, in a few words that do not repeat it.
-pub fn of_request(pattern: &str) -> Result<RegexSet, String> {
+pub fn of_request(pattern: &str) -> Result<RegexSet, PatternError> {
     if pattern.len() > REQUEST_PATTERN_BYTES_MAX {
-        return Err(format!("it is longer than {REQUEST_PATTERN_BYTES_MAX} bytes; use a shorter one"));
+        return Err(PatternError::TooLong);
     }
     let pattern = with_ascii_classes(&without_quotes(pattern));
     cost::check(&pattern)?;
     anchored(&pattern, REQUEST_PATTERN_COMPILED_BYTES_MAX).map_err(|error| match error {
         // The lines before the last one show the pattern.
-        regex::Error::Syntax(text) => text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned(),
-        _ => "it is too large when it is compiled; use fewer repetitions and classes of Unicode".to_owned(),
+        regex::Error::Syntax(text) => {
+            PatternError::Syntax(text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
+        }
+        _ => PatternError::CompiledTooLarge,
     })
 }
 
@@ -139,7 +157,7 @@ mod tests {
             ("a)|(b".to_owned(), "unopened group"),
             (r"\p{Nothing}".to_owned(), "Unicode property not found"),
         ] {
-            let why = of_request(&pattern).unwrap_err();
+            let why = of_request(&pattern).unwrap_err().to_string();
             assert!(why.contains(reason) && why.len() < 200, "{pattern:.40}: {why}");
         }
     }

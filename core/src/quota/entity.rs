@@ -1,7 +1,5 @@
 //! The clients that a quota is for.
 
-use std::fmt;
-
 use crate::protocol::KafkaString;
 
 /// Kafka's names of the types, as requests and records have them.
@@ -32,16 +30,9 @@ pub struct QuotaEntity {
 }
 
 /// A type of entity that Kafka does not have.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Unhandled client quota entity type: {0}")]
 pub struct UnknownEntityType(pub KafkaString);
-
-impl fmt::Display for UnknownEntityType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Unhandled client quota entity type: {}", self.0)
-    }
-}
-
-impl std::error::Error for UnknownEntityType {}
 
 impl QuotaEntity {
     /// The entity with these types and names; a name that is null is the default. Copies the text.

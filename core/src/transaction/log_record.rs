@@ -1,7 +1,5 @@
 //! The records of `__transaction_state`, in Kafka's schemas: what is known of one transactional id.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 use super::message::{TopicPartition, TransactionVersion};
@@ -23,30 +21,21 @@ pub(super) enum DecodedRecord {
 }
 
 /// Why bytes are no record that can be understood.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionRecordError {
     /// The record has no key.
+    #[error("the record has no key")]
     NoKey,
     /// The key is malformed.
-    Key(DecodeError),
+    #[error("malformed key: {0}")]
+    Key(#[source] DecodeError),
     /// The value is malformed, or has a version that this broker does not know.
-    Value(DecodeError),
+    #[error("malformed value: {0}")]
+    Value(#[source] DecodeError),
     /// The value has a state that this broker does not know.
+    #[error("unknown state {0} of a transaction")]
     State(i8),
 }
-
-impl fmt::Display for TransactionRecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoKey => f.write_str("the record has no key"),
-            Self::Key(error) => write!(f, "malformed key: {error}"),
-            Self::Value(error) => write!(f, "malformed value: {error}"),
-            Self::State(state) => write!(f, "unknown state {state} of a transaction"),
-        }
-    }
-}
-
-impl std::error::Error for TransactionRecordError {}
 
 /// Reads one record.
 pub(super) fn decode(key: Option<Bytes>, value: Option<Bytes>) -> Result<DecodedRecord, TransactionRecordError> {

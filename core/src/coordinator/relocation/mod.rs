@@ -21,7 +21,7 @@ use crate::base::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp};
 use crate::group::OFFSETS_TOPIC_NAME;
 use crate::limits::{RELOCATION_BATCH_BYTES, RELOCATION_BYTES_MAX};
 use crate::protocol::records::{GroupMetadataKey, OffsetCommitKey, TransactionLogValue};
-use crate::protocol::wire::{DecodeError, Reader};
+use crate::protocol::wire::{DecodeError, EncodeError, Reader};
 use crate::protocol::{KafkaString, Message, Record};
 use crate::record::{Batch, BatchBuilder, BatchOptions, CodecError, EndMarker, Header};
 
@@ -315,19 +315,28 @@ pub fn batches(records: &[Moved]) -> Result<Vec<Batch>, CodecError> {
 /// Where the offsets of open transactions went: for each producer from which partition of `__consumer_offsets` to which.
 pub type MovedOffsets = BTreeMap<ProducerId, BTreeSet<(PartitionIndex, PartitionIndex)>>;
 
+/// Why [`follow_offsets`] cannot update the record of a transactional id.
+#[derive(Debug, thiserror::Error)]
+pub enum FollowOffsetsError {
+    #[error("record at offset {0}: {1}")]
+    Decode(Offset, #[source] DecodeError),
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
+}
+
 /// Has transactions end in the partitions that their offsets went to as well. Gives the records that change this way, by
 /// key, and puts them into the survey.
 ///
 /// # Errors
 /// The record of a transactional id cannot be read or written.
-pub fn follow_offsets(survey: &mut Survey<'_>, moved: &MovedOffsets) -> Result<BTreeSet<Bytes>, String> {
+pub fn follow_offsets(survey: &mut Survey<'_>, moved: &MovedOffsets) -> Result<BTreeSet<Bytes>, FollowOffsetsError> {
     let mut changed = BTreeSet::new();
     if moved.is_empty() {
         return Ok(changed);
     }
     for (key, latest) in &mut survey.settled {
         let Some(value) = &latest.value else { continue };
-        let unreadable = |error: DecodeError| format!("record at offset {}: {error}", latest.offset);
+        let unreadable = |error| FollowOffsetsError::Decode(latest.offset, error);
         let mut reader = Reader::new(value.clone());
         let version = reader.field("version").i16().map_err(unreadable)?;
         let mut transaction = TransactionLogValue::decode(&mut reader, version).map_err(unreadable)?;
@@ -343,7 +352,7 @@ pub fn follow_offsets(survey: &mut Survey<'_>, moved: &MovedOffsets) -> Result<B
             }
         }
         if is_changed {
-            let written = super::record_bytes(&transaction, version, version).map_err(|error| error.to_string())?;
+            let written = super::record_bytes(&transaction, version, version)?;
             latest.value = Some(written);
             changed.insert(key.clone());
         }

@@ -12,7 +12,7 @@ use super::visibility::{Viewer, Visibility};
 use crate::base::Offset;
 use crate::limits::PATTERN_MATCHES_AT_ONCE_MAX;
 use crate::metadata::{MetadataImage, Topic};
-use crate::pattern::of_request;
+use crate::pattern::{PatternError, of_request};
 use crate::protocol::KafkaString;
 use crate::security::acl::Acls;
 
@@ -41,7 +41,7 @@ pub(super) struct Match {
     pub(super) basis: Basis,
     pub(super) scope: Scope,
     /// The matching topics of the scope, or why the pattern cannot be compiled.
-    pub(super) topics: Result<BTreeSet<KafkaString>, String>,
+    pub(super) topics: Result<BTreeSet<KafkaString>, PatternError>,
 }
 
 /// The result of a [`PatternSearch`].
