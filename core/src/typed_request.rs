@@ -4,12 +4,12 @@
 //! types of the table that [`typed_requests!`](crate::typed_requests) makes: an answer of another kind does not compile.
 
 /// One of the questions that travel as `Questions` and are answered by `Answers`.
-pub trait TypedRequest<Questions, Answers> {
+pub trait TypedRequest<Requests, Answers> {
     /// Its answer.
     type Answer;
 
     /// It, ready to travel.
-    fn into_request(self) -> Questions;
+    fn into_request(self) -> Requests;
 
     /// Its answer, as it arrived.
     ///
@@ -22,11 +22,11 @@ pub trait TypedRequest<Questions, Answers> {
 /// and the type of its answer.
 #[macro_export]
 macro_rules! typed_requests {
-    ($questions:ident => $answers:ident; $($question:ty, $into:expr => $variant:ident($answer:ty);)*) => {
-        $(impl $crate::typed_request::TypedRequest<$questions, $answers> for $question {
+    ($requests:ident => $answers:ident; $($request:ty, $into:expr => $variant:ident($answer:ty);)*) => {
+        $(impl $crate::typed_request::TypedRequest<$requests, $answers> for $request {
             type Answer = $answer;
 
-            fn into_request(self) -> $questions {
+            fn into_request(self) -> $requests {
                 ($into)(self)
             }
 

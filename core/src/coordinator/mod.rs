@@ -158,19 +158,19 @@ impl<T> Appends<T> {
         AppendId(self.next.0 - 1)
     }
 
-    fn place(&self, id: AppendId) -> Option<usize> {
+    fn index(&self, id: AppendId) -> Option<usize> {
         usize::try_from(id.0.checked_sub(self.first_open().0)?).ok()
     }
 
     /// What an append changes that has not settled.
     pub(crate) fn get_mut(&mut self, id: AppendId) -> Option<&mut T> {
-        let place = self.place(id)?;
-        self.pending.get_mut(place).map(|(change, _)| change)
+        let index = self.index(id)?;
+        self.pending.get_mut(index).map(|(change, _)| change)
     }
 
     /// Says what became of one. What comes ahead of an earlier one waits for it here; only the first word counts.
-    pub(crate) fn told(&mut self, id: AppendId, result: Result<Offset, ErrorCode>) {
-        if let Some((_, known)) = self.place(id).and_then(|place| self.pending.get_mut(place)) {
+    pub(crate) fn record_result(&mut self, id: AppendId, result: Result<Offset, ErrorCode>) {
+        if let Some((_, known)) = self.index(id).and_then(|index| self.pending.get_mut(index)) {
             known.get_or_insert(result);
         }
     }

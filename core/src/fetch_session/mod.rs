@@ -63,9 +63,9 @@ impl CachedPartition {
 #[derive(Debug)]
 struct Entry {
     /// Its place in the serving order. One that was just served goes to the end, so that all partitions get their turn.
-    turn: u64,
+    order: u64,
     wanted: Wanted,
-    told: Option<CachedPartition>,
+    cached: Option<CachedPartition>,
 }
 
 #[derive(Debug)]
@@ -78,7 +78,7 @@ struct Session<K> {
     used: Monotonic,
     is_of_follower: bool,
     entries: BTreeMap<K, Entry>,
-    turns: u64,
+    last_order: u64,
     version: SessionVersion,
     /// Each request that is being served holds a clone.
     usage: Arc<()>,
@@ -265,7 +265,7 @@ impl<K: Ord + Clone> SessionCache<K> {
     /// Puts the partitions of an incremental response into the order in which they are served.
     pub fn sort<T>(&self, fetch: &SessionFetch<K>, partitions: &mut [T], key: impl Fn(&T) -> &K) {
         if let Some(session) = self.session_of(fetch) {
-            partitions.sort_by_cached_key(|partition| session.entries.get(key(partition)).map(|entry| entry.turn));
+            partitions.sort_by_cached_key(|partition| session.entries.get(key(partition)).map(|entry| entry.order));
         }
     }
 
@@ -286,7 +286,7 @@ impl<K: Ord + Clone> SessionCache<K> {
     pub fn finish<'a>(
         &mut self,
         fetch: &SessionFetch<K>,
-        told: impl ExactSizeIterator<Item = (&'a K, Outcome)> + Clone,
+        outcomes: impl ExactSizeIterator<Item = (&'a K, Outcome)> + Clone,
         now: Monotonic,
         random_id: i32,
     ) -> Finished
@@ -294,14 +294,14 @@ impl<K: Ord + Clone> SessionCache<K> {
         K: 'a,
     {
         let has_many_errors =
-            || told.clone().filter(|(_, outcome)| outcome.must_report).count() > FETCH_SESSION_ERRORS_MAX;
-        let without_session = |id| Finished { id, mentioned: vec![true; told.len()], version: None };
+            || outcomes.clone().filter(|(_, outcome)| outcome.must_report).count() > FETCH_SESSION_ERRORS_MAX;
+        let without_session = |id| Finished { id, mentioned: vec![true; outcomes.len()], version: None };
         let version = self.next_version();
         match fetch.kind {
             Kind::Sessionless => without_session(0),
             Kind::Full { by_id, is_of_follower } => {
                 let size = fetch.wanted.len();
-                if size == 0 || has_many_errors() || !self.make_room(size, is_of_follower, now) {
+                if size == 0 || has_many_errors() || !self.free_capacity(size, is_of_follower, now) {
                     return without_session(0);
                 }
                 let mut id = random_id.max(1);
@@ -310,18 +310,27 @@ impl<K: Ord + Clone> SessionCache<K> {
                 }
                 let (entries, usage) = (BTreeMap::new(), Arc::default());
                 let (next_epoch, created, used) = (1, now, now);
-                let mut session =
-                    Session { next_epoch, by_id, created, used, is_of_follower, entries, turns: 0, version, usage };
+                let mut session = Session {
+                    next_epoch,
+                    by_id,
+                    created,
+                    used,
+                    is_of_follower,
+                    entries,
+                    last_order: 0,
+                    version,
+                    usage,
+                };
                 session.put(&fetch.wanted);
-                for (key, outcome) in told.clone() {
-                    session.entries.entry(key.clone()).and_modify(|entry| entry.told = CachedPartition::by(&outcome));
+                for (key, outcome) in outcomes.clone() {
+                    session.entries.entry(key.clone()).and_modify(|entry| entry.cached = CachedPartition::by(&outcome));
                 }
                 self.sessions.insert(id, session);
                 Finished { version: Some(version), ..without_session(id) }
             }
             Kind::Incremental { id, after, .. } => {
                 let Some(session) = self.sessions.get_mut(&id) else { return without_session(id) };
-                let mentioned = told.clone().map(|(key, outcome)| session.remember(key, &outcome)).collect();
+                let mentioned = outcomes.clone().map(|(key, outcome)| session.remember(key, &outcome)).collect();
                 let is_alone = std::mem::replace(&mut session.version, version) == after;
                 if has_many_errors() {
                     self.end(id);
@@ -339,14 +348,14 @@ impl<K: Ord + Clone> SessionCache<K> {
     /// Takes a session over. One whose id is taken, or for which there is no room, is forgotten as if it were evicted.
     pub fn adopt(&mut self, released: ReleasedSession<K>, now: Monotonic) {
         let ReleasedSession { id, mut session } = released;
-        if !self.sessions.contains_key(&id) && self.make_room(session.entries.len(), session.is_of_follower, now) {
+        if !self.sessions.contains_key(&id) && self.free_capacity(session.entries.len(), session.is_of_follower, now) {
             session.version = self.next_version();
             self.sessions.insert(id, session);
         }
     }
 
     /// Makes room for a session of `size` partitions; false if every other has a better claim.
-    fn make_room(&mut self, size: usize, is_of_follower: bool, now: Monotonic) -> bool {
+    fn free_capacity(&mut self, size: usize, is_of_follower: bool, now: Monotonic) -> bool {
         if size > self.entries_max || self.slots_max == 0 {
             return false;
         }
@@ -392,8 +401,8 @@ impl<K: Ord + Clone> Session<K> {
     /// Adds partitions, or changes what is wanted of them. If one is named again, the last mention counts, as in Kafka.
     fn put(&mut self, wanted: &[(K, Wanted)]) {
         for (key, wanted) in wanted {
-            self.turns += 1;
-            let new = Entry { turn: self.turns, wanted: *wanted, told: None };
+            self.last_order += 1;
+            let new = Entry { order: self.last_order, wanted: *wanted, cached: None };
             self.entries.entry(key.clone()).or_insert(new).wanted = *wanted;
         }
     }
@@ -402,10 +411,10 @@ impl<K: Ord + Clone> Session<K> {
     fn remember(&mut self, key: &K, outcome: &Outcome) -> bool {
         let Some(entry) = self.entries.get_mut(key) else { return true };
         if outcome.has_records {
-            self.turns += 1;
-            entry.turn = self.turns;
+            self.last_order += 1;
+            entry.order = self.last_order;
         }
-        let before = std::mem::replace(&mut entry.told, CachedPartition::by(outcome));
-        outcome.has_records || outcome.must_report || before != entry.told
+        let before = std::mem::replace(&mut entry.cached, CachedPartition::by(outcome));
+        outcome.has_records || outcome.must_report || before != entry.cached
     }
 }

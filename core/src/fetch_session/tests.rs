@@ -23,14 +23,14 @@ fn request(id: i32, epoch: i32, keys: &[u8], forgotten: &[u8]) -> SessionRequest
     }
 }
 
-fn told(key: u8, high_watermark: i64, has_records: bool) -> (u8, Outcome) {
+fn outcome(key: u8, high_watermark: i64, has_records: bool) -> (u8, Outcome) {
     let high_watermark = Offset(high_watermark);
     (key, Outcome { high_watermark, log_start: Offset(0), has_records, must_report: false })
 }
 
 fn open(cache: &mut SessionCache<u8>, keys: &[u8], now: Monotonic) -> i32 {
     let fetch = cache.begin(request(0, 0, keys, &[]), now).unwrap();
-    let all: Vec<_> = keys.iter().map(|key| told(*key, 0, false)).collect();
+    let all: Vec<_> = keys.iter().map(|key| outcome(*key, 0, false)).collect();
     let (id, mentioned) = finish(cache, &fetch, &all, now, 7);
     assert!(mentioned.iter().all(|m| *m), "a full answer mentions every partition");
     id
@@ -39,12 +39,12 @@ fn open(cache: &mut SessionCache<u8>, keys: &[u8], now: Monotonic) -> i32 {
 fn finish<K: Ord + Clone>(
     cache: &mut SessionCache<K>,
     fetch: &SessionFetch<K>,
-    told: &[(K, Outcome)],
+    outcomes: &[(K, Outcome)],
     now: Monotonic,
     random_id: i32,
 ) -> (i32, Vec<bool>) {
     let Finished { id, mentioned, .. } =
-        cache.finish(fetch, told.iter().map(|(key, told)| (key, *told)), now, random_id);
+        cache.finish(fetch, outcomes.iter().map(|(key, outcome)| (key, *outcome)), now, random_id);
     (id, mentioned)
 }
 
@@ -64,7 +64,7 @@ fn a_session_that_moves_goes_on_where_it_was_and_never_takes_the_place_of_anothe
     to.adopt(released, Monotonic(1));
     let fetch = to.begin(request(id, 1, &[], &[]), Monotonic(1)).unwrap();
     assert_eq!(keys(&to, &fetch), [1, 2]);
-    let news = [told(1, 0, false), told(2, 3, true)];
+    let news = [outcome(1, 0, false), outcome(2, 3, true)];
     assert_eq!(
         finish(&mut to, &fetch, &news, Monotonic(1), 9),
         (id, vec![false, true]),
@@ -79,7 +79,7 @@ fn a_session_that_moves_goes_on_where_it_was_and_never_takes_the_place_of_anothe
     let mut other = SessionCache::new(2);
     open(&mut other, &[4], Monotonic(3));
     let fetch = other.begin(request(0, 0, &[5], &[]), Monotonic(3)).unwrap();
-    let (another, _) = finish(&mut other, &fetch, &[told(5, 0, false)], Monotonic(3), 8);
+    let (another, _) = finish(&mut other, &fetch, &[outcome(5, 0, false)], Monotonic(3), 8);
     to.adopt(other.release(another).unwrap(), Monotonic(3));
     assert_eq!(
         to.begin(request(another, 1, &[], &[]), Monotonic(3)).unwrap_err(),
@@ -128,17 +128,17 @@ fn steps_of_a_rebalance(partitions: u32) -> u64 {
         wanted: wanted.map(|key| (Counted(key), super::tests::wanted(0))).collect(),
         forgotten: forgotten.map(Counted).collect(),
     };
-    let told = |fetch: &SessionFetch<Counted>| {
+    let outcomes = |fetch: &SessionFetch<Counted>| {
         let news = Outcome { high_watermark: Offset(1), log_start: Offset(0), has_records: true, must_report: false };
         fetch.wanted.iter().map(|(key, _)| (key.clone(), news)).collect::<Vec<_>>()
     };
     let fetch = cache.begin(request(0, 0, 0..partitions, 0..0), Monotonic(0)).unwrap();
-    let (id, _) = finish(&mut cache, &fetch, &told(&fetch), Monotonic(0), 7);
+    let (id, _) = finish(&mut cache, &fetch, &outcomes(&fetch), Monotonic(0), 7);
     COMPARISONS.set(0);
     let half = partitions / 2;
     let fetch = cache.begin(request(id, 1, half..partitions, 0..half), Monotonic(1)).unwrap();
     assert_eq!(fetch.wanted.len(), (partitions - half) as usize);
-    finish(&mut cache, &fetch, &told(&fetch), Monotonic(1), 7);
+    finish(&mut cache, &fetch, &outcomes(&fetch), Monotonic(1), 7);
     COMPARISONS.get()
 }
 
@@ -155,11 +155,11 @@ fn an_incremental_answer_mentions_news_only_and_served_partitions_go_last() {
     assert_eq!(id, 7);
     let fetch = cache.begin(request(id, 1, &[], &[]), Monotonic(1)).unwrap();
     assert_eq!(keys(&cache, &fetch), [1, 2, 3]);
-    let news = [told(1, 5, true), told(2, 0, false), told(3, 4, false)];
+    let news = [outcome(1, 5, true), outcome(2, 0, false), outcome(3, 4, false)];
     assert_eq!(finish(&mut cache, &fetch, &news, Monotonic(1), 9), (7, vec![true, false, true]));
     let fetch = cache.begin(request(id, 2, &[4], &[2]), Monotonic(2)).unwrap();
     assert_eq!(keys(&cache, &fetch), [3, 1, 4]);
-    let news = [told(3, 4, false), told(1, 5, false), told(4, 0, false)];
+    let news = [outcome(3, 4, false), outcome(1, 5, false), outcome(4, 0, false)];
     assert_eq!(
         finish(&mut cache, &fetch, &news, Monotonic(2), 9).1,
         [false, false, true],
@@ -168,10 +168,10 @@ fn an_incremental_answer_mentions_news_only_and_served_partitions_go_last() {
 }
 
 #[test]
-fn what_was_told_beside_a_diverging_epoch_is_told_again() {
+fn a_partition_is_reported_again_after_a_diverging_epoch() {
     let mut cache = SessionCache::new(1);
     let fetch = cache.begin(request(0, 0, &[1], &[]), Monotonic(0)).unwrap();
-    let (key, outcome) = told(1, 5, false);
+    let (key, outcome) = outcome(1, 5, false);
     let (id, _) = finish(&mut cache, &fetch, &[(key, Outcome { must_report: true, ..outcome })], Monotonic(0), 7);
     let fetch = cache.begin(request(id, 1, &[], &[]), Monotonic(1)).unwrap();
     assert_eq!(finish(&mut cache, &fetch, &[(key, outcome)], Monotonic(1), 9).1, [true]);
@@ -181,11 +181,11 @@ fn what_was_told_beside_a_diverging_epoch_is_told_again() {
 fn wrong_ids_epochs_and_naming_are_refused() {
     let mut cache = SessionCache::new(2);
     let id = open(&mut cache, &[1], Monotonic(0));
-    let refusal = |result: Result<SessionFetch<u8>, ErrorCode>| result.unwrap_err();
-    assert_eq!(refusal(cache.begin(request(99, 1, &[], &[]), Monotonic(1))), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
-    assert_eq!(refusal(cache.begin(request(id, 2, &[], &[]), Monotonic(1))), ErrorCode::INVALID_FETCH_SESSION_EPOCH);
+    let error = |result: Result<SessionFetch<u8>, ErrorCode>| result.unwrap_err();
+    assert_eq!(error(cache.begin(request(99, 1, &[], &[]), Monotonic(1))), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
+    assert_eq!(error(cache.begin(request(id, 2, &[], &[]), Monotonic(1))), ErrorCode::INVALID_FETCH_SESSION_EPOCH);
     let by_name = SessionRequest { by_id: false, ..request(id, 1, &[], &[]) };
-    assert_eq!(refusal(cache.begin(by_name, Monotonic(1))), ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
+    assert_eq!(error(cache.begin(by_name, Monotonic(1))), ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
     assert!(cache.begin(request(id, 1, &[], &[]), Monotonic(1)).is_ok());
 }
 
@@ -238,8 +238,8 @@ fn serve(
     let fetch = cache.begin(request, now)?;
     let outcome = Outcome { high_watermark: Offset(0), log_start: Offset(0), has_records: false, must_report };
     let all = if fetch.is_full() { fetch.wanted.clone() } else { cache.partitions(&fetch) };
-    let told: Vec<_> = all.iter().map(|(key, _)| (*key, outcome)).collect();
-    Ok(finish(cache, &fetch, &told, now, 1).0)
+    let outcomes: Vec<_> = all.iter().map(|(key, _)| (*key, outcome)).collect();
+    Ok(finish(cache, &fetch, &outcomes, now, 1).0)
 }
 
 #[test]
@@ -286,7 +286,7 @@ fn a_session_with_very_many_errors_is_not_kept() {
 }
 
 #[test]
-fn followers_have_slots_of_their_own_and_the_better_claim() {
+fn followers_have_slots_of_their_own_and_take_priority() {
     let mut cache = SessionCache { entries_max: 100, ..SessionCache::new(1) };
     let of_follower = |keys| SessionRequest { is_of_follower: true, ..of_range(0, 0, keys) };
     assert_eq!(serve(&mut cache, of_follower(0..20), false, 0), Ok(1));

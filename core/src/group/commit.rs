@@ -2,11 +2,11 @@
 
 use super::classic::{ClassicGroup, State};
 use super::consumer::{ConsumerGroup, Member};
+use super::context::{Draft, OffsetChange, OnAppend};
 use super::coordinator::{GroupCoordinator, Kind};
 use super::log_record::{CommittedOffset, OffsetKey, offset_record};
 use super::message::{Answer, Request, RequestContext, detached_text};
 use super::offsets::is_of_another_topic;
-use super::turn::{Draft, OffsetChange, OnAppend};
 use super::versions::no_offset;
 use crate::base::{LeaderEpoch, Offset, PartitionIndex, ProducerEpoch, ProducerId, Timestamp, TopicId, Uuid};
 use crate::coordinator::{LogRecord, Now, RequestId, is_too_long};
@@ -40,7 +40,7 @@ struct Committer<'a> {
     is_transactional: bool,
     version: i16,
     /// What is committed.
-    places: Vec<(TopicId, PartitionIndex)>,
+    topic_partitions: Vec<(TopicId, PartitionIndex)>,
 }
 
 /// Commits of one request, being gathered.
@@ -54,32 +54,32 @@ struct Gathering {
 }
 
 impl GroupCoordinator {
-    pub(super) fn commit(&mut self, now: Now, id: RequestId, context: &RequestContext, asked: OffsetCommitRequest) {
+    pub(super) fn commit(&mut self, now: Now, id: RequestId, origin: &RequestContext, request: OffsetCommitRequest) {
         let committer = Committer {
-            group_id: &asked.group_id,
-            member_id: &asked.member_id,
-            instance_id: asked.group_instance_id.as_deref(),
-            generation: asked.generation_id_or_member_epoch,
+            group_id: &request.group_id,
+            member_id: &request.member_id,
+            instance_id: request.group_instance_id.as_deref(),
+            generation: request.generation_id_or_member_epoch,
             is_transactional: false,
-            version: context.version,
-            places: places(asked.topics.iter().flat_map(|topic| {
+            version: origin.version,
+            topic_partitions: topic_partitions(request.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|partition| (topic.topic_id, partition.partition_index))
             })),
         };
         if let Err(code) = self.check_commit(now, &committer) {
-            let answer = Request::OffsetCommit(asked).refuse(context.version, code);
+            let answer = Request::OffsetCommit(request).refuse(origin.version, code);
             return self.answer(id, answer);
         }
         // Clients before KIP-211 said how long their offsets shall be kept.
-        let expires_at = (asked.retention_time_ms != -1).then(|| now.wall + asked.retention_time_ms);
+        let expires_at = (request.retention_time_ms != -1).then(|| now.wall + request.retention_time_ms);
         let mut gathering = Gathering::new();
         let mut response = OffsetCommitResponse::default();
-        for topic in &asked.topics {
+        for topic in &request.topics {
             let name = detached_text(&topic.name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 // Only version 1 carries a time, and −1 there is now.
-                let own_time = Some(partition.commit_timestamp).filter(|at| context.version == 1 && *at != -1);
+                let own_time = Some(partition.commit_timestamp).filter(|at| origin.version == 1 && *at != -1);
                 let committed = CommittedOffset {
                     offset: Offset(partition.committed_offset),
                     leader_epoch: LeaderEpoch(partition.committed_leader_epoch),
@@ -88,7 +88,7 @@ impl GroupCoordinator {
                     expires_at,
                     topic_id: topic.topic_id,
                 };
-                let code = self.gather(&mut gathering, &asked.group_id, &name, partition.partition_index, committed);
+                let code = self.gather(&mut gathering, &request.group_id, &name, partition.partition_index, committed);
                 partitions.push(OffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
                     error_code: code,
@@ -100,16 +100,16 @@ impl GroupCoordinator {
                 partitions,
             });
         }
-        let group_id = asked.group_id.clone();
+        let group_id = request.group_id.clone();
         self.begin_commit(
             now,
             id,
-            context,
+            origin,
             &group_id,
             gathering,
             None,
             Answer::OffsetCommit(response),
-            Request::OffsetCommit(asked),
+            Request::OffsetCommit(request),
         );
     }
 
@@ -117,33 +117,33 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         id: RequestId,
-        context: &RequestContext,
-        asked: TxnOffsetCommitRequest,
+        origin: &RequestContext,
+        request: TxnOffsetCommitRequest,
     ) {
         let committer = Committer {
-            group_id: &asked.group_id,
-            member_id: &asked.member_id,
-            instance_id: asked.group_instance_id.as_deref(),
-            generation: asked.generation_id,
+            group_id: &request.group_id,
+            member_id: &request.member_id,
+            instance_id: request.group_instance_id.as_deref(),
+            generation: request.generation_id,
             is_transactional: true,
-            version: context.version,
-            places: places(asked.topics.iter().flat_map(|topic| {
+            version: origin.version,
+            topic_partitions: topic_partitions(request.topics.iter().flat_map(|topic| {
                 let id = self.metadata.topic_id(&topic.name).unwrap_or(Uuid::ZERO);
                 topic.partitions.iter().map(move |partition| (id, partition.partition_index))
             })),
         };
-        let checked = if asked.group_id.is_empty() {
+        let checked = if request.group_id.is_empty() {
             Err(ErrorCode::INVALID_GROUP_ID)
         } else {
             self.check_commit(now, &committer)
         };
         if let Err(code) = checked {
-            let answer = Request::TxnOffsetCommit(asked).refuse(context.version, code);
+            let answer = Request::TxnOffsetCommit(request).refuse(origin.version, code);
             return self.answer(id, answer);
         }
         let mut gathering = Gathering::new();
         let mut response = TxnOffsetCommitResponse::default();
-        for topic in &asked.topics {
+        for topic in &request.topics {
             let name = detached_text(&topic.name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
@@ -155,7 +155,7 @@ impl GroupCoordinator {
                     expires_at: None,
                     topic_id: Uuid::ZERO,
                 };
-                let code = self.gather(&mut gathering, &asked.group_id, &name, partition.partition_index, committed);
+                let code = self.gather(&mut gathering, &request.group_id, &name, partition.partition_index, committed);
                 partitions.push(TxnOffsetCommitResponsePartition {
                     partition_index: partition.partition_index,
                     error_code: code,
@@ -163,17 +163,17 @@ impl GroupCoordinator {
             }
             response.topics.push(TxnOffsetCommitResponseTopic { name: topic.name.clone(), partitions });
         }
-        let producer = Some((ProducerId(asked.producer_id), ProducerEpoch(asked.producer_epoch)));
-        let group_id = asked.group_id.clone();
+        let producer = Some((ProducerId(request.producer_id), ProducerEpoch(request.producer_epoch)));
+        let group_id = request.group_id.clone();
         self.begin_commit(
             now,
             id,
-            context,
+            origin,
             &group_id,
             gathering,
             producer,
             Answer::TxnOffsetCommit(response),
-            Request::TxnOffsetCommit(asked),
+            Request::TxnOffsetCommit(request),
         );
     }
 
@@ -190,8 +190,8 @@ impl GroupCoordinator {
         let is_member = committer.generation >= 0 || !committer.member_id.is_empty() || committer.instance_id.is_some();
         match self.groups.get(committer.group_id).map(|group| &group.kind) {
             None if committer.generation >= 0 => {
-                let is_told = committer.version >= GROUP_NOT_FOUND_FROM && !committer.is_transactional;
-                Err(if is_told { ErrorCode::GROUP_ID_NOT_FOUND } else { ErrorCode::ILLEGAL_GENERATION })
+                let has_own_code = committer.version >= GROUP_NOT_FOUND_FROM && !committer.is_transactional;
+                Err(if has_own_code { ErrorCode::GROUP_ID_NOT_FOUND } else { ErrorCode::ILLEGAL_GENERATION })
             }
             None if self.groups.len() >= GROUPS_MAX => Err(ErrorCode::POLICY_VIOLATION),
             None => {
@@ -199,11 +199,11 @@ impl GroupCoordinator {
                 Ok(())
             }
             Some(Kind::Consumer(_)) => self
-                .with_consumer(now, committer.group_id, |group, turn| {
+                .with_consumer(now, committer.group_id, |group, context| {
                     check_consumer_commit(group, committer, is_member)?;
                     if !committer.is_transactional && group.member(committer.member_id).is_some_and(Member::is_classic)
                     {
-                        group.touch(turn, committer.member_id);
+                        group.touch(context, committer.member_id);
                     }
                     Ok(())
                 })
@@ -211,10 +211,10 @@ impl GroupCoordinator {
             Some(Kind::Other { members, .. }) if members.is_empty() && !is_member => Ok(()),
             Some(Kind::Other { .. }) => Err(ErrorCode::UNKNOWN_MEMBER_ID),
             Some(Kind::Classic(_)) => self
-                .with_classic(now, committer.group_id, |group, turn| {
+                .with_classic(now, committer.group_id, |group, context| {
                     check_classic_commit(group, committer, is_member)?;
                     if !committer.is_transactional {
-                        group.touch(turn, committer.member_id);
+                        group.touch(context, committer.member_id);
                     }
                     Ok(())
                 })
@@ -262,7 +262,7 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         id: RequestId,
-        context: &RequestContext,
+        origin: &RequestContext,
         group_id: &KafkaString,
         gathering: Gathering,
         producer: Option<(ProducerId, ProducerEpoch)>,
@@ -274,9 +274,9 @@ impl GroupCoordinator {
             self.answer(id, answer);
             return self.forget_if_nothing(group_id);
         }
-        let then =
-            OnAppend::Answer { id, answer: Box::new(answer), request: Box::new(request), version: context.version };
-        self.begin_append(now, group_id, Draft { records, producer, changes, then });
+        let on_append =
+            OnAppend::Answer { id, answer: Box::new(answer), request: Box::new(request), version: origin.version };
+        self.begin_append(now, group_id, Draft { records, producer, changes, on_append });
     }
 
     pub(super) fn fetch(&mut self, id: RequestId, group: OffsetFetchRequestGroup, require_stable: bool) {
@@ -293,34 +293,34 @@ impl GroupCoordinator {
     }
 
     /// A member of a group of the consumer protocol says who it is; others need not.
-    fn check_fetch(&self, asked: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
-        let Some(Kind::Consumer(group)) = self.groups.get(&asked.group_id).map(|group| &group.kind) else {
+    fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
+        let Some(Kind::Consumer(group)) = self.groups.get(&request.group_id).map(|group| &group.kind) else {
             return Ok(());
         };
-        if asked.member_epoch < 0 && asked.member_id.is_none() {
+        if request.member_epoch < 0 && request.member_id.is_none() {
             return Ok(());
         }
         let member =
-            group.member(asked.member_id.as_deref().unwrap_or_default()).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
-        if member.epoch() == asked.member_epoch { Ok(()) } else { Err(ErrorCode::STALE_MEMBER_EPOCH) }
+            group.member(request.member_id.as_deref().unwrap_or_default()).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
+        if member.epoch() == request.member_epoch { Ok(()) } else { Err(ErrorCode::STALE_MEMBER_EPOCH) }
     }
 
     /// What is committed now.
-    pub(super) fn fetched(&self, asked: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
-        let topics = match &asked.topics {
-            None => self.all_topics(&asked.group_id, require_stable),
-            Some(topics) => topics.iter().map(|topic| self.fetched_topic(asked, topic, require_stable)).collect(),
+    pub(super) fn fetched(&self, request: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
+        let topics = match &request.topics {
+            None => self.all_topics(&request.group_id, require_stable),
+            Some(topics) => topics.iter().map(|topic| self.fetched_topic(request, topic, require_stable)).collect(),
         };
-        OffsetFetchResponseGroup { group_id: asked.group_id.clone(), topics, error_code: ErrorCode::NONE }
+        OffsetFetchResponseGroup { group_id: request.group_id.clone(), topics, error_code: ErrorCode::NONE }
     }
 
     fn fetched_topic(
         &self,
-        asked: &OffsetFetchRequestGroup,
+        request: &OffsetFetchRequestGroup,
         topic: &OffsetFetchRequestTopics,
         require_stable: bool,
     ) -> OffsetFetchResponseTopics {
-        let offsets = self.groups.get(&asked.group_id).map(|group| &group.offsets);
+        let offsets = self.groups.get(&request.group_id).map(|group| &group.offsets);
         let partition = |index: &i32| {
             let partition = PartitionIndex(*index);
             if require_stable && offsets.is_some_and(|offsets| offsets.is_unstable(&topic.name, partition)) {
@@ -358,7 +358,7 @@ impl GroupCoordinator {
     }
 }
 
-fn places(all: impl Iterator<Item = (TopicId, i32)>) -> Vec<(TopicId, PartitionIndex)> {
+fn topic_partitions(all: impl Iterator<Item = (TopicId, i32)>) -> Vec<(TopicId, PartitionIndex)> {
     all.map(|(topic, index)| (topic, PartitionIndex(index))).collect()
 }
 
@@ -381,7 +381,7 @@ fn check_consumer_commit(group: &ConsumerGroup, committer: &Committer<'_>, is_me
     }
     let is_its = |(topic, index): &(TopicId, PartitionIndex)| member.may_commit(committer.generation, *topic, *index);
     let is_current = committer.generation == member.epoch();
-    if is_current || committer.generation < member.epoch() && committer.places.iter().all(is_its) {
+    if is_current || committer.generation < member.epoch() && committer.topic_partitions.iter().all(is_its) {
         return Ok(());
     }
     // Answers of transactions have no code for it.

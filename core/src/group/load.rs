@@ -245,15 +245,15 @@ impl GroupCoordinator {
         self.expiry_at = now.monotonic.plus_ms(self.settings.retention_check_interval_ms);
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         for id in ids {
-            self.with_kind(now, &id, |kind, turn| match kind {
+            self.with_kind(now, &id, |kind, context| match kind {
                 Kind::Classic(group) => {
-                    group.resume(turn.now);
-                    if group.members.len() > turn.settings.group_size_max {
+                    group.resume(context.now);
+                    if group.members.len() > context.settings.group_size_max {
                         // `group.max.size` is lower than it was: everybody joins again, and the last ones are refused.
-                        group.prepare_rebalance(turn);
+                        group.prepare_rebalance(context);
                     }
                 }
-                Kind::Consumer(group) => group.resume(turn),
+                Kind::Consumer(group) => group.resume(context),
                 Kind::Other { .. } => {}
             });
         }

@@ -24,6 +24,7 @@
 mod classic;
 mod commit;
 mod consumer;
+mod context;
 mod coordinator;
 mod load;
 mod log_record;
@@ -33,7 +34,6 @@ mod progress;
 mod removal;
 mod settings;
 mod topic_history;
-mod turn;
 mod versions;
 
 pub use consumer::{Assignor, Part as ConsumerGroupPart, PatternMatches, PatternSearch};

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use super::classic::{ClassicGroup, State};
+use super::context::{Draft, OffsetChange, OnAppend};
 use super::coordinator::{GroupCoordinator, Kind};
 use super::log_record::{CommittedOffset, OffsetKey, OtherKind, group_tombstone, offset_tombstone};
 use super::message::{Answer, Effect, Request, RequestContext};
-use super::turn::{Draft, OffsetChange, OnAppend};
 use crate::base::{PartitionIndex, Timestamp, TopicId, Uuid};
 use crate::coordinator::{Now, RequestId};
 use crate::limits::{EXPIRY_LOOK_MAX, GROUP_APPENDS_MAX};
@@ -30,27 +30,27 @@ const GROUP_NOT_FOUND_FROM: i16 = 6;
 type Reads<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
 /// An offset of a group.
-type Place = (KafkaString, PartitionIndex);
+type TopicPartition = (KafkaString, PartitionIndex);
 
 impl GroupCoordinator {
     pub(super) fn delete_offsets(
         &mut self,
         now: Now,
         id: RequestId,
-        context: &RequestContext,
-        asked: OffsetDeleteRequest,
+        origin: &RequestContext,
+        request: OffsetDeleteRequest,
     ) {
-        let read = match self.topics_that_are_read(&asked) {
+        let read = match self.topics_that_are_read(&request) {
             Ok(read) => read,
             Err(code) => {
-                let answer = Request::OffsetDelete(asked).refuse(context.version, code);
+                let answer = Request::OffsetDelete(request).refuse(origin.version, code);
                 return self.answer(id, answer);
             }
         };
-        let Some(group) = self.groups.get(&asked.group_id) else { return };
+        let Some(group) = self.groups.get(&request.group_id) else { return };
         let mut gone = Vec::new();
         let mut response = OffsetDeleteResponse::default();
-        for topic in &asked.topics {
+        for topic in &request.topics {
             let is_read = read.contains(&topic.name);
             let code = if is_read { ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC } else { ErrorCode::NONE };
             let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -66,24 +66,24 @@ impl GroupCoordinator {
         // Each tombstone has a copy of the group's id, so a partition that is named again gets none.
         gone.sort_unstable();
         gone.dedup();
-        let group_id = asked.group_id.clone();
+        let group_id = request.group_id.clone();
         let answer = Answer::OffsetDelete(response);
         if gone.is_empty() {
             return self.answer(id, answer);
         }
-        let then = OnAppend::Answer {
+        let on_append = OnAppend::Answer {
             id,
             answer: Box::new(answer),
-            request: Box::new(Request::OffsetDelete(asked)),
-            version: context.version,
+            request: Box::new(Request::OffsetDelete(request)),
+            version: origin.version,
         };
-        self.append_tombstones(now, &group_id, gone, then, false);
+        self.append_tombstones(now, &group_id, gone, on_append, false);
     }
 
     /// The topics of a request that the group reads.
-    fn topics_that_are_read(&self, asked: &OffsetDeleteRequest) -> Result<BTreeSet<KafkaString>, ErrorCode> {
-        let reads = self.check_offset_delete(&asked.group_id)?;
-        Ok(asked.topics.iter().map(|topic| &topic.name).filter(|name| reads(name)).cloned().collect())
+    fn topics_that_are_read(&self, request: &OffsetDeleteRequest) -> Result<BTreeSet<KafkaString>, ErrorCode> {
+        let reads = self.check_offset_delete(&request.group_id)?;
+        Ok(request.topics.iter().map(|topic| &topic.name).filter(|name| reads(name)).cloned().collect())
     }
 
     fn check_offset_delete(&self, group_id: &str) -> Result<Reads<'_>, ErrorCode> {
@@ -108,7 +108,7 @@ impl GroupCoordinator {
         }
     }
 
-    pub(super) fn delete(&mut self, now: Now, id: RequestId, context: &RequestContext, group_id: KafkaString) {
+    pub(super) fn delete(&mut self, now: Now, id: RequestId, origin: &RequestContext, group_id: KafkaString) {
         let code = match self.groups.get(&group_id).map(|group| &group.kind) {
             None => ErrorCode::GROUP_ID_NOT_FOUND,
             Some(Kind::Consumer(group)) if group.is_dead => ErrorCode::GROUP_ID_NOT_FOUND,
@@ -123,14 +123,14 @@ impl GroupCoordinator {
             },
         };
         if code != ErrorCode::NONE {
-            let answer = Request::DeleteGroup(group_id).refuse(context.version, code);
+            let answer = Request::DeleteGroup(group_id).refuse(origin.version, code);
             return self.answer(id, answer);
         }
         self.begin_deletion(now, &group_id, Some(id));
     }
 
     /// Writes tombstones for all that a group has, for what is on its way too, and for the group itself at last.
-    fn begin_deletion(&mut self, now: Now, group_id: &KafkaString, request: Option<RequestId>) {
+    fn begin_deletion(&mut self, now: Now, group_id: &KafkaString, request_id: Option<RequestId>) {
         let Some(group) = self.groups.get(group_id) else { return };
         let offsets = &group.offsets;
         let all = offsets
@@ -142,7 +142,7 @@ impl GroupCoordinator {
             Kind::Consumer(group) => group.begin_deletion(),
             Kind::Other { .. } => {}
         });
-        self.append_tombstones(now, group_id, all, OnAppend::Deleted { request }, true);
+        self.append_tombstones(now, group_id, all, OnAppend::Deleted { request_id }, true);
     }
 
     /// Appends the tombstones of these offsets, and of the group if it goes with them, in as many batches as it takes.
@@ -151,8 +151,8 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         group_id: &KafkaString,
-        gone: Vec<Place>,
-        then: OnAppend,
+        gone: Vec<TopicPartition>,
+        on_append: OnAppend,
         and_group: bool,
     ) {
         let mut drafts = vec![(Ok(Vec::new()), Vec::new())];
@@ -184,10 +184,10 @@ impl GroupCoordinator {
         }
         let last = drafts.pop();
         for (records, changes) in drafts {
-            self.begin_append(now, group_id, Draft { records, producer: None, changes, then: OnAppend::Removed });
+            self.begin_append(now, group_id, Draft { records, producer: None, changes, on_append: OnAppend::Removed });
         }
         if let Some((records, changes)) = last {
-            self.begin_append(now, group_id, Draft { records, producer: None, changes, then });
+            self.begin_append(now, group_id, Draft { records, producer: None, changes, on_append });
         }
     }
 
@@ -196,7 +196,7 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         id: &KafkaString,
-        request: Option<RequestId>,
+        request_id: Option<RequestId>,
         result: Result<(), ErrorCode>,
     ) {
         let code = match result {
@@ -217,9 +217,9 @@ impl GroupCoordinator {
                 code
             }
         };
-        if let Some(request) = request {
+        if let Some(request_id) = request_id {
             let result = DeletableGroupResult { group_id: id.clone(), error_code: code };
-            self.answer(request, Answer::DeleteGroup(result));
+            self.answer(request_id, Answer::DeleteGroup(result));
         }
     }
 
@@ -330,10 +330,10 @@ impl GroupCoordinator {
         self.take_effects()
     }
 
-    pub(super) fn describe(&mut self, id: RequestId, context: &RequestContext, group_id: KafkaString) {
+    pub(super) fn describe(&mut self, id: RequestId, origin: &RequestContext, group_id: KafkaString) {
         let described = match self.groups.get(&group_id).map(|group| &group.kind) {
             Some(Kind::Classic(group)) => group.describe(),
-            _ if context.version < GROUP_NOT_FOUND_FROM => DescribedGroup {
+            _ if origin.version < GROUP_NOT_FOUND_FROM => DescribedGroup {
                 group_id,
                 group_state: KafkaString::from_static(State::Dead.name()),
                 ..Default::default()

@@ -73,8 +73,11 @@ mod tests {
             let changes = history.since(Offset(seen))?;
             Some(changes.map(|change| change.name.to_string()).collect::<Vec<_>>().concat())
         };
-        let told = [9, 10, 12, 13, 15, 16].map(|seen| since(&history, seen));
-        assert_eq!(told, [None, Some("abc"), Some("c"), Some("c"), Some(""), Some("")].map(|it| it.map(str::to_owned)));
+        let changes = [9, 10, 12, 13, 15, 16].map(|seen| since(&history, seen));
+        assert_eq!(
+            changes,
+            [None, Some("abc"), Some("c"), Some("c"), Some(""), Some("")].map(|it| it.map(str::to_owned))
+        );
 
         let many = vec!["d"; GROUP_TOPIC_CHANGES_MAX - 1];
         history.push(Offset(20), &delta(&many));

@@ -28,8 +28,8 @@ const SYNC_WITH_PROTOCOL_FROM: i16 = 5;
 impl Request {
     /// Whether this is a SyncGroup request that must name its protocol and does not.
     pub(super) fn lacks_protocol(&self, version: i16) -> bool {
-        let Self::SyncGroup(asked) = self else { return false };
-        version >= SYNC_WITH_PROTOCOL_FROM && (asked.protocol_type.is_none() || asked.protocol_name.is_none())
+        let Self::SyncGroup(request) = self else { return false };
+        version >= SYNC_WITH_PROTOCOL_FROM && (request.protocol_type.is_none() || request.protocol_name.is_none())
     }
 
     /// The answer that refuses the whole request with `code`, ready for `version`.

@@ -129,7 +129,7 @@ impl Accounts {
     fn account(&mut self, key: &AccountKey, now_ms: u64) -> &mut Account {
         let digest = key.digest();
         if !self.0.contains_key(&digest) {
-            self.make_room();
+            self.evict_if_full();
         }
         let account = self.0.entry(digest).or_default();
         account.used_ms = now_ms;
@@ -137,7 +137,7 @@ impl Accounts {
     }
 
     /// Drops the older half if there is no room, so that a flood of names costs little for each.
-    fn make_room(&mut self) {
+    fn evict_if_full(&mut self) {
         if self.0.len() < QUOTA_ACCOUNTS_MAX {
             return;
         }

@@ -44,14 +44,14 @@ impl QuotaEntity {
     ) -> Result<Self, UnknownEntityType> {
         let mut entity = Self::default();
         for (kind, name) in parts {
-            let place = match &**kind {
+            let field = match &**kind {
                 USER => &mut entity.user,
                 CLIENT_ID => &mut entity.client_id,
                 IP => &mut entity.ip,
                 _ => return Err(UnknownEntityType(kind.clone())),
             };
             let named = |name: &KafkaString| EntityName::Name(KafkaString::copied(name));
-            *place = Some(name.as_ref().map_or(EntityName::Default, named));
+            *field = Some(name.as_ref().map_or(EntityName::Default, named));
         }
         Ok(entity)
     }

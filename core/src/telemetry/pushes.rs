@@ -22,7 +22,7 @@ pub struct TelemetryClients {
 #[derive(Debug)]
 struct Known {
     subscription_id: i32,
-    asked_at: Option<Monotonic>,
+    requested_at: Option<Monotonic>,
     pushed_at: Option<Monotonic>,
     last_error: ErrorCode,
     /// It has said that this is its last push.
@@ -33,7 +33,7 @@ struct Known {
 impl Known {
     fn is_due(&self, interval_ms: i32, now: Monotonic) -> bool {
         let interval_ns = u64::try_from(interval_ms).unwrap_or(0) * 1_000_000;
-        self.asked_at.max(self.pushed_at).is_none_or(|last| now.since_ns(last) >= interval_ns)
+        self.requested_at.max(self.pushed_at).is_none_or(|last| now.since_ns(last) >= interval_ns)
     }
 }
 
@@ -50,13 +50,13 @@ impl TelemetryClients {
     pub fn asked(&mut self, instance: Uuid, wanted: &WantedMetrics, now: Monotonic) -> Result<(), ErrorCode> {
         let known = self.known(instance, wanted, now);
         let is_due = known.is_due(wanted.interval_ms, now);
-        let asks_after_refusal =
+        let follows_rejected_push =
             [ErrorCode::UNKNOWN_SUBSCRIPTION_ID, ErrorCode::UNSUPPORTED_COMPRESSION_TYPE].contains(&known.last_error);
-        if !is_due && !asks_after_refusal {
+        if !is_due && !follows_rejected_push {
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         }
         if is_due {
-            known.asked_at = Some(now);
+            known.requested_at = Some(now);
         }
         known.last_error = ErrorCode::NONE;
         Ok(())
@@ -99,7 +99,7 @@ impl TelemetryClients {
         let known = before.map_or_else(
             || Known {
                 subscription_id: wanted.subscription_id,
-                asked_at: None,
+                requested_at: None,
                 pushed_at: None,
                 last_error: ErrorCode::NONE,
                 is_terminating: false,
@@ -123,7 +123,7 @@ fn check(
         return Err(ErrorCode::INVALID_REQUEST);
     }
     // The first push after a question comes early: clients draw a part of the interval, so that they do not come together.
-    let is_due = known.asked_at > known.pushed_at || known.is_due(wanted.interval_ms, now);
+    let is_due = known.requested_at > known.pushed_at || known.is_due(wanted.interval_ms, now);
     if is_due {
         known.pushed_at = Some(now);
     } else if !push.terminating {

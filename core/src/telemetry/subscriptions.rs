@@ -241,8 +241,8 @@ mod tests {
             ("match", "client=x", 40, "Illegal client matching pattern: client=x"),
             ("match", "client_id=(", 40, "Illegal client matching pattern: client_id=("),
         ] {
-            let refusal = parse(&[(name, value)]).unwrap_err();
-            assert_eq!((refusal.code.0, refusal.message.as_str()), (code, message));
+            let error = parse(&[(name, value)]).unwrap_err();
+            assert_eq!((error.code.0, error.message.as_str()), (code, message));
         }
     }
 }

@@ -10,7 +10,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::claims::PendingVerification;
 use super::log_record;
 use super::message::{
     Answer, Effect, EndTxn, FreshIds, InitProducerId, ListFilter, Mark, Marked, ProducerIdAndEpoch, Request,
@@ -20,6 +19,7 @@ use super::settings::TransactionSettings;
 #[cfg(test)]
 use super::state::NO_PRODUCER;
 use super::state::{Ending, Refused, Transaction, TransactionState};
+use super::verification::PendingVerification;
 use crate::base::{Monotonic, Offset, ProducerId, Timestamp};
 use crate::coordinator::{Append, AppendId, Appends, LogRecord, Now, RequestId, append_error, is_too_long};
 use crate::limits::{
@@ -40,14 +40,20 @@ pub(super) struct Entry {
     /// Of an end that is decided, the partitions that have no marker yet.
     unmarked: BTreeSet<TopicPartition>,
     /// Of those, the ones that could not take theirs and are to be tried again.
-    put_off: BTreeSet<TopicPartition>,
+    to_retry: BTreeSet<TopicPartition>,
     /// Partitions that wait to take part.
-    pub(super) claims: Vec<PendingVerification>,
+    pub(super) verifications: Vec<PendingVerification>,
 }
 
 impl Entry {
     fn new(settled: Option<Transaction>) -> Self {
-        Self { settled, is_changing: false, unmarked: BTreeSet::new(), put_off: BTreeSet::new(), claims: Vec::new() }
+        Self {
+            settled,
+            is_changing: false,
+            unmarked: BTreeSet::new(),
+            to_retry: BTreeSet::new(),
+            verifications: Vec::new(),
+        }
     }
 
     fn bytes(&self, id: &KafkaString) -> usize {
@@ -72,7 +78,7 @@ pub(super) enum OnAppend {
     /// Who asked is told that its partitions take part.
     Added(RequestId),
     /// The owners of partitions that were waiting are told that these take part.
-    Claimed(Vec<RequestId>),
+    AddedImplicitly(Vec<RequestId>),
     /// Who ended the transaction is told who it is from now on, and the partitions are told the end.
     Ended(RequestId),
     /// The partitions are told, and the successor of the fenced producer, if one has come, that it is to ask again.
@@ -83,11 +89,13 @@ pub(super) enum OnAppend {
 
 impl OnAppend {
     /// The answers that say that it has failed, to who waits.
-    fn refusals(self, code: ErrorCode) -> Vec<(RequestId, Answer)> {
+    fn error_answers(self, code: ErrorCode) -> Vec<(RequestId, Answer)> {
         match self {
             Self::Initialized(id) | Self::Fenced(Some(id)) => vec![(id, Answer::InitProducerId(Err(code)))],
             Self::Added(id) => vec![(id, Answer::AddPartitions(Err(code)))],
-            Self::Claimed(ids) => ids.into_iter().map(|id| (id, Answer::AddPartitionImplicitly(Err(code)))).collect(),
+            Self::AddedImplicitly(ids) => {
+                ids.into_iter().map(|id| (id, Answer::AddPartitionImplicitly(Err(code)))).collect()
+            }
             Self::Ended(id) => vec![(id, Answer::EndTxn(Err(code)))],
             Self::Fenced(None) | Self::Completed => Vec::new(),
         }
@@ -106,7 +114,7 @@ pub struct TransactionCoordinator {
 
     appends: Appends<Change>,
     /// The claims of all ids, by when they give up.
-    pub(super) claims: BTreeMap<(Monotonic, RequestId), KafkaString>,
+    pub(super) verifications: BTreeMap<(Monotonic, RequestId), KafkaString>,
 
     /// When to look for transactions that take too long, and for ids that nobody uses.
     timeout_check_at: Monotonic,
@@ -119,7 +127,7 @@ pub struct TransactionCoordinator {
 
 /// The producer that a request comes from.
 #[derive(Clone, Copy)]
-struct Asking<'a> {
+struct Requester<'a> {
     transactional_id: &'a KafkaString,
     producer: ProducerIdAndEpoch,
 }
@@ -132,7 +140,7 @@ impl TransactionCoordinator {
             entries: BTreeMap::new(),
             bytes: 0,
             appends: Appends::default(),
-            claims: BTreeMap::new(),
+            verifications: BTreeMap::new(),
             timeout_check_at: Monotonic(0),
             expiration_check_at: Monotonic(0),
             retry_at: None,
@@ -165,7 +173,7 @@ impl TransactionCoordinator {
             .map(|(id, _)| id.clone())
             .collect();
         for id in decided {
-            self.tell_partitions(now, &id);
+            self.send_markers(now, &id);
         }
         std::mem::take(&mut self.effects)
     }
@@ -173,25 +181,25 @@ impl TransactionCoordinator {
     /// Handles a request. Its answer is among the effects of this or of a later call.
     pub fn handle(&mut self, now: Now, id: RequestId, request: &Request, ids: FreshIds<'_>) -> Vec<Effect> {
         match request {
-            Request::InitProducerId(asked) => self.init_producer_id(now, id, asked, ids),
+            Request::InitProducerId(request) => self.init_producer_id(now, id, request, ids),
             Request::AddPartitions { transactional_id, producer, partitions, version } => {
-                let asking = Asking { transactional_id, producer: *producer };
-                self.add_partitions(now, id, asking, partitions, *version);
+                let requester = Requester { transactional_id, producer: *producer };
+                self.add_partitions(now, id, requester, partitions, *version);
             }
             Request::AddPartitionImplicitly { transactional_id, producer, partition, patience_ms } => {
                 let partition = TopicPartition { topic: KafkaString::copied(&partition.topic), ..*partition };
-                let give_up = now.monotonic.plus_ms(*patience_ms);
-                self.claim(
+                let deadline = now.monotonic.plus_ms(*patience_ms);
+                self.queue_verification(
                     now,
                     transactional_id,
-                    PendingVerification { request: id, producer: *producer, partition, give_up },
+                    PendingVerification { request: id, producer: *producer, partition, deadline },
                 );
             }
             Request::VerifyPartition { transactional_id, producer, partition } => {
                 let verified = self.verify(transactional_id, *producer, partition);
                 self.answer(id, Answer::VerifyPartition(verified));
             }
-            Request::EndTxn(asked) => self.end(now, id, asked, ids),
+            Request::EndTxn(request) => self.end(now, id, request, ids),
             Request::Describe(transactional_id) => {
                 let described = self.describe(transactional_id);
                 self.answer(id, Answer::Describe(described));
@@ -208,7 +216,7 @@ impl TransactionCoordinator {
     ///
     /// Each append is told of once. What comes ahead of an earlier append waits for it here.
     pub fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Effect> {
-        self.appends.told(id, result);
+        self.appends.record_result(id, result);
         while let Some((change, result)) = self.appends.pop_settled() {
             self.settle(now, change, result.map(|_| ()).map_err(append_error));
         }
@@ -227,11 +235,11 @@ impl TransactionCoordinator {
             match marked {
                 Marked::Written | Marked::Gone => {
                     entry.unmarked.remove(partition);
-                    entry.put_off.remove(partition);
-                    self.complete_if_told(now, transactional_id);
+                    entry.to_retry.remove(partition);
+                    self.complete_if_marked(now, transactional_id);
                 }
                 Marked::NotYet => {
-                    entry.put_off.insert(partition.clone());
+                    entry.to_retry.insert(partition.clone());
                     self.retry_later(now);
                 }
                 // Somebody else coordinates this id, and this partition is about to be taken away here.
@@ -244,18 +252,18 @@ impl TransactionCoordinator {
     /// The instant at which [`on_time`](Self::on_time) is due; it may be now.
     #[must_use]
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let claims = self.claims.keys().next().map(|(give_up, _)| *give_up);
+        let verifications = self.verifications.keys().next().map(|(deadline, _)| *deadline);
         let checks = self.timeout_check_at.min(self.expiration_check_at);
-        [self.retry_at, claims].into_iter().flatten().chain([checks]).min()
+        [self.retry_at, verifications].into_iter().flatten().chain([checks]).min()
     }
 
     /// Does what is due: transactions that took too long, ids that nobody uses, what could not be done before, claims that
     /// have waited long enough.
     pub fn on_time(&mut self, now: Now, ids: FreshIds<'_>) -> Vec<Effect> {
-        while let Some(first) = self.claims.first_entry().filter(|first| first.key().0 <= now.monotonic) {
+        while let Some(first) = self.verifications.first_entry().filter(|first| first.key().0 <= now.monotonic) {
             let ((_, request), id) = first.remove_entry();
             if let Some(entry) = self.entries.get_mut(&id) {
-                entry.claims.retain(|claim| claim.request != request);
+                entry.verifications.retain(|verification| verification.request != request);
             }
             self.answer(request, Answer::AddPartitionImplicitly(Err(ErrorCode::CONCURRENT_TRANSACTIONS)));
         }
@@ -279,11 +287,12 @@ impl TransactionCoordinator {
     pub fn resign(self) -> Vec<Effect> {
         let code = ErrorCode::NOT_COORDINATOR;
         let refused = self.appends.into_changes().flat_map(|change| match change {
-            Change::To(_, _, then) => then.refusals(code),
+            Change::To(_, _, on_append) => on_append.error_answers(code),
             Change::Forget(_) => Vec::new(),
         });
-        let claims = self.claims.into_keys().map(|(_, request)| (request, Answer::AddPartitionImplicitly(Err(code))));
-        let answers = refused.chain(claims).map(|(id, answer)| Effect::Answer(id, answer));
+        let verifications =
+            self.verifications.into_keys().map(|(_, request)| (request, Answer::AddPartitionImplicitly(Err(code))));
+        let answers = refused.chain(verifications).map(|(id, answer)| Effect::Answer(id, answer));
         self.effects.into_iter().chain(answers).collect()
     }
 
@@ -308,8 +317,8 @@ impl TransactionCoordinator {
         Some((entry, entry.settled.as_ref()?))
     }
 
-    fn init_producer_id(&mut self, now: Now, id: RequestId, asked: &InitProducerId, ids: FreshIds<'_>) {
-        if let Err(code) = self.begin_initialization(now, id, asked, ids) {
+    fn init_producer_id(&mut self, now: Now, id: RequestId, request: &InitProducerId, ids: FreshIds<'_>) {
+        if let Err(code) = self.begin_initialization(now, id, request, ids) {
             self.answer(id, Answer::InitProducerId(Err(code)));
         }
     }
@@ -318,23 +327,23 @@ impl TransactionCoordinator {
         &mut self,
         now: Now,
         id: RequestId,
-        asked: &InitProducerId,
+        request: &InitProducerId,
         ids: FreshIds<'_>,
     ) -> Result<(), ErrorCode> {
-        if asked.transactional_id.is_empty() || is_too_long(&asked.transactional_id) {
+        if request.transactional_id.is_empty() || is_too_long(&request.transactional_id) {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        if asked.two_phase && !self.settings.two_phase {
+        if request.two_phase && !self.settings.two_phase {
             return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
         }
-        if asked.keep_prepared {
+        if request.keep_prepared {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
-        if !asked.two_phase && !(1..=self.settings.timeout_ms_max).contains(&asked.timeout_ms) {
+        if !request.two_phase && !(1..=self.settings.timeout_ms_max).contains(&request.timeout_ms) {
             return Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
         }
-        let timeout_ms = if asked.two_phase { i32::MAX } else { asked.timeout_ms };
-        let key = &asked.transactional_id;
+        let timeout_ms = if request.two_phase { i32::MAX } else { request.timeout_ms };
+        let key = &request.transactional_id;
         let current = match self.entries.get(key) {
             Some(entry) if entry.is_changing => return Err(ErrorCode::CONCURRENT_TRANSACTIONS),
             Some(Entry { settled: Some(settled), .. }) => settled.clone(),
@@ -345,10 +354,10 @@ impl TransactionCoordinator {
                 Transaction::new(ids().ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?, timeout_ms, now.wall)
             }
         };
-        if asked.expected.is_some_and(|expected| !current.knows(expected)) {
+        if request.expected.is_some_and(|expected| !current.knows(expected)) {
             return Err(ErrorCode::PRODUCER_FENCED);
         }
-        let (next, then) = match current.state {
+        let (next, on_append) = match current.state {
             TransactionState::Ongoing => {
                 // It learns its epoch when it asks again: this one belongs to the transaction that is being aborted.
                 let fenced = with_fresh(ids, |fresh| current.fenced(self.settings.version, fresh, now.wall))?;
@@ -356,23 +365,23 @@ impl TransactionCoordinator {
             }
             state if state.is_idle() => {
                 let initialized =
-                    with_fresh(ids, |fresh| current.initialized(timeout_ms, asked.expected, fresh, now.wall))?;
+                    with_fresh(ids, |fresh| current.initialized(timeout_ms, request.expected, fresh, now.wall))?;
                 (initialized, OnAppend::Initialized(id))
             }
             _ => return Err(ErrorCode::CONCURRENT_TRANSACTIONS),
         };
-        self.change(now, key, next, then)
+        self.change(now, key, next, on_append)
     }
 
     fn add_partitions(
         &mut self,
         now: Now,
         id: RequestId,
-        asking: Asking<'_>,
+        requester: Requester<'_>,
         partitions: &BTreeSet<TopicPartition>,
         version: TransactionVersion,
     ) {
-        let Asking { transactional_id: key, producer } = asking;
+        let Requester { transactional_id: key, producer } = requester;
         let next = match self.settled(key) {
             _ if key.is_empty() => Err(ErrorCode::INVALID_REQUEST),
             None => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
@@ -411,8 +420,8 @@ impl TransactionCoordinator {
         if current.partitions.contains(partition) { Ok(()) } else { Err(ErrorCode::TRANSACTION_ABORTABLE) }
     }
 
-    fn end(&mut self, now: Now, id: RequestId, asked: &EndTxn, ids: FreshIds<'_>) {
-        match self.begin_end(now, id, asked, ids) {
+    fn end(&mut self, now: Now, id: RequestId, request: &EndTxn, ids: FreshIds<'_>) {
+        match self.begin_end(now, id, request, ids) {
             Ok(None) => {}
             Ok(Some(producer)) => self.answer(id, Answer::EndTxn(Ok(producer))),
             Err(code) => self.answer(id, Answer::EndTxn(Err(code))),
@@ -424,23 +433,23 @@ impl TransactionCoordinator {
         &mut self,
         now: Now,
         id: RequestId,
-        asked: &EndTxn,
+        request: &EndTxn,
         ids: FreshIds<'_>,
     ) -> Result<Option<ProducerIdAndEpoch>, ErrorCode> {
-        let key = &asked.transactional_id;
+        let key = &request.transactional_id;
         if key.is_empty() {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         let (entry, current) = self.settled(key).ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
         if entry.is_changing {
             // With version 2 the producer may have an identity already that is only on its way to the log.
-            if !asked.version.raises_epoch() {
-                current.check(asked.producer)?;
+            if !request.version.raises_epoch() {
+                current.check(request.producer)?;
             }
             return Err(ErrorCode::CONCURRENT_TRANSACTIONS);
         }
         let current = current.clone();
-        match with_fresh(ids, |fresh| current.ended(asked, fresh, now.wall))? {
+        match with_fresh(ids, |fresh| current.ended(request, fresh, now.wall))? {
             Ending::Known => Ok(Some(current.identity())),
             Ending::Decided(next) => self.change(now, key, next, OnAppend::Ended(id)).map(|()| None),
         }
@@ -503,9 +512,9 @@ impl TransactionCoordinator {
         now: Now,
         id: &KafkaString,
         next: Transaction,
-        then: OnAppend,
+        on_append: OnAppend,
     ) -> Result<(), ErrorCode> {
-        if self.appends.len() >= TRANSACTION_APPENDS_MAX && !matches!(then, OnAppend::Completed) {
+        if self.appends.len() >= TRANSACTION_APPENDS_MAX && !matches!(on_append, OnAppend::Completed) {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         let id = KafkaString::copied(id);
@@ -517,7 +526,7 @@ impl TransactionCoordinator {
         });
         assert!(!entry.is_changing, "one change of an id is on its way at a time");
         entry.is_changing = true;
-        self.append(now, records, Change::To(id, Box::new(next), then));
+        self.append(now, records, Change::To(id, Box::new(next), on_append));
         Ok(())
     }
 
@@ -536,9 +545,9 @@ impl TransactionCoordinator {
     /// The fate of a change is known, and of all before it.
     fn settle(&mut self, now: Now, change: Change, result: Result<(), ErrorCode>) {
         match change {
-            Change::To(id, next, then) => {
-                self.settle_one(now, &id, *next, then, result);
-                self.settle_claims(now, &id);
+            Change::To(id, next, on_append) => {
+                self.settle_one(now, &id, *next, on_append, result);
+                self.process_verifications(now, &id);
             }
             Change::Forget(ids) => {
                 for id in ids {
@@ -548,7 +557,7 @@ impl TransactionCoordinator {
                             self.forget(&id);
                         }
                     }
-                    self.settle_claims(now, &id);
+                    self.process_verifications(now, &id);
                 }
             }
         }
@@ -559,7 +568,7 @@ impl TransactionCoordinator {
         now: Now,
         id: &KafkaString,
         next: Transaction,
-        then: OnAppend,
+        on_append: OnAppend,
         result: Result<(), ErrorCode>,
     ) {
         let Some(entry) = self.entries.get_mut(id) else { return };
@@ -568,10 +577,10 @@ impl TransactionCoordinator {
             if entry.settled.is_none() {
                 self.forget(id);
             }
-            if matches!(then, OnAppend::Completed) {
+            if matches!(on_append, OnAppend::Completed) {
                 self.retry_later(now);
             }
-            for (request, answer) in then.refusals(code) {
+            for (request, answer) in on_append.error_answers(code) {
                 self.answer(request, answer);
             }
             return;
@@ -583,34 +592,34 @@ impl TransactionCoordinator {
             if next.state.decided().is_some() { next.completed(now.wall).identity() } else { identity };
         entry.settled = Some(next);
         self.bytes = self.bytes - before + entry.bytes(id);
-        match then {
+        match on_append {
             OnAppend::Initialized(request) => self.answer(request, Answer::InitProducerId(Ok(identity))),
             OnAppend::Added(request) => self.answer(request, Answer::AddPartitions(Ok(()))),
-            OnAppend::Claimed(requests) => {
+            OnAppend::AddedImplicitly(requests) => {
                 requests.into_iter().for_each(|request| self.answer(request, Answer::AddPartitionImplicitly(Ok(()))));
             }
             OnAppend::Ended(request) => {
                 self.answer(request, Answer::EndTxn(Ok(identity_after)));
-                self.tell_partitions(now, id);
+                self.send_markers(now, id);
             }
             OnAppend::Fenced(request) => {
                 if let Some(request) = request {
                     self.answer(request, Answer::InitProducerId(Err(ErrorCode::CONCURRENT_TRANSACTIONS)));
                 }
-                self.tell_partitions(now, id);
+                self.send_markers(now, id);
             }
             OnAppend::Completed => {}
         }
     }
 
     /// An end is decided: every partition that took part gets a marker.
-    fn tell_partitions(&mut self, now: Now, id: &KafkaString) {
+    fn send_markers(&mut self, now: Now, id: &KafkaString) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         let Some(partitions) = entry.settled.as_ref().map(|settled| settled.partitions.clone()) else { return };
         entry.unmarked = partitions.clone();
-        entry.put_off.clear();
+        entry.to_retry.clear();
         if partitions.is_empty() {
-            self.complete_if_told(now, id);
+            self.complete_if_marked(now, id);
         } else {
             self.mark(id, partitions);
         }
@@ -631,7 +640,7 @@ impl TransactionCoordinator {
         self.effects.push(Effect::Mark(mark));
     }
 
-    fn complete_if_told(&mut self, now: Now, id: &KafkaString) {
+    fn complete_if_marked(&mut self, now: Now, id: &KafkaString) {
         let Some((entry, settled)) = self.settled(id) else { return };
         if !entry.unmarked.is_empty() || entry.is_changing || settled.state.decided().is_none() {
             return;
@@ -652,16 +661,17 @@ impl TransactionCoordinator {
             .iter()
             .filter(|(_, entry)| {
                 let is_decided = entry.settled.as_ref().is_some_and(|settled| settled.state.decided().is_some());
-                is_decided && !entry.is_changing && (entry.unmarked.is_empty() || !entry.put_off.is_empty())
+                is_decided && !entry.is_changing && (entry.unmarked.is_empty() || !entry.to_retry.is_empty())
             })
             .map(|(id, _)| id.clone())
             .collect();
         for id in decided {
-            let put_off = self.entries.get_mut(&id).map(|entry| std::mem::take(&mut entry.put_off)).unwrap_or_default();
-            if put_off.is_empty() {
-                self.complete_if_told(now, &id);
+            let to_retry =
+                self.entries.get_mut(&id).map(|entry| std::mem::take(&mut entry.to_retry)).unwrap_or_default();
+            if to_retry.is_empty() {
+                self.complete_if_marked(now, &id);
             } else {
-                self.mark(&id, put_off);
+                self.mark(&id, to_retry);
             }
         }
     }
@@ -727,9 +737,12 @@ impl TransactionCoordinator {
     fn forget(&mut self, id: &KafkaString) {
         let Some(entry) = self.entries.remove(id) else { return };
         self.bytes -= entry.bytes(id);
-        for claim in entry.claims {
-            self.claims.remove(&(claim.give_up, claim.request));
-            self.answer(claim.request, Answer::AddPartitionImplicitly(Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)));
+        for verification in entry.verifications {
+            self.verifications.remove(&(verification.deadline, verification.request));
+            self.answer(
+                verification.request,
+                Answer::AddPartitionImplicitly(Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)),
+            );
         }
     }
 }
@@ -761,15 +774,17 @@ impl TransactionCoordinator {
             })
             .sum();
         assert_eq!(changing, changed, "one change of an id is on its way at a time");
-        let claims = self
-            .entries
-            .iter()
-            .flat_map(|(id, entry)| entry.claims.iter().map(move |claim| ((claim.give_up, claim.request), id.clone())));
-        assert_eq!(claims.collect::<BTreeMap<_, _>>(), self.claims);
+        let verifications = self.entries.iter().flat_map(|(id, entry)| {
+            entry
+                .verifications
+                .iter()
+                .map(move |verification| ((verification.deadline, verification.request), id.clone()))
+        });
+        assert_eq!(verifications.collect::<BTreeMap<_, _>>(), self.verifications);
         for entry in self.entries.values() {
             let is_ending = entry.settled.as_ref().is_some_and(|settled| settled.state.decided().is_some());
-            assert!(entry.claims.is_empty() || entry.is_changing || is_ending, "nothing else is waited for");
-            assert!(entry.put_off.is_subset(&entry.unmarked));
+            assert!(entry.verifications.is_empty() || entry.is_changing || is_ending, "nothing else is waited for");
+            assert!(entry.to_retry.is_subset(&entry.unmarked));
             let settled = entry.settled.as_ref();
             assert!(settled.is_some() || entry.is_changing, "an id of which nothing is known is nothing");
             if let Some(settled) = settled {

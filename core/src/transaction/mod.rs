@@ -30,7 +30,6 @@
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
 #![cfg_attr(test, allow(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation))]
 
-mod claims;
 mod coordinator;
 mod load;
 mod log_record;
@@ -39,6 +38,7 @@ mod settings;
 mod state;
 #[cfg(test)]
 mod tests;
+mod verification;
 
 pub use coordinator::TransactionCoordinator;
 pub use load::{TransactionLoadError, TransactionLoadReport, TransactionLoader};

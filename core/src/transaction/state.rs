@@ -234,18 +234,23 @@ impl Transaction {
     }
 
     /// What a client's EndTxn makes of it.
-    pub(super) fn ended(&self, asked: &EndTxn, fresh: Option<ProducerId>, wall: Timestamp) -> Result<Ending, Refused> {
-        let known = if asked.version.raises_epoch() { self.judge_raising(asked)? } else { self.judge(asked)? };
+    pub(super) fn ended(
+        &self,
+        request: &EndTxn,
+        fresh: Option<ProducerId>,
+        wall: Timestamp,
+    ) -> Result<Ending, Refused> {
+        let known = if request.version.raises_epoch() { self.judge_raising(request)? } else { self.judge(request)? };
         if known {
             return Ok(Ending::Known);
         }
-        self.decided(asked.commit, asked.version, fresh, wall).map(Ending::Decided)
+        self.decided(request.commit, request.version, fresh, wall).map(Ending::Decided)
     }
 
     /// Versions 0 and 1: whether it has ended so already.
-    fn judge(&self, asked: &EndTxn) -> Result<bool, Refused> {
-        self.check(asked.producer).map_err(Refused::Code)?;
-        match (self.state, asked.commit) {
+    fn judge(&self, request: &EndTxn) -> Result<bool, Refused> {
+        self.check(request.producer).map_err(Refused::Code)?;
+        match (self.state, request.commit) {
             (TransactionState::Ongoing, _) => Ok(false),
             (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) => Ok(true),
             (TransactionState::PrepareCommit, true) | (TransactionState::PrepareAbort, false) => {
@@ -256,8 +261,8 @@ impl Transaction {
     }
 
     /// Version 2: whether it has ended so already. The epoch tells a repetition from the end of the next transaction.
-    fn judge_raising(&self, asked: &EndTxn) -> Result<bool, Refused> {
-        let ProducerIdAndEpoch { id, epoch } = asked.producer;
+    fn judge_raising(&self, request: &EndTxn) -> Result<bool, Refused> {
+        let ProducerIdAndEpoch { id, epoch } = request.producer;
         let repeats_overflow = self.previous_producer == id && epoch == EPOCH_LAST && self.epoch == ProducerEpoch(0);
         let repeats = self.epoch == raised(epoch) && self.epoch != epoch;
         if self.producer != id && !repeats_overflow {
@@ -275,7 +280,7 @@ impl Transaction {
             return Err(Refused::Code(ErrorCode::PRODUCER_FENCED));
         }
         let is_repetition = repeats || repeats_overflow;
-        match (self.state, asked.commit) {
+        match (self.state, request.commit) {
             (TransactionState::Ongoing, _) => Ok(false),
             (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) if is_repetition => {
                 Ok(true)

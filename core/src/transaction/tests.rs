@@ -57,7 +57,7 @@ struct World {
     settings: TransactionSettings,
     log: Vec<LogRecord>,
     appends: VecDeque<Append>,
-    marks: Vec<(Mark, TopicPartition)>,
+    markers: Vec<(Mark, TopicPartition)>,
     partitions: Partitions,
     answers: BTreeMap<RequestId, Answer>,
     next_request: u64,
@@ -75,7 +75,7 @@ impl World {
             settings,
             log: Vec::new(),
             appends: VecDeque::new(),
-            marks: Vec::new(),
+            markers: Vec::new(),
             partitions: Partitions::default(),
             answers: BTreeMap::new(),
             next_request: 0,
@@ -91,14 +91,14 @@ impl World {
                 Effect::Append(append) => self.appends.push_back(append),
                 Effect::Mark(mark) => {
                     let partitions = mark.partitions.clone();
-                    self.marks.extend(partitions.into_iter().map(|partition| (mark.clone(), partition)));
+                    self.markers.extend(partitions.into_iter().map(|partition| (mark.clone(), partition)));
                 }
                 Effect::Answer(id, answer) => assert!(self.answers.insert(id, answer).is_none(), "answered twice"),
             }
         }
     }
 
-    fn ask(&mut self, request: &Request) -> RequestId {
+    fn send(&mut self, request: &Request) -> RequestId {
         let id = RequestId(self.next_request);
         self.next_request += 1;
         let next_id = &mut self.next_id;
@@ -123,7 +123,7 @@ impl World {
     }
 
     fn mark(&mut self, at: usize, marked: Marked) {
-        let (mark, partition) = self.marks.swap_remove(at);
+        let (mark, partition) = self.markers.swap_remove(at);
         if marked == Marked::Written {
             self.partitions.mark(&mark, &partition);
         }
@@ -147,7 +147,7 @@ impl World {
 
     /// Everything that is on its way arrives.
     fn drain(&mut self) {
-        while !self.appends.is_empty() || !self.marks.is_empty() {
+        while !self.appends.is_empty() || !self.markers.is_empty() {
             if self.appends.is_empty() {
                 self.mark(0, Marked::Written);
             } else {
@@ -161,7 +161,7 @@ impl World {
         for append in std::mem::take(&mut self.appends).into_iter().take(written) {
             self.log.extend(append.records);
         }
-        self.marks.clear();
+        self.markers.clear();
         let mut loader = TransactionLoader::new(self.settings.clone(), 1);
         for record in &self.log {
             let mut builder = BatchBuilder::new(BatchOptions::default());
@@ -174,7 +174,7 @@ impl World {
     }
 
     fn answer(&mut self, request: &Request) -> Answer {
-        let id = self.ask(request);
+        let id = self.send(request);
         self.drain();
         self.answers.remove(&id).expect("everything has arrived")
     }
@@ -235,7 +235,7 @@ fn add(id: &'static str, producer: ProducerIdAndEpoch, indexes: &[i32], version:
     Request::AddPartitions { transactional_id: id.into(), producer, partitions, version }
 }
 
-fn claim(id: &'static str, producer: ProducerIdAndEpoch, index: i32) -> Request {
+fn add_implicitly(id: &'static str, producer: ProducerIdAndEpoch, index: i32) -> Request {
     Request::AddPartitionImplicitly {
         transactional_id: id.into(),
         producer,
@@ -308,9 +308,9 @@ fn who_may_do_what() {
     assert_eq!(world.answer(&verify(third, 0)), Answer::VerifyPartition(Ok(())));
     assert_eq!(world.answer(&verify(second, 0)), Answer::VerifyPartition(Err(ErrorCode::PRODUCER_FENCED)));
     for timeout_ms in [0, -1, world.settings.timeout_ms_max + 1] {
-        let Request::InitProducerId(asked) = init("b", None) else { unreachable!() };
-        let asked = Request::InitProducerId(InitProducerId { timeout_ms, ..asked });
-        assert_eq!(world.answer(&asked), Answer::InitProducerId(Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT)));
+        let Request::InitProducerId(request) = init("b", None) else { unreachable!() };
+        let request = Request::InitProducerId(InitProducerId { timeout_ms, ..request });
+        assert_eq!(world.answer(&request), Answer::InitProducerId(Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT)));
     }
 }
 
@@ -335,30 +335,30 @@ fn a_successor_aborts_what_is_open_and_learns_its_epoch_when_it_asks_again() {
 fn one_change_at_a_time() {
     let mut world = World::new(TransactionSettings::default());
     let producer = world.init("a", None).unwrap();
-    let adding = world.ask(&add("a", producer, &[0], V0));
+    let adding = world.send(&add("a", producer, &[0], V0));
     for request in [init("a", None), add("a", producer, &[1], V0), end("a", producer, true, V0)] {
-        let id = world.ask(&request);
+        let id = world.send(&request);
         assert_eq!(world.answers.remove(&id), Some(request.refuse(ErrorCode::CONCURRENT_TRANSACTIONS)));
     }
     world.drain();
     assert_eq!(world.answers.remove(&adding), Some(Answer::AddPartitions(Ok(()))));
     // What the log refuses has not happened.
-    let ending = world.ask(&end("a", producer, true, V0));
+    let ending = world.send(&end("a", producer, true, V0));
     world.acknowledge(Err(ErrorCode::KAFKA_STORAGE_ERROR));
     assert_eq!(world.answers.remove(&ending), Some(Answer::EndTxn(Err(ErrorCode::NOT_COORDINATOR))));
     assert_eq!(world.coordinator.transaction("a").unwrap().state, TransactionState::Ongoing);
     // An end that is decided is recorded as told in the end, though its record fails once.
-    let ending = world.ask(&end("a", producer, true, V0));
+    let ending = world.send(&end("a", producer, true, V0));
     world.acknowledge(Ok(()));
     assert_eq!(world.answers.remove(&ending), Some(Answer::EndTxn(Ok(producer))));
     world.drain();
     assert_eq!(world.answer(&add("a", producer, &[1, 2], V0)), Answer::AddPartitions(Ok(())));
-    let ending = world.ask(&end("a", producer, false, V0));
+    let ending = world.send(&end("a", producer, false, V0));
     world.acknowledge(Ok(()));
     world.mark(0, Marked::NotYet);
     world.mark(0, Marked::Gone);
     world.pass(100);
-    assert_eq!(world.marks.len(), 1);
+    assert_eq!(world.markers.len(), 1);
     world.mark(0, Marked::Written);
     world.acknowledge(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(world.coordinator.transaction("a").unwrap().state, TransactionState::PrepareAbort);
@@ -369,8 +369,8 @@ fn one_change_at_a_time() {
 }
 
 /// The answers to claims, which there must be.
-fn claimed(world: &mut World, claims: &[RequestId]) -> Vec<Result<(), ErrorCode>> {
-    let answers = claims.iter().map(|id| match world.answers.remove(id) {
+fn implicit_results(world: &mut World, requests: &[RequestId]) -> Vec<Result<(), ErrorCode>> {
+    let answers = requests.iter().map(|id| match world.answers.remove(id) {
         Some(Answer::AddPartitionImplicitly(result)) => result,
         other => panic!("{other:?}"),
     });
@@ -378,64 +378,65 @@ fn claimed(world: &mut World, claims: &[RequestId]) -> Vec<Result<(), ErrorCode>
 }
 
 #[test]
-fn claims_wait_for_the_end_of_the_transaction_before_and_become_one_change() {
+fn implicit_adds_wait_for_the_previous_transaction_and_become_one_change() {
     let mut world = World::new(TransactionSettings::default());
     let first = world.init("a", None).unwrap();
-    let opening = [0, 1, 1].map(|index| world.ask(&claim("a", first, index)));
+    let opening = [0, 1, 1].map(|index| world.send(&add_implicitly("a", first, index)));
     assert_eq!(world.appends.len(), 1, "the others wait for the first");
     world.acknowledge(Ok(()));
-    assert_eq!(claimed(&mut world, &opening[..1]), [Ok(())]);
+    assert_eq!(implicit_results(&mut world, &opening[..1]), [Ok(())]);
     assert_eq!(world.appends.len(), 1, "and then come together");
     world.acknowledge(Ok(()));
-    assert_eq!(claimed(&mut world, &opening[1..]), [Ok(()), Ok(())]);
-    let again = world.ask(&claim("a", first, 1));
-    assert_eq!(claimed(&mut world, &[again]), [Ok(())], "it takes part already");
+    assert_eq!(implicit_results(&mut world, &opening[1..]), [Ok(()), Ok(())]);
+    let again = world.send(&add_implicitly("a", first, 1));
+    assert_eq!(implicit_results(&mut world, &[again]), [Ok(())], "it takes part already");
 
-    let ending = world.ask(&end("a", first, true, V2));
+    let ending = world.send(&end("a", first, true, V2));
     world.acknowledge(Ok(()));
     assert_eq!(world.answers.remove(&ending), Some(Answer::EndTxn(Ok(next_epoch(first)))));
     let second = next_epoch(first);
-    let waiting = [claim("a", second, 0), claim("a", second, 2), claim("a", first, 0)].map(|asked| world.ask(&asked));
+    let waiting = [add_implicitly("a", second, 0), add_implicitly("a", second, 2), add_implicitly("a", first, 0)]
+        .map(|request| world.send(&request));
     world.mark(0, Marked::Written);
     world.mark(0, Marked::Written);
     assert!(!world.answers.contains_key(&waiting[0]), "the end is not recorded as told yet");
     world.acknowledge(Ok(()));
-    assert_eq!(claimed(&mut world, &waiting[2..]), [Err(ErrorCode::PRODUCER_FENCED)]);
+    assert_eq!(implicit_results(&mut world, &waiting[2..]), [Err(ErrorCode::PRODUCER_FENCED)]);
     assert_eq!(world.appends.len(), 1);
     world.acknowledge(Ok(()));
-    assert_eq!(claimed(&mut world, &waiting[..2]), [Ok(()), Ok(())]);
+    assert_eq!(implicit_results(&mut world, &waiting[..2]), [Ok(()), Ok(())]);
     let known = world.coordinator.transaction("a").unwrap();
     assert_eq!(known.partitions, BTreeSet::from([partition(0), partition(2)]));
 
     // Patience has an end, and so has a coordinator.
-    world.ask(&end("a", second, true, V2));
-    let impatient = world.ask(&claim("a", second, 0));
+    world.send(&end("a", second, true, V2));
+    let impatient = world.send(&add_implicitly("a", second, 0));
     world.pass(99);
     assert!(!world.answers.contains_key(&impatient));
     world.pass(1);
-    assert_eq!(claimed(&mut world, &[impatient]), [Err(ErrorCode::CONCURRENT_TRANSACTIONS)]);
-    let late = world.ask(&claim("a", second, 0));
+    assert_eq!(implicit_results(&mut world, &[impatient]), [Err(ErrorCode::CONCURRENT_TRANSACTIONS)]);
+    let late = world.send(&add_implicitly("a", second, 0));
     let coordinator = TransactionLoader::new(TransactionSettings::default(), 1).finish(world.now).0;
     let effects = std::mem::replace(&mut world.coordinator, coordinator).resign();
     world.perform(effects);
-    assert_eq!(claimed(&mut world, &[late]), [Err(ErrorCode::NOT_COORDINATOR)]);
+    assert_eq!(implicit_results(&mut world, &[late]), [Err(ErrorCode::NOT_COORDINATOR)]);
 }
 
 #[test]
-fn claims_of_what_cannot_be_recorded_or_is_forgotten_are_refused() {
+fn implicit_adds_are_refused_if_the_append_fails_or_the_id_expires() {
     let mut world = World::new(TransactionSettings::default());
     let producer = world.init("a", None).unwrap();
-    let claims = [0, 1].map(|index| world.ask(&claim("a", producer, index)));
+    let requests = [0, 1].map(|index| world.send(&add_implicitly("a", producer, index)));
     world.acknowledge(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     world.acknowledge(Ok(()));
-    assert_eq!(claimed(&mut world, &claims), [Err(ErrorCode::COORDINATOR_NOT_AVAILABLE), Ok(())]);
+    assert_eq!(implicit_results(&mut world, &requests), [Err(ErrorCode::COORDINATOR_NOT_AVAILABLE), Ok(())]);
     world.end("a", producer, true, V2).unwrap();
     world.pass(7 * 24 * 3_600_000 + 3_600_000);
-    let late = world.ask(&claim("a", next_epoch(producer), 0));
+    let late = world.send(&add_implicitly("a", next_epoch(producer), 0));
     world.acknowledge(Ok(()));
-    assert_eq!(claimed(&mut world, &[late]), [Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)]);
+    assert_eq!(implicit_results(&mut world, &[late]), [Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING)]);
     for nobody in ["", "b"] {
-        assert!(matches!(world.answer(&claim(nobody, producer, 0)), Answer::AddPartitionImplicitly(Err(_))));
+        assert!(matches!(world.answer(&add_implicitly(nobody, producer, 0)), Answer::AddPartitionImplicitly(Err(_))));
     }
 }
 
@@ -452,7 +453,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     assert_eq!(world.end("a", producer, true, V2), Err(ErrorCode::INVALID_TXN_STATE));
     // Nothing is left to be told, so nothing happens again.
     world.pass(1_000_000);
-    assert!(world.appends.is_empty() && world.marks.is_empty());
+    assert!(world.appends.is_empty() && world.markers.is_empty());
 }
 
 #[test]
@@ -496,9 +497,9 @@ fn epochs_run_out() {
     assert_eq!(world.end("a", last, true, V2), Ok(next), "the answer was lost");
     world.add("a", next, V2).unwrap();
     world.coordinator.replay("a".into(), Some(old));
-    let anew = world.init("a", Some(last)).unwrap();
-    assert_eq!((anew.epoch, anew.id == last.id), (ProducerEpoch(0), false));
-    assert_eq!(world.init("a", Some(last)), Ok(anew), "the answer was lost");
+    let renewed = world.init("a", Some(last)).unwrap();
+    assert_eq!((renewed.epoch, renewed.id == last.id), (ProducerEpoch(0), false));
+    assert_eq!(world.init("a", Some(last)), Ok(renewed), "the answer was lost");
 }
 
 #[test]
@@ -545,10 +546,10 @@ fn hear(client: &mut Client, answer: Answer, promises: &mut Promises) {
             client.producer = result.ok();
             (client.transaction, client.ending) = (None, None);
         }
-        (Answer::EndTxn(Ok(producer)), Request::EndTxn(asked)) => {
-            client.producer = Some(if client.version.raises_epoch() { producer } else { asked.producer });
+        (Answer::EndTxn(Ok(producer)), Request::EndTxn(request)) => {
+            client.producer = Some(if client.version.raises_epoch() { producer } else { request.producer });
             if let Some(transaction) = client.transaction.take() {
-                promises.insert(transaction, asked.commit);
+                promises.insert(transaction, request.commit);
             }
             client.ending = None;
         }
@@ -568,18 +569,18 @@ fn act(client: &mut Client, world: &mut World, random: &mut Random, next_transac
         // It has not heard, and asks again. The first question may still be on its way.
         if random.once_in(4) {
             world.answers.remove(&id);
-            client.waits = Some((world.ask(&request), request));
+            client.waits = Some((world.send(&request), request));
         }
         return;
     }
     let Some(producer) = client.producer else {
         let request = init(client.id, None);
-        client.waits = Some((world.ask(&request), request));
+        client.waits = Some((world.send(&request), request));
         return;
     };
     if let (Some(commit), Some(_)) = (client.ending, client.transaction) {
         let request = end(client.id, producer, commit, client.version);
-        client.waits = Some((world.ask(&request), request));
+        client.waits = Some((world.send(&request), request));
         return;
     }
     let transaction = *client.transaction.get_or_insert_with(|| {
@@ -599,10 +600,10 @@ fn act(client: &mut Client, world: &mut World, random: &mut Random, next_transac
         }
     } else {
         let request = match client.version.raises_epoch() {
-            true => claim(client.id, producer, index),
+            true => add_implicitly(client.id, producer, index),
             false => add(client.id, producer, &[index], client.version),
         };
-        client.waits = Some((world.ask(&request), request));
+        client.waits = Some((world.send(&request), request));
     }
 }
 
@@ -627,8 +628,8 @@ fn every_transaction_ends_as_it_was_promised_and_everywhere_alike() {
                     let result = if random.once_in(10) { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) };
                     world.acknowledge(result);
                 }
-                8..10 if !world.marks.is_empty() => {
-                    let at = random.below(world.marks.len());
+                8..10 if !world.markers.is_empty() => {
+                    let at = random.below(world.markers.len());
                     world.mark(at, if random.once_in(5) { Marked::NotYet } else { Marked::Written });
                 }
                 10 => world.pass(u64::try_from(random.below(3_000)).unwrap()),

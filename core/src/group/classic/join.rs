@@ -1,7 +1,7 @@
 //! JoinGroup.
 
+use super::super::context::{GroupContext, JoinParameters, OnAppend, Replacement};
 use super::super::message::{Answer, RequestContext, beginning, detached_text};
-use super::super::turn::{GroupContext, JoinParameters, OnAppend, Replacement};
 use super::super::versions::refused_join;
 use super::member::{Member, Parked};
 use super::{ClassicGroup, State};
@@ -19,46 +19,47 @@ const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
 /// A JoinGroup request on its way through the group.
 pub(in super::super) struct Join<'a> {
-    pub(in super::super) request: RequestId,
-    pub(in super::super) context: &'a RequestContext,
-    pub(in super::super) asked: &'a JoinGroupRequest,
+    pub(in super::super) request_id: RequestId,
+    pub(in super::super) origin: &'a RequestContext,
+    pub(in super::super) request: &'a JoinGroupRequest,
     pub(in super::super) parameters: JoinParameters,
 }
 
 impl Join<'_> {
-    fn refuse(&self, turn: &mut GroupContext<'_>, member_id: &KafkaString, code: ErrorCode) {
-        let refused = refused_join(self.context.version, code);
-        turn.answer(self.request, Answer::JoinGroup(JoinGroupResponse { member_id: member_id.clone(), ..refused }));
+    fn refuse(&self, context: &mut GroupContext<'_>, member_id: &KafkaString, code: ErrorCode) {
+        let refused = refused_join(self.origin.version, code);
+        context
+            .answer(self.request_id, Answer::JoinGroup(JoinGroupResponse { member_id: member_id.clone(), ..refused }));
     }
 
     fn parked(&self) -> Parked {
-        Parked { request: self.request, version: self.context.version }
+        Parked { request_id: self.request_id, version: self.origin.version }
     }
 }
 
 impl ClassicGroup {
-    pub(in super::super) fn join(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
-        let member_id = &join.asked.member_id;
+    pub(in super::super) fn join(&mut self, context: &mut GroupContext<'_>, join: Join<'_>) {
+        let member_id = &join.request.member_id;
         if self.state == State::Dead {
-            join.refuse(turn, member_id, ErrorCode::COORDINATOR_NOT_AVAILABLE);
-        } else if !self.accepts(turn, member_id) {
-            self.drop_member(turn, member_id);
+            join.refuse(context, member_id, ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        } else if !self.accepts(context, member_id) {
+            self.drop_member(context, member_id);
             self.forget_pending(member_id);
-            join.refuse(turn, &KafkaString::EMPTY, ErrorCode::GROUP_MAX_SIZE_REACHED);
-            self.maybe_complete_join(turn);
-        } else if !self.supports(&join.asked.protocol_type, &join.parameters.protocols) {
-            join.refuse(turn, member_id, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+            join.refuse(context, &KafkaString::EMPTY, ErrorCode::GROUP_MAX_SIZE_REACHED);
+            self.maybe_complete_join(context);
+        } else if !self.supports(&join.request.protocol_type, &join.parameters.protocols) {
+            join.refuse(context, member_id, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         } else if member_id.is_empty() {
-            self.join_new(turn, join);
+            self.join_new(context, join);
         } else {
-            self.join_known(turn, join);
+            self.join_known(context, join);
         }
     }
 
     /// Whether there is room for this member. While members join again it is those who came that are counted, so that
     /// a group which is too large sheds the last ones.
-    fn accepts(&self, turn: &GroupContext<'_>, member_id: &str) -> bool {
-        let size_max = turn.settings.group_size_max.min(GROUP_MEMBERS_MAX);
+    fn accepts(&self, context: &GroupContext<'_>, member_id: &str) -> bool {
+        let size_max = context.settings.group_size_max.min(GROUP_MEMBERS_MAX);
         let member = self.members.get(member_id);
         if member.is_none()
             && !self.pending.contains_key(member_id)
@@ -75,61 +76,61 @@ impl ClassicGroup {
         }
     }
 
-    fn join_new(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
-        let instance_id = join.asked.group_instance_id.clone();
-        let prefix = instance_id.as_ref().unwrap_or(&join.context.client_id);
-        let new_id = member_id(prefix, join.context.random);
+    fn join_new(&mut self, context: &mut GroupContext<'_>, join: Join<'_>) {
+        let instance_id = join.request.group_instance_id.clone();
+        let prefix = instance_id.as_ref().unwrap_or(&join.origin.client_id);
+        let new_id = member_id(prefix, join.origin.random);
         if let Some(instance_id) = instance_id {
             match self.static_member(&instance_id).cloned() {
-                Some(old_id) => self.replace(turn, join, &instance_id, old_id, new_id),
-                None => self.add(turn, join, new_id),
+                Some(old_id) => self.replace(context, join, &instance_id, old_id, new_id),
+                None => self.add(context, join, new_id),
             }
-        } else if join.context.version >= MEMBER_ID_REQUIRED_FROM {
+        } else if join.origin.version >= MEMBER_ID_REQUIRED_FROM {
             let session_ms = super::millis(join.parameters.session_timeout_ms);
-            self.add_pending(new_id.clone(), turn.now.monotonic.plus_ms(session_ms));
-            join.refuse(turn, &new_id, ErrorCode::MEMBER_ID_REQUIRED);
+            self.add_pending(new_id.clone(), context.now.monotonic.plus_ms(session_ms));
+            join.refuse(context, &new_id, ErrorCode::MEMBER_ID_REQUIRED);
         } else {
-            self.add(turn, join, new_id);
+            self.add(context, join, new_id);
         }
     }
 
-    fn join_known(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
-        let id = join.asked.member_id.clone();
-        let instance_id = join.asked.group_instance_id.as_deref();
+    fn join_known(&mut self, context: &mut GroupContext<'_>, join: Join<'_>) {
+        let id = join.request.member_id.clone();
+        let instance_id = join.request.group_instance_id.as_deref();
         if self.pending.contains_key(&id) {
             if instance_id.is_some() {
                 // Only dynamic members are made to come twice.
-                return join.refuse(turn, &id, ErrorCode::INVALID_REQUEST);
+                return join.refuse(context, &id, ErrorCode::INVALID_REQUEST);
             }
-            return self.add(turn, join, detached_text(&id));
+            return self.add(context, join, detached_text(&id));
         }
         if let Err(code) = self.check_member(&id, instance_id) {
-            return join.refuse(turn, &id, code);
+            return join.refuse(context, &id, code);
         }
         let is_changed =
             self.members.get(&id).is_some_and(|member| member.parameters.protocols != join.parameters.protocols);
         match self.state {
-            State::PreparingRebalance => self.join_again(turn, join),
+            State::PreparingRebalance => self.join_again(context, join),
             // The answer was lost: here is the same one again.
-            State::CompletingRebalance if !is_changed => self.answer_current(turn, &join),
+            State::CompletingRebalance if !is_changed => self.answer_current(context, &join),
             // The leader joins again when topics changed, which members do not tell in their metadata.
-            State::Stable if !is_changed && !self.is_leader(&id) => self.answer_current(turn, &join),
-            State::CompletingRebalance | State::Stable => self.join_again(turn, join),
-            State::Empty | State::Dead => join.refuse(turn, &id, ErrorCode::UNKNOWN_MEMBER_ID),
+            State::Stable if !is_changed && !self.is_leader(&id) => self.answer_current(context, &join),
+            State::CompletingRebalance | State::Stable => self.join_again(context, join),
+            State::Empty | State::Dead => join.refuse(context, &id, ErrorCode::UNKNOWN_MEMBER_ID),
         }
     }
 
-    fn answer_current(&self, turn: &mut GroupContext<'_>, join: &Join<'_>) {
-        let id = &join.asked.member_id;
+    fn answer_current(&self, context: &mut GroupContext<'_>, join: &Join<'_>) {
+        let id = &join.request.member_id;
         // Only the leader of a generation that is not assigned yet needs to know the members.
-        let tell_members = self.state == State::CompletingRebalance && self.is_leader(id);
-        turn.answer(join.request, Answer::JoinGroup(self.joined(id, join.context.version, tell_members)));
+        let with_members = self.state == State::CompletingRebalance && self.is_leader(id);
+        context.answer(join.request_id, Answer::JoinGroup(self.joined(id, join.origin.version, with_members)));
     }
 
     /// What a member is told that belongs to the current generation.
-    pub(super) fn joined(&self, member_id: &KafkaString, version: i16, tell_members: bool) -> JoinGroupResponse {
+    pub(super) fn joined(&self, member_id: &KafkaString, version: i16, with_members: bool) -> JoinGroupResponse {
         let protocol_name = self.protocol_name.clone();
-        let members = if tell_members { self.joined_members() } else { Vec::new() };
+        let members = if with_members { self.joined_members() } else { Vec::new() };
         JoinGroupResponse {
             error_code: ErrorCode::NONE,
             generation_id: self.generation,
@@ -152,18 +153,18 @@ impl ClassicGroup {
         self.members.values().map(member).collect()
     }
 
-    fn add(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>, id: KafkaString) {
+    fn add(&mut self, context: &mut GroupContext<'_>, join: Join<'_>, id: KafkaString) {
         if self.state == State::PreparingRebalance && self.initial {
             self.more_joined = true;
         }
-        let deadline = turn.now.monotonic.plus_ms(NEW_MEMBER_JOIN_MS_MAX);
+        let deadline = context.now.monotonic.plus_ms(NEW_MEMBER_JOIN_MS_MAX);
         self.wake_at(deadline);
         self.add_member(Member {
             id,
-            instance_id: join.asked.group_instance_id.as_deref().map(detached_text),
-            client_id: detached_text(beginning(&join.context.client_id, CLIENT_NAME_BYTES_MAX)),
-            client_host: detached_text(beginning(&join.context.client_host, CLIENT_NAME_BYTES_MAX)),
-            protocol_type: detached_text(&join.asked.protocol_type),
+            instance_id: join.request.group_instance_id.as_deref().map(detached_text),
+            client_id: detached_text(beginning(&join.origin.client_id, CLIENT_NAME_BYTES_MAX)),
+            client_host: detached_text(beginning(&join.origin.client_host, CLIENT_NAME_BYTES_MAX)),
+            protocol_type: detached_text(&join.request.protocol_type),
             join: Some(join.parked()),
             parameters: join.parameters,
             assignment: bytes::Bytes::new(),
@@ -171,36 +172,39 @@ impl ClassicGroup {
             is_new: true,
             deadline: Some(deadline),
         });
-        self.rebalance_or_complete(turn);
+        self.rebalance_or_complete(context);
     }
 
-    fn join_again(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
+    fn join_again(&mut self, context: &mut GroupContext<'_>, join: Join<'_>) {
         let parked = Some(join.parked());
-        let id = join.asked.member_id.clone();
+        let id = join.request.member_id.clone();
         let before = self.update_member(&id, join.parameters, parked);
         if let Some(before) = before {
             // The client gave up waiting and asks again on another connection; the first request must end, too.
-            self.refuse_parked_join(turn, before, &id, ErrorCode::REBALANCE_IN_PROGRESS);
+            self.refuse_parked_join(context, before, &id, ErrorCode::REBALANCE_IN_PROGRESS);
         }
-        self.rebalance_or_complete(turn);
+        self.rebalance_or_complete(context);
     }
 
     pub(super) fn refuse_parked_join(
         &self,
-        turn: &mut GroupContext<'_>,
+        context: &mut GroupContext<'_>,
         parked: Parked,
         member_id: &KafkaString,
         code: ErrorCode,
     ) {
         let refused = refused_join(parked.version, code);
-        turn.answer(parked.request, Answer::JoinGroup(JoinGroupResponse { member_id: member_id.clone(), ..refused }));
+        context.answer(
+            parked.request_id,
+            Answer::JoinGroup(JoinGroupResponse { member_id: member_id.clone(), ..refused }),
+        );
     }
 
     /// A static member came back without knowing its id: it gets a new one, and whoever still has the old one is
     /// fenced.
     fn replace(
         &mut self,
-        turn: &mut GroupContext<'_>,
+        context: &mut GroupContext<'_>,
         join: Join<'_>,
         instance_id: &KafkaString,
         old_id: KafkaString,
@@ -209,17 +213,17 @@ impl ClassicGroup {
         let old_leader = self.leader.clone();
         let Some(member) = self.members.get(&old_id) else { return };
         let old = member.parameters.clone();
-        self.fence(turn, &old_id, &new_id);
-        let version = join.context.version;
+        self.fence(context, &old_id, &new_id);
+        let version = join.origin.version;
         self.update_member(&new_id, join.parameters.clone(), Some(join.parked()));
-        self.touch(turn, &new_id);
+        self.touch(context, &new_id);
         match self.state {
             State::Stable if self.select_protocol() == self.protocol_name => {
                 let assignments = self.assignments();
-                turn.append(
+                context.append(
                     self.record(&assignments),
                     OnAppend::Replaced(Box::new(Replacement {
-                        request: join.request,
+                        request_id: join.request_id,
                         version,
                         instance_id: detached_text(instance_id),
                         old_id,
@@ -230,32 +234,35 @@ impl ClassicGroup {
                 );
             }
             // The leader may assign to the old id at this very moment.
-            State::Stable | State::CompletingRebalance => self.rebalance_or_complete(turn),
-            State::PreparingRebalance | State::Empty | State::Dead => self.maybe_complete_join(turn),
+            State::Stable | State::CompletingRebalance => self.rebalance_or_complete(context),
+            State::PreparingRebalance | State::Empty | State::Dead => self.maybe_complete_join(context),
         }
     }
 
     /// Gives the place of `old_id` to `new_id` and tells open requests of the old one.
-    fn fence(&mut self, turn: &mut GroupContext<'_>, old_id: &KafkaString, new_id: &KafkaString) {
+    fn fence(&mut self, context: &mut GroupContext<'_>, old_id: &KafkaString, new_id: &KafkaString) {
         let Some((join, sync)) = self.replace_static_member(old_id, new_id) else { return };
         if let Some(join) = join {
-            self.refuse_parked_join(turn, join, old_id, ErrorCode::FENCED_INSTANCE_ID);
+            self.refuse_parked_join(context, join, old_id, ErrorCode::FENCED_INSTANCE_ID);
         }
         if let Some(sync) = sync {
-            self.refuse_parked_sync(turn, sync, ErrorCode::FENCED_INSTANCE_ID);
+            self.refuse_parked_sync(context, sync, ErrorCode::FENCED_INSTANCE_ID);
         }
     }
 
     /// The new id of a static member is in the log, or could not be written there.
     pub(in super::super) fn replaced(
         &mut self,
-        turn: &mut GroupContext<'_>,
+        context: &mut GroupContext<'_>,
         replacement: Replacement,
         result: Result<(), ErrorCode>,
     ) {
-        let Replacement { request, version, instance_id, old_id, new_id, old_leader, old } = replacement;
+        let Replacement { request_id, version, instance_id, old_id, new_id, old_leader, old } = replacement;
         let waits = |group: &Self| {
-            group.members.get(&new_id).is_some_and(|member| member.join.is_some_and(|join| join.request == request))
+            group
+                .members
+                .get(&new_id)
+                .is_some_and(|member| member.join.is_some_and(|join| join.request_id == request_id))
         };
         let is_current = self.static_member(&instance_id) == Some(&new_id);
         if let Err(code) = result {
@@ -264,10 +271,10 @@ impl ClassicGroup {
             }
             self.update_member(&new_id, old, None);
             let refused = refused_join(version, code);
-            turn.answer(request, Answer::JoinGroup(refused));
-            self.fence(turn, &new_id, &old_id);
-            self.touch(turn, &old_id);
-            return self.maybe_complete_join(turn);
+            context.answer(request_id, Answer::JoinGroup(refused));
+            self.fence(context, &new_id, &old_id);
+            self.touch(context, &old_id);
+            return self.maybe_complete_join(context);
         }
         if !waits(self) || self.state != State::Stable {
             // A rebalance began meanwhile: its join counts for that one, and is answered with the next generation.
@@ -275,7 +282,7 @@ impl ClassicGroup {
         }
         self.change_member(&new_id, |member| member.join = None);
         // The session may have run out while the request was open.
-        self.touch(turn, &new_id);
+        self.touch(context, &new_id);
         let skips = version >= SKIP_ASSIGNMENT_FROM && self.is_leader(&new_id);
         let mut answer = self.joined(&new_id, version, skips);
         if version < SKIP_ASSIGNMENT_FROM {
@@ -283,7 +290,7 @@ impl ClassicGroup {
             answer.leader = old_leader.unwrap_or_default();
         }
         answer.skip_assignment = skips;
-        turn.answer(request, Answer::JoinGroup(answer));
+        context.answer(request_id, Answer::JoinGroup(answer));
     }
 }
 

@@ -1,7 +1,7 @@
 //! LeaveGroup, and members that go without it.
 
+use super::super::context::{GroupContext, OnAppend, Step};
 use super::super::message::{Answer, Request, RequestContext};
-use super::super::turn::{GroupContext, OnAppend, Step};
 use super::{ClassicGroup, State};
 use crate::coordinator::RequestId;
 use crate::protocol::messages::leave_group_request::MemberIdentity;
@@ -15,50 +15,50 @@ const MEMBERS_FROM: i16 = 3;
 impl ClassicGroup {
     pub(in super::super) fn leave(
         &mut self,
-        turn: &mut GroupContext<'_>,
-        request: RequestId,
-        context: &RequestContext,
-        asked: &LeaveGroupRequest,
+        context: &mut GroupContext<'_>,
+        request_id: RequestId,
+        origin: &RequestContext,
+        request: &LeaveGroupRequest,
     ) {
         if self.state == State::Dead {
-            let refusal = Request::LeaveGroup(asked.clone());
-            return turn.answer(request, refusal.refuse(context.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
+            let whole = Request::LeaveGroup(request.clone());
+            return context.answer(request_id, whole.refuse(origin.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
         }
-        let answer = if context.version < MEMBERS_FROM {
-            let code = self.leave_one(turn, &asked.member_id, None);
+        let answer = if origin.version < MEMBERS_FROM {
+            let code = self.leave_one(context, &request.member_id, None);
             LeaveGroupResponse { error_code: code, ..Default::default() }
         } else {
             let leave = |member: &MemberIdentity| MemberResponse {
                 member_id: member.member_id.clone(),
                 group_instance_id: member.group_instance_id.clone(),
-                error_code: self.leave_one(turn, &member.member_id, member.group_instance_id.as_deref()),
+                error_code: self.leave_one(context, &member.member_id, member.group_instance_id.as_deref()),
             };
-            LeaveGroupResponse { members: asked.members.iter().map(leave).collect(), ..Default::default() }
+            LeaveGroupResponse { members: request.members.iter().map(leave).collect(), ..Default::default() }
         };
         let somebody_left = answer.error_code.is_none()
-            && (context.version < MEMBERS_FROM || answer.members.iter().any(|member| member.error_code.is_none()));
-        let mark = turn.steps.len();
+            && (origin.version < MEMBERS_FROM || answer.members.iter().any(|member| member.error_code.is_none()));
+        let mark = context.steps.len();
         if somebody_left {
             match self.state {
-                State::Stable | State::CompletingRebalance => self.prepare_rebalance(turn),
-                State::PreparingRebalance => self.maybe_complete_join(turn),
+                State::Stable | State::CompletingRebalance => self.prepare_rebalance(context),
+                State::PreparingRebalance => self.maybe_complete_join(context),
                 State::Empty | State::Dead => {}
             }
         }
         let answer = Answer::LeaveGroup(answer);
         // If the group is empty now, that is written first.
-        let written = turn.steps.iter_mut().skip(mark).find_map(|step| match step {
-            Step::Append(draft) if matches!(draft.then, OnAppend::Emptied) => Some(&mut draft.then),
+        let written = context.steps.iter_mut().skip(mark).find_map(|step| match step {
+            Step::Append(draft) if matches!(draft.on_append, OnAppend::Emptied) => Some(&mut draft.on_append),
             _ => None,
         });
         match written {
-            None => turn.answer(request, answer),
-            Some(then) => {
-                *then = OnAppend::Answer {
-                    id: request,
+            None => context.answer(request_id, answer),
+            Some(on_append) => {
+                *on_append = OnAppend::Answer {
+                    id: request_id,
                     answer: Box::new(answer),
-                    request: Box::new(Request::LeaveGroup(asked.clone())),
-                    version: context.version,
+                    request: Box::new(Request::LeaveGroup(request.clone())),
+                    version: origin.version,
                 };
             }
         }
@@ -66,7 +66,7 @@ impl ClassicGroup {
 
     fn leave_one(
         &mut self,
-        turn: &mut GroupContext<'_>,
+        context: &mut GroupContext<'_>,
         member_id: &KafkaString,
         instance_id: Option<&str>,
     ) -> ErrorCode {
@@ -75,7 +75,7 @@ impl ClassicGroup {
             let Some(id) = instance_id.and_then(|instance_id| self.static_member(instance_id).cloned()) else {
                 return ErrorCode::UNKNOWN_MEMBER_ID;
             };
-            self.drop_member(turn, &id);
+            self.drop_member(context, &id);
             return ErrorCode::NONE;
         }
         if self.forget_pending(member_id) {
@@ -84,33 +84,33 @@ impl ClassicGroup {
         match self.check_member(member_id, instance_id) {
             Err(code) => code,
             Ok(()) => {
-                self.drop_member(turn, member_id);
+                self.drop_member(context, member_id);
                 ErrorCode::NONE
             }
         }
     }
 
     /// Takes a member out and ends what it waits for: if it still lives, it joins anew.
-    pub(super) fn drop_member(&mut self, turn: &mut GroupContext<'_>, id: &str) {
+    pub(super) fn drop_member(&mut self, context: &mut GroupContext<'_>, id: &str) {
         let Some(member) = self.take_member(id) else { return };
         if let Some(parked) = member.join {
-            self.refuse_parked_join(turn, parked, &KafkaString::EMPTY, ErrorCode::UNKNOWN_MEMBER_ID);
+            self.refuse_parked_join(context, parked, &KafkaString::EMPTY, ErrorCode::UNKNOWN_MEMBER_ID);
         }
         if let Some(parked) = member.sync {
-            self.refuse_parked_sync(turn, parked, ErrorCode::UNKNOWN_MEMBER_ID);
+            self.refuse_parked_sync(context, parked, ErrorCode::UNKNOWN_MEMBER_ID);
         }
     }
 
     /// Ends all that members wait for, and has them go.
-    pub(in super::super) fn disband(&mut self, turn: &mut GroupContext<'_>, code: ErrorCode) {
+    pub(in super::super) fn disband(&mut self, context: &mut GroupContext<'_>, code: ErrorCode) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let Some(member) = self.take_member(&id) else { continue };
             if let Some(parked) = member.join {
-                self.refuse_parked_join(turn, parked, &id, code);
+                self.refuse_parked_join(context, parked, &id, code);
             }
             if let Some(parked) = member.sync {
-                self.refuse_parked_sync(turn, parked, code);
+                self.refuse_parked_sync(context, parked, code);
             }
         }
         *self = Self::new(self.id.clone(), self.since);

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 
+use super::super::context::JoinParameters;
 use super::super::message::{detached, detached_text};
-use super::super::turn::JoinParameters;
 use crate::base::Monotonic;
 use crate::coordinator::RequestId;
 use crate::protocol::KafkaString;
@@ -22,9 +22,9 @@ pub(in super::super) struct Protocol {
 
 impl Protocol {
     /// A request's protocols, copied, each name once.
-    pub(in super::super) fn copied(asked: &[JoinGroupRequestProtocol]) -> Vec<Self> {
+    pub(in super::super) fn copied(protocols: &[JoinGroupRequestProtocol]) -> Vec<Self> {
         let mut seen = std::collections::BTreeSet::new();
-        let first = asked.iter().filter(|protocol| seen.insert(protocol.name.as_str()));
+        let first = protocols.iter().filter(|protocol| seen.insert(protocol.name.as_str()));
         let copy = |protocol: &JoinGroupRequestProtocol| Self {
             name: detached_text(&protocol.name),
             metadata: detached(&protocol.metadata),
@@ -40,7 +40,7 @@ impl Protocol {
 /// A request that waits for others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) struct Parked {
-    pub(in super::super) request: RequestId,
+    pub(in super::super) request_id: RequestId,
     pub(in super::super) version: i16,
 }
 

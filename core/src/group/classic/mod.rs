@@ -17,7 +17,7 @@ pub(super) use join::{Join, member_id};
 pub(super) use member::{Member, Parked, Protocol};
 use timers::JoinTimer;
 
-use super::turn::{GroupContext, JoinParameters};
+use super::context::{GroupContext, JoinParameters};
 use crate::base::{Monotonic, Timestamp};
 use crate::protocol::{ErrorCode, KafkaString};
 
@@ -149,9 +149,9 @@ impl ClassicGroup {
         matches!(self.state, State::Empty | State::CompletingRebalance | State::Stable)
     }
 
-    fn enter(&mut self, turn: &GroupContext<'_>, state: State) {
+    fn enter(&mut self, context: &GroupContext<'_>, state: State) {
         self.state = state;
-        self.since = turn.now.wall;
+        self.since = context.now.wall;
     }
 
     /// Refuses everything from now on, until the tombstones are written.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
+use super::super::context::{GroupContext, JoinParameters};
 use super::super::log_record::group_record;
 use super::super::message::{detached, detached_text};
-use super::super::turn::{GroupContext, JoinParameters};
 use super::{ClassicGroup, Member, Protocol, State};
 use crate::base::Timestamp;
 use crate::coordinator::LogRecord;
@@ -23,8 +23,8 @@ impl ClassicGroup {
     pub(in super::super) fn record(&self, assignments: &[(KafkaString, Bytes)]) -> Result<LogRecord, EncodeError> {
         let protocol = self.protocol_name.as_deref().unwrap_or_default();
         let assignment = |id: &KafkaString| {
-            let place = assignments.binary_search_by(|(member_id, _)| member_id.cmp(id));
-            place.ok().and_then(|place| assignments.get(place)).map(|(_, bytes)| bytes.clone()).unwrap_or_default()
+            let index = assignments.binary_search_by(|(member_id, _)| member_id.cmp(id));
+            index.ok().and_then(|index| assignments.get(index)).map(|(_, bytes)| bytes.clone()).unwrap_or_default()
         };
         let member = |member: &Member| MemberMetadata {
             member_id: member.id.clone(),
@@ -72,9 +72,9 @@ impl ClassicGroup {
                 Protocol { name: protocol_name.clone().unwrap_or_default(), metadata: detached(&member.subscription) };
             let id = detached_text(&member.member_id);
             // No broker writes a member twice; of bytes that say so the last ones count.
-            let namesake =
+            let same_instance =
                 member.group_instance_id.as_deref().and_then(|instance| group.static_member(instance).cloned());
-            namesake.iter().chain([&id]).for_each(|id| drop(group.take_member(id)));
+            same_instance.iter().chain([&id]).for_each(|id| drop(group.take_member(id)));
             group.add_member(Member {
                 id,
                 instance_id: member.group_instance_id.as_deref().map(detached_text),
@@ -105,17 +105,17 @@ impl ClassicGroup {
 
     /// A stable group of consumers.
     pub(in super::super) fn stable(
-        turn: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         id: KafkaString,
         generation: i32,
         members: Vec<Member>,
     ) -> Self {
-        let mut group = Self::new(id, turn.now.wall);
+        let mut group = Self::new(id, context.now.wall);
         members.into_iter().for_each(|member| group.add_member(member));
         group.generation = generation;
         group.protocol_name = group.select_protocol();
         group.state = State::Stable;
-        group.resume(turn.now);
+        group.resume(context.now);
         group
     }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use super::super::context::{GroupContext, OnAppend};
 use super::super::message::{Answer, RequestContext, detached};
-use super::super::turn::{GroupContext, OnAppend};
 use super::{ClassicGroup, Parked, State};
 use crate::coordinator::RequestId;
 use crate::protocol::messages::{HeartbeatRequest, SyncGroupRequest, SyncGroupResponse};
@@ -14,40 +14,41 @@ use crate::protocol::{ErrorCode, KafkaString};
 impl ClassicGroup {
     pub(in super::super) fn sync(
         &mut self,
-        turn: &mut GroupContext<'_>,
-        request: RequestId,
-        context: &RequestContext,
-        asked: &SyncGroupRequest,
+        context: &mut GroupContext<'_>,
+        request_id: RequestId,
+        origin: &RequestContext,
+        request: &SyncGroupRequest,
     ) {
-        let refuse = |turn: &mut GroupContext<'_>, code| turn.answer(request, Answer::SyncGroup(refused(code)));
-        if let Err(code) = self.check_sync(asked) {
-            return refuse(turn, code);
+        let refuse =
+            |context: &mut GroupContext<'_>, code| context.answer(request_id, Answer::SyncGroup(refused(code)));
+        if let Err(code) = self.check_sync(request) {
+            return refuse(context, code);
         }
-        let id = &asked.member_id;
+        let id = &request.member_id;
         match self.state {
-            State::Empty | State::Dead => refuse(turn, ErrorCode::UNKNOWN_MEMBER_ID),
-            State::PreparingRebalance => refuse(turn, ErrorCode::REBALANCE_IN_PROGRESS),
+            State::Empty | State::Dead => refuse(context, ErrorCode::UNKNOWN_MEMBER_ID),
+            State::PreparingRebalance => refuse(context, ErrorCode::REBALANCE_IN_PROGRESS),
             State::Stable => {
                 self.has_synced(id);
                 let assignment = self.members.get(id).map(|member| member.assignment.clone()).unwrap_or_default();
-                turn.answer(request, Answer::SyncGroup(self.assigned(assignment)));
+                context.answer(request_id, Answer::SyncGroup(self.assigned(assignment)));
             }
             State::CompletingRebalance => {
-                let parked = Parked { request, version: context.version };
+                let parked = Parked { request_id, version: origin.version };
                 let before = self.members.get_mut(id).and_then(|member| member.sync.replace(parked));
                 if let Some(before) = before {
                     // The client gave up waiting and asks again on another connection.
-                    self.refuse_parked_sync(turn, before, ErrorCode::REBALANCE_IN_PROGRESS);
+                    self.refuse_parked_sync(context, before, ErrorCode::REBALANCE_IN_PROGRESS);
                 }
                 self.has_synced(id);
                 if self.is_leader(id) && !self.is_assigning {
-                    self.assign(turn, asked);
+                    self.assign(context, request);
                 }
             }
         }
     }
 
-    fn check_sync(&self, asked: &SyncGroupRequest) -> Result<(), ErrorCode> {
+    fn check_sync(&self, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
         let differs = |theirs: &Option<KafkaString>, ours: &Option<KafkaString>| match (theirs, ours) {
             (Some(theirs), Some(ours)) => theirs != ours,
             _ => false,
@@ -57,11 +58,12 @@ impl ClassicGroup {
             State::Empty => return Err(ErrorCode::UNKNOWN_MEMBER_ID),
             _ => {}
         }
-        self.check_member(&asked.member_id, asked.group_instance_id.as_deref())?;
-        if asked.generation_id != self.generation {
+        self.check_member(&request.member_id, request.group_instance_id.as_deref())?;
+        if request.generation_id != self.generation {
             return Err(ErrorCode::ILLEGAL_GENERATION);
         }
-        if differs(&asked.protocol_type, &self.protocol_type) || differs(&asked.protocol_name, &self.protocol_name) {
+        if differs(&request.protocol_type, &self.protocol_type) || differs(&request.protocol_name, &self.protocol_name)
+        {
             return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
         Ok(())
@@ -76,19 +78,19 @@ impl ClassicGroup {
 
     /// The leader brought the assignment: it is written before anybody learns it, so that a member which acts on it
     /// finds it again after a crash.
-    fn assign(&mut self, turn: &mut GroupContext<'_>, asked: &SyncGroupRequest) {
+    fn assign(&mut self, context: &mut GroupContext<'_>, request: &SyncGroupRequest) {
         let brought: BTreeMap<&str, &Bytes> =
-            asked.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).collect();
+            request.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).collect();
         let of = |id: &KafkaString| brought.get(id.as_str()).map(|bytes| detached(bytes)).unwrap_or_default();
         let assignments: Vec<_> = self.members.keys().map(|id| (id.clone(), of(id))).collect();
         self.is_assigning = true;
-        turn.append(self.record(&assignments), OnAppend::Assigned { generation: self.generation, assignments });
+        context.append(self.record(&assignments), OnAppend::Assigned { generation: self.generation, assignments });
     }
 
     /// The assignment of `generation` is in the log, or could not be written there.
-    pub(in super::super) fn assigned_is(
+    pub(in super::super) fn on_assignment_written(
         &mut self,
-        turn: &mut GroupContext<'_>,
+        context: &mut GroupContext<'_>,
         generation: i32,
         assignments: Vec<(KafkaString, Bytes)>,
         result: Result<(), ErrorCode>,
@@ -98,27 +100,27 @@ impl ClassicGroup {
         }
         self.is_assigning = false;
         if let Err(code) = result {
-            self.reset_assignments(turn, code);
-            return self.rebalance_or_complete(turn);
+            self.reset_assignments(context, code);
+            return self.rebalance_or_complete(context);
         }
         for (id, assignment) in assignments {
             self.change_member(&id, |member| member.assignment = assignment);
         }
-        self.enter(turn, State::Stable);
+        self.enter(context, State::Stable);
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let parked =
                 self.members.get_mut(&id).and_then(|member| Some((member.sync.take()?, member.assignment.clone())));
             if let Some((parked, assignment)) = parked {
-                turn.answer(parked.request, Answer::SyncGroup(self.assigned(assignment)));
+                context.answer(parked.request_id, Answer::SyncGroup(self.assigned(assignment)));
                 // The session may have run out while the request was open.
-                self.touch(turn, &id);
+                self.touch(context, &id);
             }
         }
     }
 
     /// Takes all assignments back and tells who waits for one.
-    pub(super) fn reset_assignments(&mut self, turn: &mut GroupContext<'_>, code: ErrorCode) {
+    pub(super) fn reset_assignments(&mut self, context: &mut GroupContext<'_>, code: ErrorCode) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {
             let parked = self.change_member(&id, |member| {
@@ -126,14 +128,14 @@ impl ClassicGroup {
                 member.sync.take()
             });
             if let Some(parked) = parked.flatten() {
-                self.refuse_parked_sync(turn, parked, code);
-                self.touch(turn, &id);
+                self.refuse_parked_sync(context, parked, code);
+                self.touch(context, &id);
             }
         }
     }
 
-    pub(super) fn refuse_parked_sync(&self, turn: &mut GroupContext<'_>, parked: Parked, code: ErrorCode) {
-        turn.answer(parked.request, Answer::SyncGroup(refused(code)));
+    pub(super) fn refuse_parked_sync(&self, context: &mut GroupContext<'_>, parked: Parked, code: ErrorCode) {
+        context.answer(parked.request_id, Answer::SyncGroup(refused(code)));
     }
 
     fn assigned(&self, assignment: Bytes) -> SyncGroupResponse {
@@ -145,17 +147,21 @@ impl ClassicGroup {
         }
     }
 
-    pub(in super::super) fn heartbeat(&mut self, turn: &mut GroupContext<'_>, asked: &HeartbeatRequest) -> ErrorCode {
+    pub(in super::super) fn heartbeat(
+        &mut self,
+        context: &mut GroupContext<'_>,
+        request: &HeartbeatRequest,
+    ) -> ErrorCode {
         if self.state == State::Dead {
             return ErrorCode::COORDINATOR_NOT_AVAILABLE;
         }
-        if let Err(code) = self.check_member(&asked.member_id, asked.group_instance_id.as_deref()) {
+        if let Err(code) = self.check_member(&request.member_id, request.group_instance_id.as_deref()) {
             return code;
         }
-        if asked.generation_id != self.generation {
+        if request.generation_id != self.generation {
             return ErrorCode::ILLEGAL_GENERATION;
         }
-        self.touch(turn, &asked.member_id);
+        self.touch(context, &request.member_id);
         if self.state == State::PreparingRebalance { ErrorCode::REBALANCE_IN_PROGRESS } else { ErrorCode::NONE }
     }
 }

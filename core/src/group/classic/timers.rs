@@ -1,6 +1,6 @@
 //! What a group does when time passes: sessions, joins and assignments that take too long.
 
-use super::super::turn::GroupContext;
+use super::super::context::GroupContext;
 use super::{ClassicGroup, State, millis};
 use crate::base::Monotonic;
 use crate::protocol::KafkaString;
@@ -38,31 +38,31 @@ impl ClassicGroup {
     }
 
     /// A member showed that it lives.
-    pub(in super::super) fn touch(&mut self, turn: &GroupContext<'_>, member_id: &str) {
+    pub(in super::super) fn touch(&mut self, context: &GroupContext<'_>, member_id: &str) {
         let Some(member) = self.members.get_mut(member_id) else { return };
-        let deadline = turn.now.monotonic.plus_ms(millis(member.parameters.session_timeout_ms));
+        let deadline = context.now.monotonic.plus_ms(millis(member.parameters.session_timeout_ms));
         member.deadline = Some(deadline);
         self.wake_at(deadline);
     }
 
     /// Does everything that is due.
-    pub(in super::super) fn on_time(&mut self, turn: &mut GroupContext<'_>) {
-        for (at, timer) in self.due(turn.now.monotonic) {
+    pub(in super::super) fn on_time(&mut self, context: &mut GroupContext<'_>) {
+        for (at, timer) in self.due(context.now.monotonic) {
             // What was due may be settled by what came before it.
             match timer {
-                Timer::Session(id) => self.session_is_over(turn, &id),
+                Timer::Session(id) => self.session_is_over(context, &id),
                 Timer::Join => {
                     if let Some(timer) = self.join_timer.filter(|timer| timer.at == at) {
                         self.join_timer = None;
                         match timer.initial {
-                            Some(initial) => self.initial_delay_is_over(turn, initial),
-                            None => self.complete_join(turn),
+                            Some(initial) => self.initial_delay_is_over(context, initial),
+                            None => self.complete_join(context),
                         }
                     }
                 }
                 Timer::Sync => {
                     if self.sync_deadline == Some(at) {
-                        self.sync_is_over(turn);
+                        self.sync_is_over(context);
                     }
                 }
             }
@@ -86,11 +86,11 @@ impl ClassicGroup {
         members.chain(self.pending.iter().map(|(id, at)| (*at, id)))
     }
 
-    fn session_is_over(&mut self, turn: &mut GroupContext<'_>, id: &KafkaString) {
-        let now = turn.now.monotonic;
+    fn session_is_over(&mut self, context: &mut GroupContext<'_>, id: &KafkaString) {
+        let now = context.now.monotonic;
         if self.pending.get(id).is_some_and(|deadline| *deadline <= now) {
             self.forget_pending(id);
-            return self.complete_join_if_all_are_here(turn);
+            return self.complete_join_if_all_are_here(context);
         }
         let Some(member) = self.members.get_mut(id) else { return };
         if member.deadline.is_none_or(|deadline| deadline > now) {
@@ -101,24 +101,24 @@ impl ClassicGroup {
             member.deadline = None;
             return;
         }
-        self.drop_member(turn, id);
+        self.drop_member(context, id);
         match self.state {
-            State::Stable | State::CompletingRebalance => self.prepare_rebalance(turn),
-            State::PreparingRebalance => self.complete_join_if_all_are_here(turn),
+            State::Stable | State::CompletingRebalance => self.prepare_rebalance(context),
+            State::PreparingRebalance => self.complete_join_if_all_are_here(context),
             State::Empty | State::Dead => {}
         }
     }
 
     /// Members that did not ask for their assignment in time are gone.
-    fn sync_is_over(&mut self, turn: &mut GroupContext<'_>) {
+    fn sync_is_over(&mut self, context: &mut GroupContext<'_>) {
         self.sync_deadline = None;
         let missing = std::mem::take(&mut self.unsynced);
         if missing.is_empty() {
             return;
         }
         for id in missing {
-            self.drop_member(turn, &id);
+            self.drop_member(context, &id);
         }
-        self.prepare_rebalance(turn);
+        self.prepare_rebalance(context);
     }
 }

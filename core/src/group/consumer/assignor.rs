@@ -83,8 +83,8 @@ fn range(members: &BTreeMap<KafkaString, Subscriber>, counts: &BTreeMap<TopicId,
         let mut left = indexes(*count);
         let each = usize::try_from(*count).unwrap_or(0).checked_div(readers.len()).unwrap_or(0);
         let more = usize::try_from(*count).unwrap_or(0).checked_rem(readers.len()).unwrap_or(0);
-        for (place, id) in readers.into_iter().enumerate() {
-            let its: BTreeSet<PartitionIndex> = left.by_ref().take(each + usize::from(place < more)).collect();
+        for (position, id) in readers.into_iter().enumerate() {
+            let its: BTreeSet<PartitionIndex> = left.by_ref().take(each + usize::from(position < more)).collect();
             if let Some(partitions) = assignments.get_mut(id).filter(|_| !its.is_empty()) {
                 partitions.insert(*topic, its);
             }
@@ -116,14 +116,14 @@ impl Shares {
             .map(|(topic, count)| (*topic, (Vec::new(), vec![None; usize::try_from(*count).unwrap_or(0)])))
             .collect();
         let mut loads = vec![0; members.len()];
-        for (place, member) in members.values().enumerate() {
+        for (position, member) in members.values().enumerate() {
             for topic in &member.topics {
                 let Some((readers, owners)) = topics.get_mut(topic) else { continue };
-                readers.push(place);
+                readers.push(position);
                 for index in member.given.get(topic).into_iter().flatten() {
                     let owner = usize::try_from(index.0).ok().and_then(|index| owners.get_mut(index));
-                    if let (Some(owner @ None), Some(load)) = (owner, loads.get_mut(place)) {
-                        *owner = Some(place);
+                    if let (Some(owner @ None), Some(load)) = (owner, loads.get_mut(position)) {
+                        *owner = Some(position);
                         *load += 1;
                     }
                 }
@@ -132,18 +132,18 @@ impl Shares {
         Self { topics, loads }
     }
 
-    fn load(&self, place: usize) -> usize {
-        self.loads.get(place).copied().unwrap_or(0)
+    fn load(&self, position: usize) -> usize {
+        self.loads.get(position).copied().unwrap_or(0)
     }
 
-    fn add(&mut self, place: usize) {
-        if let Some(load) = self.loads.get_mut(place) {
+    fn add(&mut self, position: usize) {
+        if let Some(load) = self.loads.get_mut(position) {
             *load += 1;
         }
     }
 
-    fn take(&mut self, place: usize) {
-        if let Some(load) = self.loads.get_mut(place) {
+    fn take(&mut self, position: usize) {
+        if let Some(load) = self.loads.get_mut(position) {
             *load -= 1;
         }
     }
@@ -154,12 +154,13 @@ impl Shares {
         order.sort_by_key(|topic| (self.topics.get(topic).map_or(0, |(readers, _)| readers.len()), *topic));
         for topic in order {
             let Some((readers, mut owners)) = self.topics.remove(&topic) else { continue };
-            let mut queue: BTreeSet<(usize, usize)> = readers.iter().map(|place| (self.load(*place), *place)).collect();
+            let mut queue: BTreeSet<(usize, usize)> =
+                readers.iter().map(|position| (self.load(*position), *position)).collect();
             for owner in owners.iter_mut().filter(|owner| owner.is_none()) {
-                let Some((load, place)) = queue.pop_first() else { break };
-                *owner = Some(place);
-                self.add(place);
-                queue.insert((load + 1, place));
+                let Some((load, position)) = queue.pop_first() else { break };
+                *owner = Some(position);
+                self.add(position);
+                queue.insert((load + 1, position));
             }
             self.topics.insert(topic, (readers, owners));
         }
@@ -190,8 +191,10 @@ impl Shares {
                 held.entry(*owner).or_default().push(index);
             }
         }
-        let mut givers: BTreeSet<(usize, usize)> = held.keys().map(|place| (self.load(*place), *place)).collect();
-        let mut takers: BTreeSet<(usize, usize)> = readers.iter().map(|place| (self.load(*place), *place)).collect();
+        let mut givers: BTreeSet<(usize, usize)> =
+            held.keys().map(|position| (self.load(*position), *position)).collect();
+        let mut takers: BTreeSet<(usize, usize)> =
+            readers.iter().map(|position| (self.load(*position), *position)).collect();
         let mut has_moved = false;
         while let (Some((most, giver)), Some((least, taker))) = (givers.last().copied(), takers.first().copied()) {
             if most <= least + 1 {

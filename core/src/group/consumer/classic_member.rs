@@ -21,8 +21,8 @@ use super::{ConsumerGroup, RecordKey};
 use crate::base::PartitionIndex;
 use crate::coordinator::RequestId;
 use crate::group::classic::{self, CONSUMER_PROTOCOL_TYPE, ClassicGroup, Join, Protocol};
+use crate::group::context::{GroupContext, JoinParameters, OnAppend};
 use crate::group::message::{Answer, Request, RequestContext, beginning, detached_text};
-use crate::group::turn::{GroupContext, JoinParameters, OnAppend};
 use crate::group::versions::refused_join;
 use crate::limits::{CLIENT_NAME_BYTES_MAX, GROUP_MEMBERS_MAX};
 use crate::metadata::MetadataImage;
@@ -118,7 +118,7 @@ impl Member {
     /// What it is assigned, as it understands it.
     fn assignment_bytes(&self, metadata: &MetadataImage) -> Bytes {
         let version =
-            self.told.classic.as_ref().and_then(|side| side.subscription().ok()).map_or(0, |(_, version)| version);
+            self.metadata.classic.as_ref().and_then(|side| side.subscription().ok()).map_or(0, |(_, version)| version);
         encoded(&self.holding.assigned, version, metadata).unwrap_or_default()
     }
 }
@@ -132,13 +132,13 @@ fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage
     let (subscription, _) = side.subscription().ok()?;
     let has = assigned(&member.assignment, metadata)?;
     let mut converted = Member::new(member.id.clone());
-    converted.told.instance_id = member.instance_id.clone();
-    converted.told.rack_id = subscription.rack_id.as_deref().map(detached_text);
-    converted.told.client_id = member.client_id.clone();
-    converted.told.client_host = member.client_host.clone();
-    converted.told.names = subscription.topics.iter().map(|name| detached_text(name)).collect();
-    converted.told.rebalance_timeout_ms = member.parameters.rebalance_timeout_ms;
-    converted.told.classic = Some(side);
+    converted.metadata.instance_id = member.instance_id.clone();
+    converted.metadata.rack_id = subscription.rack_id.as_deref().map(detached_text);
+    converted.metadata.client_id = member.client_id.clone();
+    converted.metadata.client_host = member.client_host.clone();
+    converted.metadata.names = subscription.topics.iter().map(|name| detached_text(name)).collect();
+    converted.metadata.rebalance_timeout_ms = member.parameters.rebalance_timeout_ms;
+    converted.metadata.classic = Some(side);
     converted.target = has.clone();
     converted.holding = Holding {
         epoch: generation,
@@ -147,7 +147,7 @@ fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage
         assigned: has,
         revoking: Partitions::new(),
     };
-    converted.since = converted.places().map(|place| (place, generation)).collect();
+    converted.since = converted.owned_partitions().map(|partition| (partition, generation)).collect();
     converted.is_known = true;
     Some(converted)
 }
@@ -155,44 +155,45 @@ fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage
 impl ConsumerGroup {
     /// The group that a classic group of consumers becomes; `None` if it cannot. Its records are written with the next
     /// change.
-    pub(in super::super) fn of_classic(turn: &GroupContext<'_>, group: &ClassicGroup) -> Option<Self> {
-        let settings = &turn.settings.consumer;
+    pub(in super::super) fn of_classic(context: &GroupContext<'_>, group: &ClassicGroup) -> Option<Self> {
+        let settings = &context.settings.consumer;
         let size_max = settings.group_size_max.min(GROUP_MEMBERS_MAX);
         if !settings.migration.upgrades || !group.is_consumer_group() || group.members.len() > size_max {
             return None;
         }
         let mut next = Self::new(group.id.clone());
         (next.epoch, next.target_epoch) = (group.generation, group.generation);
-        next.assigned_at = turn.now.wall;
+        next.assigned_at = context.now.wall;
         for member in group.members.values() {
-            let mut member = converted(member, group.generation, turn.metadata)?;
+            let mut member = converted(member, group.generation, context.metadata)?;
             // What a leader has given to two is given to the first.
-            let taken: Vec<_> = member.places().filter(|place| next.owners.contains_key(place)).collect();
-            taken.into_iter().for_each(|place| member.lose(place));
+            let taken: Vec<_> =
+                member.owned_partitions().filter(|partition| next.owners.contains_key(partition)).collect();
+            taken.into_iter().for_each(|partition| member.lose(partition));
             let id = member.id.clone();
             let parts = [RecordKey::Member(id.clone()), RecordKey::Target(id.clone()), RecordKey::Current(id.clone())];
             next.unwritten.extend(parts);
             next.add_member(member);
-            next.touch(turn, &id);
+            next.touch(context, &id);
         }
-        next.metadata_hash = next.hash(turn.metadata);
+        next.metadata_hash = next.hash(context.metadata);
         next.unwritten.extend([RecordKey::Group, RecordKey::TargetMetadata]);
         Some(next)
     }
 
     /// Whether nobody is left who speaks the consumer protocol, so that it becomes a classic group again.
-    pub(in super::super) fn is_to_be_classic(&self, turn: &GroupContext<'_>) -> bool {
-        turn.settings.consumer.migration.downgrades
+    pub(in super::super) fn is_to_be_classic(&self, context: &GroupContext<'_>) -> bool {
+        context.settings.consumer.migration.downgrades
             && !self.is_dead
             && !self.members.is_empty()
-            && self.members.len() <= turn.settings.group_size_max
-            && self.members.values().all(|member| member.told.classic.is_some())
+            && self.members.len() <= context.settings.group_size_max
+            && self.members.values().all(|member| member.metadata.classic.is_some())
     }
 
     /// The classic group that it becomes, whose members join again. Its records are taken out of the log, and those of the
     /// classic group written.
-    pub(in super::super) fn into_classic(mut self, turn: &mut GroupContext<'_>) -> ClassicGroup {
-        let metadata = turn.metadata;
+    pub(in super::super) fn into_classic(mut self, context: &mut GroupContext<'_>) -> ClassicGroup {
+        let metadata = context.metadata;
         let members = std::mem::take(&mut self.members);
         for text in self.patterns.keys() {
             self.unwritten.insert(RecordKey::Pattern(text.clone()));
@@ -212,10 +213,11 @@ impl ConsumerGroup {
         let mut parts: Vec<_> = parts.collect();
         parts.reverse();
         parts.extend([RecordKey::TargetMetadata, RecordKey::Group].into_iter().zip(self.tombstones()));
-        turn.append_parts(parts);
+        context.append_parts(parts);
         let members = members.into_values().filter_map(|member| {
             let assignment = member.assignment_bytes(metadata);
-            let MemberMetadata { instance_id, client_id, client_host, rebalance_timeout_ms, classic, .. } = member.told;
+            let MemberMetadata { instance_id, client_id, client_host, rebalance_timeout_ms, classic, .. } =
+                member.metadata;
             let side = classic?;
             Some(classic::Member {
                 id: member.id,
@@ -235,27 +237,27 @@ impl ConsumerGroup {
                 deadline: None,
             })
         });
-        ClassicGroup::of_consumer(turn, self.id.clone(), self.epoch, members.collect())
+        ClassicGroup::of_consumer(context, self.id.clone(), self.epoch, members.collect())
     }
 
     /// How long a member of the classic protocol may be silent.
     pub(super) fn classic_session_ms(member: &Member) -> Option<u64> {
-        member.told.classic.as_ref().map(|side| u64::try_from(side.session_timeout_ms).unwrap_or(0))
+        member.metadata.classic.as_ref().map(|side| u64::try_from(side.session_timeout_ms).unwrap_or(0))
     }
 
-    pub(in super::super) fn classic_join(&mut self, turn: &mut GroupContext<'_>, join: Join<'_>) {
-        let (request, version) = (join.request, join.context.version);
-        let member_id = join.asked.member_id.clone();
-        match self.join_classic(turn, join) {
+    pub(in super::super) fn classic_join(&mut self, context: &mut GroupContext<'_>, join: Join<'_>) {
+        let (request_id, version) = (join.request_id, join.origin.version);
+        let member_id = join.request.member_id.clone();
+        match self.join_classic(context, join) {
             Ok(answer) => {
-                self.write(turn);
-                let refusal = Request::JoinGroup(Default::default());
-                turn.answer_when_written(request, Answer::JoinGroup(answer), refusal, version);
+                self.write(context);
+                let empty_request = Request::JoinGroup(Default::default());
+                context.answer_when_written(request_id, Answer::JoinGroup(answer), empty_request, version);
             }
             Err((id, code)) => {
                 let member_id = id.unwrap_or(member_id);
                 let refused = JoinGroupResponse { member_id, ..refused_join(version, code) };
-                turn.answer(request, Answer::JoinGroup(refused));
+                context.answer(request_id, Answer::JoinGroup(refused));
             }
         }
     }
@@ -263,51 +265,51 @@ impl ConsumerGroup {
     /// A refusal may give the member an id to come again with.
     fn join_classic(
         &mut self,
-        turn: &mut GroupContext<'_>,
+        context: &mut GroupContext<'_>,
         join: Join<'_>,
     ) -> Result<JoinGroupResponse, (Option<KafkaString>, ErrorCode)> {
-        let Join { context, asked, parameters, .. } = join;
+        let Join { origin, request, parameters, .. } = join;
         let refuse = |code| Err((None, code));
         if self.is_dead {
             return refuse(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
-        let migration = turn.settings.consumer.migration;
+        let migration = context.settings.consumer.migration;
         if !migration.upgrades && !migration.downgrades {
             return refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
         let side = ClassicSide { session_timeout_ms: parameters.session_timeout_ms, protocols: parameters.protocols };
         let Ok((subscription, _)) = side.subscription() else { return refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL) };
-        if asked.protocol_type != CONSUMER_PROTOCOL_TYPE || !self.supports(&asked.member_id, &side.protocols) {
+        if request.protocol_type != CONSUMER_PROTOCOL_TYPE || !self.supports(&request.member_id, &side.protocols) {
             return refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
-        let namesake = asked.group_instance_id.as_ref().and_then(|it| self.static_members.get(it)).cloned();
-        let id = if asked.member_id.is_empty() {
-            let prefix = asked.group_instance_id.as_ref().unwrap_or(&context.client_id);
-            let id = classic::member_id(prefix, context.random);
-            if asked.group_instance_id.is_none() && context.version >= MEMBER_ID_REQUIRED_FROM {
+        let same_instance = request.group_instance_id.as_ref().and_then(|it| self.static_members.get(it)).cloned();
+        let id = if request.member_id.is_empty() {
+            let prefix = request.group_instance_id.as_ref().unwrap_or(&origin.client_id);
+            let id = classic::member_id(prefix, origin.random);
+            if request.group_instance_id.is_none() && origin.version >= MEMBER_ID_REQUIRED_FROM {
                 return Err((Some(id), ErrorCode::MEMBER_ID_REQUIRED));
             }
             id
         } else {
-            if let Some(instance_id) = asked.group_instance_id.as_deref() {
-                self.check_instance(&asked.member_id, instance_id).map_err(|code| (None, code))?;
+            if let Some(instance_id) = request.group_instance_id.as_deref() {
+                self.check_instance(&request.member_id, instance_id).map_err(|code| (None, code))?;
             }
-            detached_text(&asked.member_id)
+            detached_text(&request.member_id)
         };
-        if let Some(before) = namesake.filter(|before| *before != id) {
+        if let Some(before) = same_instance.filter(|before| *before != id) {
             self.replace(&before, &id);
         } else if !self.members.contains_key(&id) {
-            if self.members.len() >= turn.settings.consumer.group_size_max.min(GROUP_MEMBERS_MAX) {
+            if self.members.len() >= context.settings.consumer.group_size_max.min(GROUP_MEMBERS_MAX) {
                 return refuse(ErrorCode::GROUP_MAX_SIZE_REACHED);
             }
             self.add_member(Member::new(id.clone()));
         }
         let protocol_name = side.protocols.first().map(|protocol| protocol.name.clone());
-        let told = MemberMetadata {
-            instance_id: asked.group_instance_id.as_deref().map(detached_text),
+        let metadata = MemberMetadata {
+            instance_id: request.group_instance_id.as_deref().map(detached_text),
             rack_id: subscription.rack_id.as_deref().map(detached_text),
-            client_id: detached_text(beginning(&context.client_id, CLIENT_NAME_BYTES_MAX)),
-            client_host: detached_text(beginning(&context.client_host, CLIENT_NAME_BYTES_MAX)),
+            client_id: detached_text(beginning(&origin.client_id, CLIENT_NAME_BYTES_MAX)),
+            client_host: detached_text(beginning(&origin.client_host, CLIENT_NAME_BYTES_MAX)),
             names: subscription.topics.iter().map(|name| detached_text(name)).collect(),
             pattern: None,
             rebalance_timeout_ms: parameters.rebalance_timeout_ms,
@@ -315,11 +317,11 @@ impl ConsumerGroup {
             classic: Some(side),
         };
         self.change_member(&id, |member| member.rebalance_deadline = None);
-        let has = owned(&subscription, turn.metadata);
-        self.tell(turn, &id, told);
-        self.assign(turn);
-        self.reconcile(turn, &id, Some(&has));
-        self.touch(turn, &id);
+        let has = owned(&subscription, context.metadata);
+        self.update_metadata(context, &id, metadata);
+        self.assign(context);
+        self.reconcile(context, &id, Some(&has));
+        self.touch(context, &id);
         Ok(JoinGroupResponse {
             generation_id: self.members.get(&id).map_or(0, Member::epoch),
             protocol_type: Some(KafkaString::from_static(CONSUMER_PROTOCOL_TYPE)),
@@ -332,7 +334,7 @@ impl ConsumerGroup {
     /// Whether the members of the classic protocol have one of these protocols in common. Whoever asks again may change its own.
     fn supports(&self, member_id: &str, protocols: &[Protocol]) -> bool {
         let others = self.members.values().filter(|member| *member.id != *member_id);
-        let sides: Vec<&ClassicSide> = others.filter_map(|member| member.told.classic.as_ref()).collect();
+        let sides: Vec<&ClassicSide> = others.filter_map(|member| member.metadata.classic.as_ref()).collect();
         let has = |side: &&ClassicSide, name: &KafkaString| side.protocols.iter().any(|known| known.name == *name);
         protocols.iter().any(|protocol| sides.iter().all(|side| has(side, &protocol.name)))
     }
@@ -345,33 +347,34 @@ impl ConsumerGroup {
         if let Some(instance_id) = instance_id {
             self.check_instance(member_id, instance_id)?;
         }
-        let member = self.members.get(member_id).filter(|member| member.told.classic.is_some());
+        let member = self.members.get(member_id).filter(|member| member.metadata.classic.is_some());
         let member = member.ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
         if member.epoch() == generation { Ok(member) } else { Err(ErrorCode::ILLEGAL_GENERATION) }
     }
 
     /// Has a member join again, within its rebalance timeout.
-    fn call_back(&mut self, turn: &GroupContext<'_>, id: &str) {
+    fn request_rejoin(&mut self, context: &GroupContext<'_>, id: &str) {
         if let Some(member) = self.members.get_mut(id) {
-            let timeout_ms = u64::try_from(member.told.rebalance_timeout_ms).unwrap_or(0);
-            let deadline = *member.rebalance_deadline.get_or_insert(turn.now.monotonic.plus_ms(timeout_ms));
+            let timeout_ms = u64::try_from(member.metadata.rebalance_timeout_ms).unwrap_or(0);
+            let deadline = *member.rebalance_deadline.get_or_insert(context.now.monotonic.plus_ms(timeout_ms));
             self.wake = Some(self.wake.map_or(deadline, |wake| wake.min(deadline)));
         }
     }
 
     pub(in super::super) fn classic_sync(
         &mut self,
-        turn: &mut GroupContext<'_>,
-        request: RequestId,
-        context: &RequestContext,
-        asked: &SyncGroupRequest,
+        context: &mut GroupContext<'_>,
+        request_id: RequestId,
+        origin: &RequestContext,
+        request: &SyncGroupRequest,
     ) {
-        let answered = self.check_classic(&asked.member_id, asked.group_instance_id.as_deref(), asked.generation_id);
+        let answered =
+            self.check_classic(&request.member_id, request.group_instance_id.as_deref(), request.generation_id);
         let answered = answered.and_then(|member| {
             let name =
-                member.told.classic.as_ref().and_then(|side| side.protocols.first()).map(|protocol| &protocol.name);
-            let is_type = asked.protocol_type.as_deref().is_none_or(|it| it == CONSUMER_PROTOCOL_TYPE);
-            let is_name = asked.protocol_name.is_none() || asked.protocol_name.as_ref() == name;
+                member.metadata.classic.as_ref().and_then(|side| side.protocols.first()).map(|protocol| &protocol.name);
+            let is_type = request.protocol_type.as_deref().is_none_or(|it| it == CONSUMER_PROTOCOL_TYPE);
+            let is_name = request.protocol_name.is_none() || request.protocol_name.as_ref() == name;
             if !is_type || !is_name {
                 return Err(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
             }
@@ -381,34 +384,34 @@ impl ConsumerGroup {
             Ok(SyncGroupResponse {
                 protocol_type: Some(KafkaString::from_static(CONSUMER_PROTOCOL_TYPE)),
                 protocol_name: name.cloned(),
-                assignment: member.assignment_bytes(turn.metadata),
+                assignment: member.assignment_bytes(context.metadata),
                 ..Default::default()
             })
         });
         match answered {
             Ok(answer) => {
-                self.touch(turn, &asked.member_id);
-                let refusal = Request::SyncGroup(Default::default());
-                turn.answer_when_written(request, Answer::SyncGroup(answer), refusal, context.version);
+                self.touch(context, &request.member_id);
+                let empty_request = Request::SyncGroup(Default::default());
+                context.answer_when_written(request_id, Answer::SyncGroup(answer), empty_request, origin.version);
             }
             Err(code) => {
                 if code == ErrorCode::REBALANCE_IN_PROGRESS {
-                    self.call_back(turn, &asked.member_id);
+                    self.request_rejoin(context, &request.member_id);
                 }
                 let refused = SyncGroupResponse { error_code: code, ..Default::default() };
-                turn.answer(request, Answer::SyncGroup(refused));
+                context.answer(request_id, Answer::SyncGroup(refused));
             }
         }
     }
 
     pub(in super::super) fn classic_heartbeat(
         &mut self,
-        turn: &mut GroupContext<'_>,
-        request: RequestId,
-        asked: &HeartbeatRequest,
+        context: &mut GroupContext<'_>,
+        request_id: RequestId,
+        request: &HeartbeatRequest,
     ) {
-        let id = &asked.member_id;
-        let checked = self.check_classic(id, asked.group_instance_id.as_deref(), asked.generation_id);
+        let id = &request.member_id;
+        let checked = self.check_classic(id, request.group_instance_id.as_deref(), request.generation_id);
         let code = match checked {
             Err(code) => code,
             Ok(member) => {
@@ -418,49 +421,49 @@ impl ConsumerGroup {
                         MemberState::UnrevokedPartitions => true,
                         MemberState::UnreleasedPartitions => self.may_have_more(member),
                     };
-                self.touch(turn, id);
+                self.touch(context, id);
                 if must_join {
-                    self.call_back(turn, id);
+                    self.request_rejoin(context, id);
                     ErrorCode::REBALANCE_IN_PROGRESS
                 } else {
                     ErrorCode::NONE
                 }
             }
         };
-        turn.answer(request, Answer::Heartbeat(HeartbeatResponse { error_code: code, ..Default::default() }));
+        context.answer(request_id, Answer::Heartbeat(HeartbeatResponse { error_code: code, ..Default::default() }));
     }
 
     /// Whether nobody has any more what a member waits for.
     fn may_have_more(&self, member: &Member) -> bool {
         let all = member.target.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)));
-        let mut owners = all.filter_map(|place| self.owners.get(&place));
+        let mut owners = all.filter_map(|partition| self.owners.get(&partition));
         owners.all(|owner| *owner == member.id)
     }
 
     pub(in super::super) fn classic_leave(
         &mut self,
-        turn: &mut GroupContext<'_>,
-        request: RequestId,
-        context: &RequestContext,
-        asked: &LeaveGroupRequest,
+        context: &mut GroupContext<'_>,
+        request_id: RequestId,
+        origin: &RequestContext,
+        request: &LeaveGroupRequest,
     ) {
-        let answer = if context.version < MEMBERS_FROM {
-            let code = self.leave_classic(turn, &asked.member_id, None);
+        let answer = if origin.version < MEMBERS_FROM {
+            let code = self.leave_classic(context, &request.member_id, None);
             LeaveGroupResponse { error_code: code, ..Default::default() }
         } else {
-            let members = asked.members.iter().map(|member| MemberResponse {
+            let members = request.members.iter().map(|member| MemberResponse {
                 member_id: member.member_id.clone(),
                 group_instance_id: member.group_instance_id.clone(),
-                error_code: self.leave_classic(turn, &member.member_id, member.group_instance_id.as_deref()),
+                error_code: self.leave_classic(context, &member.member_id, member.group_instance_id.as_deref()),
             });
             LeaveGroupResponse { members: members.collect(), ..Default::default() }
         };
-        self.write(turn);
-        let refusal = Request::LeaveGroup(Default::default());
-        turn.answer_when_written(request, Answer::LeaveGroup(answer), refusal, context.version);
+        self.write(context);
+        let empty_request = Request::LeaveGroup(Default::default());
+        context.answer_when_written(request_id, Answer::LeaveGroup(answer), empty_request, origin.version);
     }
 
-    fn leave_classic(&mut self, turn: &GroupContext<'_>, member_id: &str, instance_id: Option<&str>) -> ErrorCode {
+    fn leave_classic(&mut self, context: &GroupContext<'_>, member_id: &str, instance_id: Option<&str>) -> ErrorCode {
         if self.is_dead {
             return ErrorCode::COORDINATOR_NOT_AVAILABLE;
         }
@@ -471,12 +474,15 @@ impl ConsumerGroup {
             if let Some(Err(code)) = instance_id.map(|instance_id| self.check_instance(member_id, instance_id)) {
                 return code;
             }
-            self.members.get(member_id).filter(|member| member.told.classic.is_some()).map(|member| member.id.clone())
+            self.members
+                .get(member_id)
+                .filter(|member| member.metadata.classic.is_some())
+                .map(|member| member.id.clone())
         };
         match id {
             None => ErrorCode::UNKNOWN_MEMBER_ID,
             Some(id) => {
-                self.remove_member(turn.metadata, &id);
+                self.remove_member(context.metadata, &id);
                 ErrorCode::NONE
             }
         }
@@ -487,16 +493,16 @@ impl ClassicGroup {
     /// The group that one of the consumer protocol becomes when only members of the classic protocol are left: they are to
     /// join again. It is written as it stands.
     fn of_consumer(
-        turn: &mut GroupContext<'_>,
+        context: &mut GroupContext<'_>,
         id: KafkaString,
         generation: i32,
         members: Vec<classic::Member>,
     ) -> Self {
         let assignments: BTreeMap<KafkaString, Bytes> =
             members.iter().map(|member| (member.id.clone(), member.assignment.clone())).collect();
-        let mut group = Self::stable(turn, id, generation, members);
-        turn.append(group.record(&assignments.into_iter().collect::<Vec<_>>()), OnAppend::Created);
-        group.prepare_rebalance(turn);
+        let mut group = Self::stable(context, id, generation, members);
+        context.append(group.record(&assignments.into_iter().collect::<Vec<_>>()), OnAppend::Created);
+        group.prepare_rebalance(context);
         group
     }
 }

@@ -6,10 +6,10 @@ use super::pattern_search::Match;
 use super::{ConsumerGroup, PatternMatches, PatternSearch, check, refused_heartbeat};
 use crate::coordinator::{Now, RequestId};
 use crate::group::classic::State;
+use crate::group::context::{GroupContext, Step, Waiting};
 use crate::group::coordinator::{Group, GroupCoordinator, Kind};
 use crate::group::log_record::group_tombstone;
 use crate::group::message::{Answer, Effect, RequestContext, detached_text};
-use crate::group::turn::{GroupContext, Step, Waiting};
 use crate::limits::GROUPS_MAX;
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, consumer_group_describe_response};
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
@@ -20,28 +20,29 @@ impl GroupCoordinator {
     pub fn pattern_search(
         &self,
         now: Now,
-        context: &RequestContext,
-        asked: &ConsumerGroupHeartbeatRequest,
+        origin: &RequestContext,
+        request: &ConsumerGroupHeartbeatRequest,
     ) -> PatternSearch {
-        let turn = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
+        let context = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
         let new_group = ConsumerGroup::new(KafkaString::EMPTY);
-        let group = match self.groups.get(&asked.group_id).map(|group| &group.kind) {
+        let group = match self.groups.get(&request.group_id).map(|group| &group.kind) {
             Some(Kind::Consumer(group)) => group,
             _ => &new_group,
         };
-        let searches = if asked.member_epoch < 0 { Vec::new() } else { group.searches_for(&turn, context, asked) };
+        let searches =
+            if request.member_epoch < 0 { Vec::new() } else { group.searches_for(&context, origin, request) };
         let has_new_pattern = searches.iter().any(|search| !group.patterns.contains_key(&search.result.text));
         PatternSearch::new(Arc::clone(&self.metadata), searches, has_new_pattern)
     }
 
     /// Takes over the result of a search whose heartbeat may not have waited for it. The group's next heartbeat acts on it.
     pub fn take_matches(&mut self, now: Now, group_id: &KafkaString, matches: &PatternMatches) -> Vec<Effect> {
-        self.with_consumer(now, group_id, |group, turn| {
+        self.with_consumer(now, group_id, |group, context| {
             // Nobody has checked that the client of that heartbeat is a member.
             let counts =
                 |found: &&Match| found.basis.viewer.as_ref().is_none_or(|it| group.subscribes(it, &found.text));
             let matches = PatternMatches(matches.0.iter().filter(counts).cloned().collect());
-            group.take_matches(turn, &matches);
+            group.take_matches(context, &matches);
         });
         self.take_effects()
     }
@@ -50,25 +51,25 @@ impl GroupCoordinator {
         &mut self,
         now: Now,
         id: RequestId,
-        context: &RequestContext,
-        asked: &ConsumerGroupHeartbeatRequest,
+        origin: &RequestContext,
+        request: &ConsumerGroupHeartbeatRequest,
     ) {
-        if let Err(refusal) = self.check_consumer_heartbeat(now, context, asked) {
-            return self.answer(id, Answer::ConsumerGroupHeartbeat(refused_heartbeat(refusal)));
+        if let Err(error) = self.check_consumer_heartbeat(now, origin, request) {
+            return self.answer(id, Answer::ConsumerGroupHeartbeat(refused_heartbeat(error)));
         }
-        self.with_consumer(now, &asked.group_id, |group, turn| group.heartbeat(turn, id, context, asked));
+        self.with_consumer(now, &request.group_id, |group, context| group.heartbeat(context, id, origin, request));
     }
 
     /// That there is a group of the consumer protocol for this heartbeat; one that joins may bring it into being.
     fn check_consumer_heartbeat(
         &mut self,
         now: Now,
-        context: &RequestContext,
-        asked: &ConsumerGroupHeartbeatRequest,
+        origin: &RequestContext,
+        request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<(), ApiError> {
-        check(&self.settings, context.version, asked)?;
-        let group_id = &asked.group_id;
-        let joins = asked.member_epoch == 0;
+        check(&self.settings, origin.version, request)?;
+        let group_id = &request.group_id;
+        let joins = request.member_epoch == 0;
         if joins && self.bytes > self.settings.state_bytes_max {
             let message = "This coordinator holds as many groups and members as it may.";
             return Err(ApiError::new(ErrorCode::GROUP_MAX_SIZE_REACHED, message));
@@ -80,17 +81,17 @@ impl GroupCoordinator {
             // Who was given an id and has not come with it is no member yet.
             Some((Kind::Classic(group), may_be_recorded)) if joins && group.state == State::Empty => {
                 let tombstone = may_be_recorded.then(|| group_tombstone(group_id));
-                self.become_another(now, group_id, tombstone.into_iter().collect(), |id, _| {
+                self.convert(now, group_id, tombstone.into_iter().collect(), |id, _| {
                     Kind::Consumer(Box::new(ConsumerGroup::new(id)))
                 });
                 Ok(())
             }
             Some((Kind::Classic(group), may_be_recorded)) if joins => {
-                let turn = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
-                let Some(next) = ConsumerGroup::of_classic(&turn, group) else {
+                let context = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
+                let Some(next) = ConsumerGroup::of_classic(&context, group) else {
                     return not_found("is not a consumer group.");
                 };
-                self.change_over(now, group_id, may_be_recorded, next);
+                self.upgrade(now, group_id, may_be_recorded, next);
                 Ok(())
             }
             Some(_) => not_found("is not a consumer group."),
@@ -110,25 +111,25 @@ impl GroupCoordinator {
     }
 
     /// A classic group becomes one of the consumer protocol. Who waits for its rebalance joins again.
-    fn change_over(&mut self, now: Now, id: &KafkaString, may_be_recorded: bool, next: ConsumerGroup) {
+    fn upgrade(&mut self, now: Now, id: &KafkaString, may_be_recorded: bool, next: ConsumerGroup) {
         let metadata = Arc::clone(&self.metadata);
-        let mut turn = GroupContext::new(now, &self.settings, &metadata, &self.history);
+        let mut context = GroupContext::new(now, &self.settings, &metadata, &self.history);
         if let Some(Kind::Classic(group)) = self.groups.get_mut(id).map(|group| &mut group.kind) {
             let before = group.bytes();
-            group.disband(&mut turn, ErrorCode::REBALANCE_IN_PROGRESS);
+            group.disband(&mut context, ErrorCode::REBALANCE_IN_PROGRESS);
             self.bytes = self.bytes - before + group.bytes();
         }
-        for step in turn.steps {
-            if let Step::Answer(request, answer) = step {
-                self.answer(request, answer);
+        for step in context.steps {
+            if let Step::Answer(request_id, answer) = step {
+                self.answer(request_id, answer);
             }
         }
         let tombstone = may_be_recorded.then(|| group_tombstone(id));
-        self.become_another(now, id, tombstone.into_iter().collect(), |_, _| Kind::Consumer(Box::new(next)));
+        self.convert(now, id, tombstone.into_iter().collect(), |_, _| Kind::Consumer(Box::new(next)));
     }
 
     pub(in super::super) fn describe_consumer(&mut self, now: Now, id: RequestId, group_id: KafkaString) {
-        let described = self.with_consumer(now, &group_id, |group, turn| group.describe(turn));
+        let described = self.with_consumer(now, &group_id, |group, context| group.describe(context));
         let answer = described.unwrap_or_else(|| {
             let what = if self.groups.contains_key(&group_id) { "is not a consumer group." } else { "not found." };
             consumer_group_describe_response::DescribedGroup {
@@ -148,9 +149,9 @@ impl GroupCoordinator {
         let is_written = group.is_none_or(|group| !matches!(&group.kind, Kind::Consumer(group) if !group.is_written()));
         match last.and_then(|last| self.appends.get_mut(last)) {
             // Tried just now, and refused before it came to the log.
-            _ if !is_written => self.answer(waiting.request, waiting.refusal(ErrorCode::UNKNOWN_SERVER_ERROR)),
+            _ if !is_written => self.answer(waiting.request_id, waiting.error_answer(ErrorCode::UNKNOWN_SERVER_ERROR)),
             Some(pending) => pending.waiting.push(waiting),
-            None => self.answer(waiting.request, *waiting.answer),
+            None => self.answer(waiting.request_id, *waiting.answer),
         }
     }
 
@@ -159,7 +160,7 @@ impl GroupCoordinator {
         let of_group = self.appends.changes_mut().filter(|pending| pending.group == *id);
         let refused: Vec<_> = of_group.flat_map(|pending| pending.waiting.drain(..)).collect();
         for waiting in refused {
-            self.answer(waiting.request, waiting.refusal(code));
+            self.answer(waiting.request_id, waiting.error_answer(code));
         }
     }
 }

@@ -3,7 +3,7 @@
 use super::ConsumerGroup;
 use super::assignor::Partitions;
 use super::member::Member;
-use crate::group::turn::GroupContext;
+use crate::group::context::GroupContext;
 use crate::metadata::MetadataImage;
 use crate::protocol::KafkaString;
 use crate::protocol::messages::consumer_group_describe_response::{self as response, DescribedGroup};
@@ -17,14 +17,14 @@ const MEMBER_TYPE_CONSUMER: i8 = 1;
 const TYPE: &str = "consumer";
 
 impl ConsumerGroup {
-    pub(in super::super) fn describe(&self, turn: &GroupContext<'_>) -> DescribedGroup {
+    pub(in super::super) fn describe(&self, context: &GroupContext<'_>) -> DescribedGroup {
         DescribedGroup {
             group_id: self.id.clone(),
             group_state: KafkaString::from_static(self.state_name()),
             group_epoch: self.epoch,
             assignment_epoch: self.target_epoch,
-            assignor_name: KafkaString::from_static(self.assignor(turn).name()),
-            members: self.members.values().map(|member| member.describe(turn.metadata)).collect(),
+            assignor_name: KafkaString::from_static(self.assignor(context).name()),
+            members: self.members.values().map(|member| member.describe(context.metadata)).collect(),
             ..Default::default()
         }
     }
@@ -43,13 +43,13 @@ impl Member {
     fn describe(&self, metadata: &MetadataImage) -> response::Member {
         response::Member {
             member_id: self.id.clone(),
-            instance_id: self.told.instance_id.clone(),
-            rack_id: self.told.rack_id.clone(),
+            instance_id: self.metadata.instance_id.clone(),
+            rack_id: self.metadata.rack_id.clone(),
             member_epoch: self.epoch(),
-            client_id: self.told.client_id.clone(),
-            client_host: self.told.client_host.clone(),
-            subscribed_topic_names: self.told.names.iter().cloned().collect(),
-            subscribed_topic_regex: self.told.pattern.clone(),
+            client_id: self.metadata.client_id.clone(),
+            client_host: self.metadata.client_host.clone(),
+            subscribed_topic_names: self.metadata.names.iter().cloned().collect(),
+            subscribed_topic_regex: self.metadata.pattern.clone(),
             assignment: named(&self.holding.assigned, metadata),
             target_assignment: named(&self.target, metadata),
             member_type: if self.is_classic() { MEMBER_TYPE_CLASSIC } else { MEMBER_TYPE_CONSUMER },

@@ -55,7 +55,7 @@ impl Default for MemberMetadata {
 #[derive(Clone, Debug)]
 pub(in super::super) struct Member {
     pub(super) id: KafkaString,
-    pub(super) told: MemberMetadata,
+    pub(super) metadata: MemberMetadata,
     /// What it is to have.
     pub(super) target: Partitions,
     /// What it has.
@@ -75,7 +75,7 @@ impl Member {
     pub(super) fn new(id: KafkaString) -> Self {
         Self {
             id,
-            told: MemberMetadata::default(),
+            metadata: MemberMetadata::default(),
             target: Partitions::new(),
             holding: Holding::default(),
             since: BTreeMap::new(),
@@ -86,7 +86,8 @@ impl Member {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let MemberMetadata { instance_id, rack_id, client_id, client_host, names, pattern, classic, .. } = &self.told;
+        let MemberMetadata { instance_id, rack_id, client_id, client_host, names, pattern, classic, .. } =
+            &self.metadata;
         let texts = [&self.id, client_id, client_host];
         let optional = [instance_id, rack_id, pattern].into_iter().flatten();
         let partitions = |partitions: &Partitions| -> usize {
@@ -101,7 +102,7 @@ impl Member {
     }
 
     /// Every partition that it has, or may still have.
-    pub(super) fn places(&self) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
+    pub(super) fn owned_partitions(&self) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
         let all = self.holding.assigned.iter().chain(&self.holding.revoking);
         all.flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
     }
@@ -111,11 +112,14 @@ impl Member {
         let is_revoking = next.state == MemberState::UnrevokedPartitions;
         self.holding = next;
         let epoch = self.holding.epoch;
-        let since = self.places().map(|place| (place, self.since.get(&place).copied().unwrap_or(epoch))).collect();
+        let since = self
+            .owned_partitions()
+            .map(|partition| (partition, self.since.get(&partition).copied().unwrap_or(epoch)))
+            .collect();
         self.since = since;
         self.rebalance_deadline = if is_revoking {
             // Each time it is asked for something it has that long.
-            let timeout_ms = u64::try_from(self.told.rebalance_timeout_ms).unwrap_or(0);
+            let timeout_ms = u64::try_from(self.metadata.rebalance_timeout_ms).unwrap_or(0);
             Some(now.monotonic.plus_ms(timeout_ms))
         } else {
             None
@@ -130,7 +134,7 @@ impl Member {
 
     /// Whether it still speaks the classic protocol.
     pub(in super::super) fn is_classic(&self) -> bool {
-        self.told.classic.is_some()
+        self.metadata.classic.is_some()
     }
 
     /// The epoch that it works in.

@@ -37,7 +37,7 @@ use self::reconciliation::{Holding, MemberState, Target};
 pub use self::records::Part;
 pub(super) use self::records::RecordKey;
 use self::subscription::Pattern;
-use super::turn::GroupContext;
+use super::context::GroupContext;
 use crate::base::{Monotonic, Offset, PartitionIndex, Timestamp, TopicId};
 use crate::coordinator::{LogRecord, Now};
 use crate::metadata::MetadataImage;
@@ -45,10 +45,10 @@ use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
 
 /// Epoch of a member that leaves for good.
-pub(super) const LEAVES: i32 = -1;
+pub(super) const LEAVE_EPOCH: i32 = -1;
 
 /// Epoch of a static member that leaves and is to keep its place for a while.
-pub(super) const LEAVES_FOR_A_WHILE: i32 = -2;
+pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The first epoch of a group.
 const FIRST_EPOCH: i32 = 2;
@@ -151,9 +151,9 @@ impl ConsumerGroup {
     /// Whether some member reads a topic.
     pub(super) fn reads(&self, topic: &str) -> bool {
         let matches = |pattern: &KafkaString| self.patterns.get(pattern).is_some_and(|known| known.has(topic));
-        self.members
-            .values()
-            .any(|member| member.told.names.contains(topic) || member.told.pattern.as_ref().is_some_and(matches))
+        self.members.values().any(|member| {
+            member.metadata.names.contains(topic) || member.metadata.pattern.as_ref().is_some_and(matches)
+        })
     }
 
     /// Changes a member, and keeps what is known about members right.
@@ -167,11 +167,11 @@ impl ConsumerGroup {
 
     fn add_member(&mut self, member: Member) {
         self.bytes += member.bytes();
-        if let Some(instance_id) = &member.told.instance_id {
+        if let Some(instance_id) = &member.metadata.instance_id {
             self.static_members.insert(instance_id.clone(), member.id.clone());
         }
-        for place in member.places() {
-            self.owners.insert(place, member.id.clone());
+        for partition in member.owned_partitions() {
+            self.owners.insert(partition, member.id.clone());
         }
         self.members.insert(member.id.clone(), member);
     }
@@ -179,7 +179,7 @@ impl ConsumerGroup {
     /// Takes a member out, with everything that it has. Its records go with the next write.
     fn take_member(&mut self, id: &KafkaString) -> Option<Member> {
         let member = self.take_out(id)?;
-        self.drop_unused_pattern(member.told.pattern.as_ref());
+        self.drop_unused_pattern(member.metadata.pattern.as_ref());
         Some(member)
     }
 
@@ -188,12 +188,12 @@ impl ConsumerGroup {
         let member = self.members.remove(id)?;
         self.bytes -= member.bytes();
         if let Some(instance_id) =
-            member.told.instance_id.as_ref().filter(|it| self.static_members.get(*it) == Some(id))
+            member.metadata.instance_id.as_ref().filter(|it| self.static_members.get(*it) == Some(id))
         {
             self.static_members.remove(instance_id);
         }
-        for place in member.places() {
-            self.owners.remove(&place);
+        for partition in member.owned_partitions() {
+            self.owners.remove(&partition);
         }
         let parts = [RecordKey::Member(id.clone()), RecordKey::Target(id.clone()), RecordKey::Current(id.clone())];
         self.unwritten.extend(parts);
@@ -227,12 +227,12 @@ impl ConsumerGroup {
 
     /// Assigns anew if the group has changed, but not more often than its settings say. Milliseconds after which it is to be
     /// tried again, if it is too early.
-    fn assign(&mut self, turn: &GroupContext<'_>) -> Option<i64> {
+    fn assign(&mut self, context: &GroupContext<'_>) -> Option<i64> {
         if self.epoch <= self.target_epoch {
             return None;
         }
-        let interval_ms = turn.settings.consumer.of_group(turn.metadata, &self.id).assignment_interval_ms;
-        let passed_ms = turn.now.wall.0.saturating_sub(self.assigned_at.0);
+        let interval_ms = context.settings.consumer.of_group(context.metadata, &self.id).assignment_interval_ms;
+        let passed_ms = context.now.wall.0.saturating_sub(self.assigned_at.0);
         // A clock that was set back does not hold anything up.
         if self.target_epoch > 0 && (0..interval_ms).contains(&passed_ms) {
             return Some(interval_ms - passed_ms);
@@ -241,14 +241,14 @@ impl ConsumerGroup {
         if self.target_epoch > 0 && self.awaits_search() {
             return None;
         }
-        let counts = self.counts(turn.metadata);
+        let counts = self.counts(context.metadata);
         let subscriber = |member: &Member| Subscriber {
-            instance_id: member.told.instance_id.clone(),
-            topics: self.topics_of(member, turn.metadata).collect(),
+            instance_id: member.metadata.instance_id.clone(),
+            topics: self.topics_of(member, context.metadata).collect(),
             given: member.target.clone(),
         };
         let subscribers = self.members.iter().map(|(id, member)| (id.clone(), subscriber(member))).collect();
-        let mut targets = self.assignor(turn).assign(&subscribers, &counts);
+        let mut targets = self.assignor(context).assign(&subscribers, &counts);
         let ids: Vec<KafkaString> = self.members.keys().cloned().collect();
         for id in ids {
             let target = targets.remove(&id).unwrap_or_default();
@@ -262,23 +262,23 @@ impl ConsumerGroup {
             }
         }
         self.target_epoch = self.epoch;
-        self.assigned_at = turn.now.wall;
+        self.assigned_at = context.now.wall;
         self.unwritten.insert(RecordKey::TargetMetadata);
         None
     }
 
     /// The assignor that most members ask for; without any wish, the first of the settings.
-    fn assignor(&self, turn: &GroupContext<'_>) -> Assignor {
+    fn assignor(&self, context: &GroupContext<'_>) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
-        for assignor in self.members.values().filter_map(|member| member.told.assignor) {
+        for assignor in self.members.values().filter_map(|member| member.metadata.assignor) {
             *votes.entry(assignor).or_default() += 1;
         }
         let chosen = votes.into_iter().rev().max_by_key(|(_, count)| *count).map(|(assignor, _)| assignor);
-        chosen.unwrap_or_else(|| turn.settings.consumer.default_assignor())
+        chosen.unwrap_or_else(|| context.settings.consumer.default_assignor())
     }
 
     /// Brings a member as near to its target as is possible now. Whether what it is assigned has changed.
-    fn reconcile(&mut self, turn: &GroupContext<'_>, id: &KafkaString, owned: Option<&Partitions>) -> bool {
+    fn reconcile(&mut self, context: &GroupContext<'_>, id: &KafkaString, owned: Option<&Partitions>) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let target = Target { epoch: self.target_epoch, partitions: &member.target };
         let is_free = |topic, index| self.owners.get(&(topic, index)).is_none_or(|owner| owner == id);
@@ -287,39 +287,39 @@ impl ConsumerGroup {
             return false;
         }
         let is_changed = next.assigned != member.holding.assigned;
-        self.hold(turn, id, next);
+        self.hold(context, id, next);
         is_changed
     }
 
     /// A static member goes for a while: it keeps what it is assigned until its session is over, but reads nothing any more,
     /// so that what it was to give back is free.
-    fn release(&mut self, turn: &GroupContext<'_>, id: &KafkaString) {
+    fn release(&mut self, context: &GroupContext<'_>, id: &KafkaString) {
         let Some(member) = self.members.get(id) else { return };
-        let mut next = Holding { epoch: LEAVES_FOR_A_WHILE, revoking: Partitions::new(), ..member.holding.clone() };
+        let mut next = Holding { epoch: STATIC_LEAVE_EPOCH, revoking: Partitions::new(), ..member.holding.clone() };
         if next.state == MemberState::UnrevokedPartitions {
             next.state = MemberState::Stable;
         }
-        self.hold(turn, id, next);
+        self.hold(context, id, next);
     }
 
-    fn hold(&mut self, turn: &GroupContext<'_>, id: &KafkaString, next: Holding) {
-        for place in self.members.get(id).into_iter().flat_map(Member::places) {
-            self.owners.remove(&place);
+    fn hold(&mut self, context: &GroupContext<'_>, id: &KafkaString, next: Holding) {
+        for partition in self.members.get(id).into_iter().flat_map(Member::owned_partitions) {
+            self.owners.remove(&partition);
         }
-        self.change_member(id, |member| member.hold(next, turn.now));
+        self.change_member(id, |member| member.hold(next, context.now));
         if let Some(member) = self.members.get(id) {
-            self.owners.extend(member.places().map(|place| (place, id.clone())));
+            self.owners.extend(member.owned_partitions().map(|partition| (partition, id.clone())));
             self.wake = [self.wake, member.rebalance_deadline].into_iter().flatten().min();
         }
         self.unwritten.insert(RecordKey::Current(id.clone()));
     }
 
     /// A member showed that it lives.
-    pub(super) fn touch(&mut self, turn: &GroupContext<'_>, id: &str) {
+    pub(super) fn touch(&mut self, context: &GroupContext<'_>, id: &str) {
         if let Some(member) = self.members.get_mut(id) {
-            let of_group = || turn.settings.consumer.of_group(turn.metadata, &self.id).session_timeout_ms;
+            let of_group = || context.settings.consumer.of_group(context.metadata, &self.id).session_timeout_ms;
             let session_ms = Self::classic_session_ms(member).unwrap_or_else(of_group);
-            let deadline = turn.now.monotonic.plus_ms(session_ms);
+            let deadline = context.now.monotonic.plus_ms(session_ms);
             member.session_deadline = Some(deadline);
             self.wake = Some(self.wake.map_or(deadline, |wake| wake.min(deadline)));
         }
@@ -331,19 +331,19 @@ impl ConsumerGroup {
     }
 
     /// Members whose session is over, or that did not give back in time, are out.
-    pub(super) fn on_time(&mut self, turn: &mut GroupContext<'_>) {
-        let now = turn.now.monotonic;
+    pub(super) fn on_time(&mut self, context: &mut GroupContext<'_>) {
+        let now = context.now.monotonic;
         let is_over = |member: &&Member| member.deadlines().any(|at| at <= now);
         let over: Vec<KafkaString> = self.members.values().filter(is_over).map(|member| member.id.clone()).collect();
         for id in over {
-            self.remove_member(turn.metadata, &id);
+            self.remove_member(context.metadata, &id);
         }
         self.wake = self.members.values().flat_map(Member::deadlines).min();
-        self.write(turn);
+        self.write(context);
     }
 
     /// Writes what has changed.
-    pub(super) fn write(&mut self, turn: &mut GroupContext<'_>) {
+    pub(super) fn write(&mut self, context: &mut GroupContext<'_>) {
         if self.unwritten.is_empty() {
             return;
         }
@@ -357,7 +357,7 @@ impl ConsumerGroup {
         let (mut gone, there): (Vec<_>, Vec<_>) = parts.partition(|(_, record)| is_gone(record));
         gone.reverse();
         gone.extend(there);
-        turn.append_parts(gone);
+        context.append_parts(gone);
     }
 
     /// Whether everything is in the log or on its way there.
@@ -371,11 +371,11 @@ impl ConsumerGroup {
     }
 
     /// Starts the sessions of a loaded group, and drops what is no member's.
-    pub(super) fn resume(&mut self, turn: &mut GroupContext<'_>) {
+    pub(super) fn resume(&mut self, context: &mut GroupContext<'_>) {
         let partial: Vec<_> = self.members.values().filter(|member| !member.is_known).map(|it| it.id.clone()).collect();
         partial.iter().for_each(|id| drop(self.take_out(id)));
         self.unwritten.clear();
-        self.resume_patterns(turn);
+        self.resume_patterns(context);
         let newest = self.members.values().map(Member::epoch).max().unwrap_or(0);
         if newest > self.target_epoch || self.target_epoch > self.epoch {
             // Of appends on their way when the broker stopped an earlier one had failed. Nobody was told of either.
@@ -385,21 +385,21 @@ impl ConsumerGroup {
         }
         let ids: Vec<KafkaString> = self.members.keys().cloned().collect();
         for id in ids {
-            self.touch(turn, &id);
-            self.change_member(&id, |member| member.resume(turn.now));
+            self.touch(context, &id);
+            self.change_member(&id, |member| member.resume(context.now));
         }
         self.wake = self.members.values().flat_map(Member::deadlines).min();
     }
 
     /// Patterns that nobody reads any more go, and such as have no record are added.
-    fn resume_patterns(&mut self, turn: &GroupContext<'_>) {
-        let read: BTreeSet<_> = self.members.values().filter_map(|member| member.told.pattern.clone()).collect();
+    fn resume_patterns(&mut self, context: &GroupContext<'_>) {
+        let read: BTreeSet<_> = self.members.values().filter_map(|member| member.metadata.pattern.clone()).collect();
         let unread: Vec<_> = self.patterns.keys().filter(|text| !read.contains(*text)).cloned().collect();
         unread.into_iter().for_each(|text| self.put_pattern(text, None));
         let missing: Vec<_> = read.into_iter().filter(|text| !self.patterns.contains_key(text)).collect();
         for text in &missing {
             self.add_pattern(text);
-            self.bump(turn.metadata);
+            self.bump(context.metadata);
         }
     }
 
@@ -423,7 +423,7 @@ impl Member {
 
     fn resume(&mut self, now: Now) {
         self.rebalance_deadline = (self.holding.state == MemberState::UnrevokedPartitions)
-            .then(|| now.monotonic.plus_ms(u64::try_from(self.told.rebalance_timeout_ms).unwrap_or(0)));
+            .then(|| now.monotonic.plus_ms(u64::try_from(self.metadata.rebalance_timeout_ms).unwrap_or(0)));
     }
 }
 
@@ -436,16 +436,21 @@ impl ConsumerGroup {
         assert_eq!(GROUP_BYTES + self.id.len() + members + patterns, self.bytes);
         let mut owners = BTreeMap::new();
         for member in self.members.values() {
-            for place in member.places() {
-                assert!(owners.insert(place, member.id.clone()).is_none(), "a partition has one reader");
+            for partition in member.owned_partitions() {
+                assert!(owners.insert(partition, member.id.clone()).is_none(), "a partition has one reader");
             }
             assert!(member.holding.epoch <= self.epoch, "nobody is ahead of the group");
-            assert!(member.told.instance_id.as_ref().is_none_or(|it| self.static_members.get(it) == Some(&member.id)));
+            assert!(
+                member.metadata.instance_id.as_ref().is_none_or(|it| self.static_members.get(it) == Some(&member.id))
+            );
             assert!(member.deadlines().all(|at| self.wake.is_some_and(|wake| wake <= at)), "no timer is slept through");
         }
         assert_eq!(owners, self.owners);
-        assert_eq!(self.static_members.len(), self.members.values().filter(|it| it.told.instance_id.is_some()).count());
-        let read: BTreeSet<_> = self.members.values().filter_map(|member| member.told.pattern.clone()).collect();
+        assert_eq!(
+            self.static_members.len(),
+            self.members.values().filter(|it| it.metadata.instance_id.is_some()).count()
+        );
+        let read: BTreeSet<_> = self.members.values().filter_map(|member| member.metadata.pattern.clone()).collect();
         assert_eq!(read, self.patterns.keys().cloned().collect(), "patterns are those of members");
         assert!(self.target_epoch <= self.epoch);
     }

@@ -220,15 +220,15 @@ mod tests {
                 }
                 let id = random.pick(&ids).clone();
                 // It heeds what it was told last, and says so or not.
-                let told = holdings[&id].clone();
+                let current = holdings[&id].clone();
                 if !random.once_in(3) {
-                    reading.insert(id.clone(), told.assigned.clone());
+                    reading.insert(id.clone(), current.assigned.clone());
                 }
                 let owned = (!random.once_in(3)).then(|| reading[&id].clone());
                 let is_free =
                     |topic, index| holdings.iter().all(|(other, holding)| *other == id || !has(holding, topic, index));
-                let next = told.reconciled(Target { epoch, partitions: &targets[&id] }, owned.as_ref(), is_free);
-                assert!(next.epoch >= told.epoch);
+                let next = current.reconciled(Target { epoch, partitions: &targets[&id] }, owned.as_ref(), is_free);
+                assert!(next.epoch >= current.epoch);
                 holdings.insert(id, next);
                 let mut read = BTreeSet::new();
                 for partitions in reading.values() {

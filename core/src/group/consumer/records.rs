@@ -180,13 +180,15 @@ impl ConsumerGroup {
         let mut member = self.out(id).unwrap_or_else(|| Member::new(detached_text(id)));
         change(&mut member);
         // No broker has two members of one instance id; of a log that says so the last one counts.
-        let namesake = member.told.instance_id.as_ref().and_then(|it| self.static_members.get(it)).cloned();
-        namesake.iter().for_each(|id| drop(self.take_out(id)));
+        let same_instance = member.metadata.instance_id.as_ref().and_then(|it| self.static_members.get(it)).cloned();
+        same_instance.iter().for_each(|id| drop(self.take_out(id)));
         // A log that gives a partition to two members is mended as if the first had given it back.
-        let taken: Vec<_> =
-            member.places().filter_map(|place| Some((place, self.owners.get(&place)?.clone()))).collect();
-        for (place, owner) in taken {
-            self.replay_known(&owner, |member| member.lose(place));
+        let taken: Vec<_> = member
+            .owned_partitions()
+            .filter_map(|partition| Some((partition, self.owners.get(&partition)?.clone())))
+            .collect();
+        for (partition, owner) in taken {
+            self.replay_known(&owner, |member| member.lose(partition));
         }
         self.add_member(member);
     }
@@ -202,11 +204,11 @@ impl ConsumerGroup {
     fn out(&mut self, id: &KafkaString) -> Option<Member> {
         let member = self.members.remove(id)?;
         self.bytes -= member.bytes();
-        if let Some(instance_id) = &member.told.instance_id {
+        if let Some(instance_id) = &member.metadata.instance_id {
             self.static_members.remove(instance_id);
         }
-        for place in member.places() {
-            self.owners.remove(&place);
+        for partition in member.owned_partitions() {
+            self.owners.remove(&partition);
         }
         Some(member)
     }
@@ -215,15 +217,15 @@ impl ConsumerGroup {
 impl Member {
     fn metadata_value(&self) -> ConsumerGroupMemberMetadataValue {
         ConsumerGroupMemberMetadataValue {
-            instance_id: self.told.instance_id.clone(),
-            rack_id: self.told.rack_id.clone(),
-            client_id: self.told.client_id.clone(),
-            client_host: self.told.client_host.clone(),
-            subscribed_topic_names: self.told.names.iter().cloned().collect(),
-            subscribed_topic_regex: self.told.pattern.clone(),
-            rebalance_timeout_ms: self.told.rebalance_timeout_ms,
-            server_assignor: self.told.assignor.map(|assignor| KafkaString::from_static(assignor.name())),
-            classic_member_metadata: self.told.classic.as_ref().map(|side| ClassicMemberMetadata {
+            instance_id: self.metadata.instance_id.clone(),
+            rack_id: self.metadata.rack_id.clone(),
+            client_id: self.metadata.client_id.clone(),
+            client_host: self.metadata.client_host.clone(),
+            subscribed_topic_names: self.metadata.names.iter().cloned().collect(),
+            subscribed_topic_regex: self.metadata.pattern.clone(),
+            rebalance_timeout_ms: self.metadata.rebalance_timeout_ms,
+            server_assignor: self.metadata.assignor.map(|assignor| KafkaString::from_static(assignor.name())),
+            classic_member_metadata: self.metadata.classic.as_ref().map(|side| ClassicMemberMetadata {
                 session_timeout_ms: side.session_timeout_ms,
                 supported_protocols: side
                     .protocols
@@ -239,15 +241,15 @@ impl Member {
 
     fn take_metadata(&mut self, value: &ConsumerGroupMemberMetadataValue) {
         let text = |text: &Option<KafkaString>| text.as_deref().map(detached_text);
-        self.told.instance_id = text(&value.instance_id);
-        self.told.rack_id = text(&value.rack_id);
-        self.told.client_id = detached_text(&value.client_id);
-        self.told.client_host = detached_text(&value.client_host);
-        self.told.names = value.subscribed_topic_names.iter().map(|name| detached_text(name)).collect();
-        self.told.pattern = text(&value.subscribed_topic_regex).filter(|pattern| !pattern.is_empty());
-        self.told.rebalance_timeout_ms = value.rebalance_timeout_ms;
-        self.told.assignor = value.server_assignor.as_deref().and_then(Assignor::of_name);
-        self.told.classic = value.classic_member_metadata.as_ref().map(|side| ClassicSide {
+        self.metadata.instance_id = text(&value.instance_id);
+        self.metadata.rack_id = text(&value.rack_id);
+        self.metadata.client_id = detached_text(&value.client_id);
+        self.metadata.client_host = detached_text(&value.client_host);
+        self.metadata.names = value.subscribed_topic_names.iter().map(|name| detached_text(name)).collect();
+        self.metadata.pattern = text(&value.subscribed_topic_regex).filter(|pattern| !pattern.is_empty());
+        self.metadata.rebalance_timeout_ms = value.rebalance_timeout_ms;
+        self.metadata.assignor = value.server_assignor.as_deref().and_then(Assignor::of_name);
+        self.metadata.classic = value.classic_member_metadata.as_ref().map(|side| ClassicSide {
             session_timeout_ms: side.session_timeout_ms,
             protocols: side
                 .supported_protocols

@@ -7,7 +7,7 @@ use super::pattern_search::{Basis, Match, PatternMatches, Pending, Scope};
 use super::visibility::{Viewer, Visibility};
 use super::{ConsumerGroup, Member, RecordKey};
 use crate::base::{Timestamp, TopicId};
-use crate::group::turn::GroupContext;
+use crate::group::context::GroupContext;
 use crate::metadata::{MetadataImage, Topic, TopicChange};
 use crate::protocol::KafkaString;
 
@@ -41,21 +41,21 @@ impl ConsumerGroup {
     /// the pattern that it has after its heartbeat; that one may be new.
     pub(super) fn searches(
         &self,
-        turn: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         subscriber: Option<(&KafkaString, &Viewer)>,
     ) -> Vec<Pending> {
         let new = subscriber.map(|(text, _)| text).filter(|text| !self.patterns.contains_key(*text));
         let search = |text: &KafkaString| {
             let offered = subscriber.filter(|(its, _)| *its == text).map(|(_, viewer)| viewer);
-            self.search(turn, text, self.viewer(text, offered))
+            self.search(context, text, self.viewer(text, offered))
         };
         self.patterns.keys().chain(new).filter_map(search).collect()
     }
 
-    fn search(&self, turn: &GroupContext<'_>, text: &KafkaString, viewer: Option<&Viewer>) -> Option<Pending> {
-        let (position, acls) = (turn.metadata.position.end_offset, Arc::downgrade(&turn.metadata.acls));
+    fn search(&self, context: &GroupContext<'_>, text: &KafkaString, viewer: Option<&Viewer>) -> Option<Pending> {
+        let (position, acls) = (context.metadata.position.end_offset, Arc::downgrade(&context.metadata.acls));
         let has_same_rights = |basis: &Basis| {
-            turn.settings.authorizer.is_none()
+            context.settings.authorizer.is_none()
                 || basis.acls.ptr_eq(&acls) && basis.viewer.as_ref().map(Viewer::client) == viewer.map(Viewer::client)
         };
         let pattern = self.patterns.get(text);
@@ -63,25 +63,25 @@ impl ConsumerGroup {
         if before.is_some_and(|before| before.position == position && before.viewer.as_ref() == viewer) {
             return None;
         }
-        let changes = before.and_then(|before| Some((before.position, turn.history.since(before.position)?)));
+        let changes = before.and_then(|before| Some((before.position, context.history.since(before.position)?)));
         let (scope, candidates) = match (pattern, changes) {
             (Some(pattern), Some((since, changes))) => {
-                let changed = changed_topics(changes, turn.metadata);
-                let gone = changed.iter().filter(|name| pattern.has(name) && turn.metadata.topic(name).is_none());
-                let came = changed.iter().filter(|name| !pattern.has(name)).filter_map(|it| turn.metadata.topic(it));
+                let changed = changed_topics(changes, context.metadata);
+                let gone = changed.iter().filter(|name| pattern.has(name) && context.metadata.topic(name).is_none());
+                let came = changed.iter().filter(|name| !pattern.has(name)).filter_map(|it| context.metadata.topic(it));
                 (Scope::Since(since, gone.map(|name| KafkaString::copied(name)).collect()), came.cloned().collect())
             }
             _ => (Scope::All, Vec::new()),
         };
-        let known = || if matches!(scope, Scope::All) { self.known_topics(turn, text) } else { BTreeSet::new() };
-        let visibility = Visibility::of(turn, viewer, known);
+        let known = || if matches!(scope, Scope::All) { self.known_topics(context, text) } else { BTreeSet::new() };
+        let visibility = Visibility::of(context, viewer, known);
         let basis = Basis { position, acls, viewer: viewer.cloned() };
         let result = Match { text: text.clone(), basis, scope, topics: Ok(BTreeSet::new()) };
         Some(Pending { result, visibility, candidates })
     }
 
     /// Takes over the results of a search. One that another search has overtaken is dropped.
-    pub(super) fn take_matches(&mut self, turn: &GroupContext<'_>, matches: &PatternMatches) {
+    pub(super) fn take_matches(&mut self, context: &GroupContext<'_>, matches: &PatternMatches) {
         for Match { text, basis, scope, topics } in &matches.0 {
             let Some(pattern) = self.patterns.get_mut(text) else { continue };
             let position = pattern.basis.as_ref().map(|basis| basis.position);
@@ -104,7 +104,7 @@ impl ConsumerGroup {
                 self.unwritten.insert(RecordKey::Pattern(text.clone()));
                 self.seen = None;
             }
-            (pattern.version, pattern.at, pattern.basis) = (basis.position.0, turn.now.wall, Some(basis.clone()));
+            (pattern.version, pattern.at, pattern.basis) = (basis.position.0, context.now.wall, Some(basis.clone()));
         }
     }
 
@@ -134,7 +134,7 @@ impl ConsumerGroup {
     pub(super) fn drop_unused_pattern(&mut self, text: Option<&KafkaString>) {
         let Some(text) = text else { return };
         if self.patterns.contains_key(text)
-            && !self.members.values().any(|member| member.told.pattern.as_ref() == Some(text))
+            && !self.members.values().any(|member| member.metadata.pattern.as_ref() == Some(text))
         {
             self.put_pattern(text.clone(), None);
             self.unwritten.insert(RecordKey::Pattern(text.clone()));
@@ -142,14 +142,14 @@ impl ConsumerGroup {
     }
 
     /// Looks at the metadata, if there is something new; whether what the group reads is another than before.
-    pub(super) fn has_other_topics(&mut self, turn: &GroupContext<'_>) -> bool {
-        let position = turn.metadata.position.end_offset;
+    pub(super) fn has_other_topics(&mut self, context: &GroupContext<'_>) -> bool {
+        let position = context.metadata.position.end_offset;
         if self.seen == Some(position) || self.awaits_search() {
             return false;
         }
-        let changes = self.seen.replace(position).and_then(|seen| turn.history.since(seen));
-        let reads_one = |changes| changed_topics(changes, turn.metadata).into_iter().any(|name| self.reads(name));
-        changes.is_none_or(reads_one) && self.hash(turn.metadata) != self.metadata_hash
+        let changes = self.seen.replace(position).and_then(|seen| context.history.since(seen));
+        let reads_one = |changes| changed_topics(changes, context.metadata).into_iter().any(|name| self.reads(name));
+        changes.is_none_or(reads_one) && self.hash(context.metadata) != self.metadata_hash
     }
 
     /// The topics that a member reads and that there are.
@@ -158,14 +158,14 @@ impl ConsumerGroup {
         member: &'a Member,
         metadata: &'a MetadataImage,
     ) -> impl Iterator<Item = TopicId> + use<'a> {
-        let matched = member.told.pattern.as_ref().and_then(|text| self.patterns.get(text));
-        let names = member.told.names.iter().chain(matched.into_iter().flat_map(|pattern| &pattern.topics));
+        let matched = member.metadata.pattern.as_ref().and_then(|text| self.patterns.get(text));
+        let names = member.metadata.names.iter().chain(matched.into_iter().flat_map(|pattern| &pattern.topics));
         names.filter_map(|name| metadata.topic_id(name))
     }
 
     /// Partitions of each topic that somebody reads.
     pub(super) fn counts(&self, metadata: &MetadataImage) -> BTreeMap<TopicId, i32> {
-        let names = self.members.values().flat_map(|member| &member.told.names);
+        let names = self.members.values().flat_map(|member| &member.metadata.names);
         let names: BTreeSet<&KafkaString> = names.chain(self.patterns.values().flat_map(|it| &it.topics)).collect();
         let topics = names.into_iter().filter_map(|name| metadata.topic(name));
         topics.map(|topic| (topic.id, i32::try_from(topic.partition_count()).unwrap_or(i32::MAX))).collect()

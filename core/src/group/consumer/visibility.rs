@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use super::ConsumerGroup;
 use crate::base::TopicId;
+use crate::group::context::GroupContext;
 use crate::group::message::RequestContext;
-use crate::group::turn::GroupContext;
 use crate::metadata::Topic;
 use crate::protocol::KafkaString;
 use crate::security::Principal;
@@ -28,8 +28,8 @@ pub(super) struct Viewer {
 
 impl Viewer {
     /// The member that has sent a request.
-    pub(super) fn new(member_id: &KafkaString, context: &RequestContext) -> Self {
-        Self { member_id: member_id.clone(), principal: Arc::clone(&context.principal), address: context.address }
+    pub(super) fn new(member_id: &KafkaString, origin: &RequestContext) -> Self {
+        Self { member_id: member_id.clone(), principal: Arc::clone(&origin.principal), address: origin.address }
     }
 
     /// The facts that decide on its rights.
@@ -52,11 +52,11 @@ pub(super) enum Visibility {
 impl Visibility {
     /// `known` gives the topics that the pattern had before.
     pub(super) fn of(
-        turn: &GroupContext<'_>,
+        context: &GroupContext<'_>,
         viewer: Option<&Viewer>,
         known: impl FnOnce() -> BTreeSet<TopicId>,
     ) -> Self {
-        match (&turn.settings.authorizer, viewer) {
+        match (&context.settings.authorizer, viewer) {
             (None, _) => Self::All,
             (Some(rules), Some(viewer)) => {
                 Self::Described(rules.clone(), Client::new(&viewer.principal, viewer.address))
@@ -87,15 +87,15 @@ impl ConsumerGroup {
     }
 
     pub(super) fn subscribes(&self, viewer: &Viewer, text: &KafkaString) -> bool {
-        self.members.get(&viewer.member_id).is_some_and(|member| member.told.pattern.as_ref() == Some(text))
+        self.members.get(&viewer.member_id).is_some_and(|member| member.metadata.pattern.as_ref() == Some(text))
     }
 
     /// The topics that a pattern is known to have matched. Its record leaves them out if they are very many, but the
     /// assignments of its members have them.
-    pub(super) fn known_topics(&self, turn: &GroupContext<'_>, text: &KafkaString) -> BTreeSet<TopicId> {
+    pub(super) fn known_topics(&self, context: &GroupContext<'_>, text: &KafkaString) -> BTreeSet<TopicId> {
         let recorded = self.patterns.get(text).into_iter().flat_map(|pattern| &pattern.topics);
-        let members = self.members.values().filter(|member| member.told.pattern.as_ref() == Some(text));
+        let members = self.members.values().filter(|member| member.metadata.pattern.as_ref() == Some(text));
         let assigned = members.flat_map(|member| member.target.keys().copied());
-        recorded.filter_map(|name| turn.metadata.topic_id(name)).chain(assigned).collect()
+        recorded.filter_map(|name| context.metadata.topic_id(name)).chain(assigned).collect()
     }
 }

@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 use super::classic::{ClassicGroup, Join, Protocol, State};
 use super::consumer::ConsumerGroup;
+use super::context::{Draft, GroupContext, JoinParameters, OffsetChange, OnAppend, Step, Waiting};
 use super::log_record::OtherKind;
 use super::message::{Answer, Effect, Request, RequestContext, detached_text};
 use super::offsets::{Offsets, Stored};
 use super::settings::GroupSettings;
 use super::topic_history::TopicHistory;
-use super::turn::{Draft, GroupContext, JoinParameters, OffsetChange, OnAppend, Step, Waiting};
 use crate::base::{Monotonic, Offset, ProducerId};
 use crate::coordinator::{Append, AppendId, Appends, LogRecord, Now, RequestId, append_error, is_too_long};
 use crate::limits::GROUPS_MAX;
@@ -118,7 +118,7 @@ pub(super) struct Pending {
     pub(super) group: KafkaString,
     producer: Option<ProducerId>,
     changes: Vec<OffsetChange>,
-    then: OnAppend,
+    on_append: OnAppend,
     /// Fetches that wait for it: they want to see what is on its way.
     fetches: Vec<(RequestId, OffsetFetchRequestGroup)>,
     /// Answers that wait for it.
@@ -204,20 +204,20 @@ impl GroupCoordinator {
     }
 
     /// Handles a request. Its answer is among the effects of this or of a later call.
-    pub fn handle(&mut self, now: Now, id: RequestId, context: &RequestContext, request: Request) -> Vec<Effect> {
+    pub fn handle(&mut self, now: Now, id: RequestId, origin: &RequestContext, request: Request) -> Vec<Effect> {
         match request {
-            Request::JoinGroup(asked) => self.join(now, id, context, &asked),
+            Request::JoinGroup(request) => self.join(now, id, origin, &request),
             Request::SyncGroup(_) | Request::Heartbeat(_) | Request::LeaveGroup(_) => {
-                self.ask_member(now, id, context, &request);
+                self.handle_member_request(now, id, origin, &request);
             }
-            Request::OffsetCommit(asked) => self.commit(now, id, context, asked),
-            Request::TxnOffsetCommit(asked) => self.commit_in_transaction(now, id, context, asked),
+            Request::OffsetCommit(request) => self.commit(now, id, origin, request),
+            Request::TxnOffsetCommit(request) => self.commit_in_transaction(now, id, origin, request),
             Request::OffsetFetch { group, require_stable } => self.fetch(id, group, require_stable),
-            Request::OffsetDelete(asked) => self.delete_offsets(now, id, context, asked),
-            Request::DescribeGroup(group_id) => self.describe(id, context, group_id),
+            Request::OffsetDelete(request) => self.delete_offsets(now, id, origin, request),
+            Request::DescribeGroup(group_id) => self.describe(id, origin, group_id),
             Request::ListGroups { states, types } => self.list(id, &states, &types),
-            Request::DeleteGroup(group_id) => self.delete(now, id, context, group_id),
-            Request::ConsumerGroupHeartbeat(asked) => self.consumer_heartbeat(now, id, context, &asked),
+            Request::DeleteGroup(group_id) => self.delete(now, id, origin, group_id),
+            Request::ConsumerGroupHeartbeat(request) => self.consumer_heartbeat(now, id, origin, &request),
             Request::DescribeConsumerGroup(group_id) => self.describe_consumer(now, id, group_id),
         }
         std::mem::take(&mut self.effects)
@@ -229,7 +229,7 @@ impl GroupCoordinator {
     /// Each append is told of once. What comes ahead of an earlier append waits for it here, so that offsets change
     /// in the order of the log.
     pub fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Effect> {
-        self.appends.told(id, result);
+        self.appends.record_result(id, result);
         while let Some((pending, result)) = self.appends.pop_settled() {
             self.settle(now, pending, result);
             self.end_transactions();
@@ -247,9 +247,9 @@ impl GroupCoordinator {
     /// Does what is due: sessions and rebalances that took too long, offsets that expired.
     pub fn on_time(&mut self, now: Now) -> Vec<Effect> {
         while let Some((_, id)) = self.timers.first().filter(|(at, _)| *at <= now.monotonic).cloned() {
-            let known = self.with_group(now, &id, |kind, turn| match kind {
-                Kind::Classic(group) => group.on_time(turn),
-                Kind::Consumer(group) => group.on_time(turn),
+            let known = self.with_group(now, &id, |kind, context| match kind {
+                Kind::Classic(group) => group.on_time(context),
+                Kind::Consumer(group) => group.on_time(context),
                 Kind::Other { .. } => {}
             });
             assert!(known.is_some(), "a group that is gone has no timer");
@@ -271,13 +271,13 @@ impl GroupCoordinator {
                 self.effects.push(Effect::Answer(id, request.refuse(i16::MAX, code)));
             }
             for waiting in pending.waiting {
-                self.effects.push(Effect::Answer(waiting.request, waiting.refusal(code)));
+                self.effects.push(Effect::Answer(waiting.request_id, waiting.error_answer(code)));
             }
-            match pending.then {
+            match pending.on_append {
                 OnAppend::Answer { id, request, version, .. } => {
                     self.effects.push(Effect::Answer(id, request.refuse(version, code)));
                 }
-                OnAppend::Deleted { request: Some(id) } => {
+                OnAppend::Deleted { request_id: Some(id) } => {
                     let request = Request::DeleteGroup(pending.group);
                     self.effects.push(Effect::Answer(id, request.refuse(0, code)));
                 }
@@ -287,16 +287,16 @@ impl GroupCoordinator {
                 | OnAppend::Assigned { .. }
                 | OnAppend::Replaced(_)
                 | OnAppend::Written(_)
-                | OnAppend::Deleted { request: None } => {}
+                | OnAppend::Deleted { request_id: None } => {}
             }
         }
-        let mut turn = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
+        let mut context = GroupContext::new(now, &self.settings, &self.metadata, &self.history);
         for group in self.groups.values_mut() {
             if let Kind::Classic(group) = &mut group.kind {
-                group.disband(&mut turn, code);
+                group.disband(&mut context, code);
             }
         }
-        let answers = turn.steps.into_iter().filter_map(|step| match step {
+        let answers = context.steps.into_iter().filter_map(|step| match step {
             Step::Answer(id, answer) => Some(Effect::Answer(id, answer)),
             Step::AnswerWhenWritten(_) | Step::Append(_) => None,
         });
@@ -329,45 +329,45 @@ impl GroupCoordinator {
         self.effects.push(Effect::Answer(id, answer));
     }
 
-    fn join(&mut self, now: Now, id: RequestId, context: &RequestContext, asked: &JoinGroupRequest) {
-        let refusal = |code| Request::JoinGroup(asked.clone()).refuse(context.version, code);
-        if let Err(code) = self.check_join(asked) {
-            return self.answer(id, refusal(code));
+    fn join(&mut self, now: Now, id: RequestId, origin: &RequestContext, request: &JoinGroupRequest) {
+        let refuse = |code| Request::JoinGroup(request.clone()).refuse(origin.version, code);
+        if let Err(code) = self.check_join(request) {
+            return self.answer(id, refuse(code));
         }
         // Version 0 had one timeout for both.
         let rebalance_timeout_ms =
-            if context.version == 0 { asked.session_timeout_ms } else { asked.rebalance_timeout_ms };
-        let protocols = Protocol::copied(&asked.protocols);
+            if origin.version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
+        let protocols = Protocol::copied(&request.protocols);
         let parameters =
-            JoinParameters { protocols, session_timeout_ms: asked.session_timeout_ms, rebalance_timeout_ms };
-        let group_id = &asked.group_id;
+            JoinParameters { protocols, session_timeout_ms: request.session_timeout_ms, rebalance_timeout_ms };
+        let group_id = &request.group_id;
         let is_new = self.groups.get(group_id).is_none_or(|group| matches!(group.kind, Kind::Consumer(_)));
         match self.groups.get(group_id).map(|group| &group.kind) {
             Some(Kind::Consumer(group)) if group.is_empty() && !group.is_dead => {
                 let tombstones = group.tombstones();
-                self.become_another(now, group_id, tombstones.into_iter().collect(), |id, now| {
+                self.convert(now, group_id, tombstones.into_iter().collect(), |id, now| {
                     Kind::Classic(Box::new(ClassicGroup::new(id, now.wall)))
                 });
             }
             Some(Kind::Consumer(_)) => {
-                let join = Join { request: id, context, asked, parameters };
-                self.with_consumer(now, group_id, |group, turn| group.classic_join(turn, join));
+                let join = Join { request_id: id, origin, request, parameters };
+                self.with_consumer(now, group_id, |group, context| group.classic_join(context, join));
                 return;
             }
-            Some(Kind::Other { .. }) => return self.answer(id, refusal(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)),
+            Some(Kind::Other { .. }) => return self.answer(id, refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)),
             Some(Kind::Classic(_)) => {}
-            None if !asked.member_id.is_empty() => return self.answer(id, refusal(ErrorCode::UNKNOWN_MEMBER_ID)),
-            None if asked.protocol_type.is_empty() || parameters.protocols.is_empty() => {
-                return self.answer(id, refusal(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
+            None if !request.member_id.is_empty() => return self.answer(id, refuse(ErrorCode::UNKNOWN_MEMBER_ID)),
+            None if request.protocol_type.is_empty() || parameters.protocols.is_empty() => {
+                return self.answer(id, refuse(ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
             }
             None => {
                 self.create(now, group_id);
             }
         }
         let mut first_record = None;
-        self.with_classic(now, group_id, |group, turn| {
-            group.join(turn, Join { request: id, context, asked, parameters });
-            if is_new && !turn.appends() {
+        self.with_classic(now, group_id, |group, context| {
+            group.join(context, Join { request_id: id, origin, request, parameters });
+            if is_new && !context.appends() {
                 // As in Kafka a group is in the log from the moment on that somebody wanted to join.
                 first_record = Some(group.first_record());
             }
@@ -377,35 +377,36 @@ impl GroupCoordinator {
                 records: record.map(|r| vec![r]),
                 producer: None,
                 changes: Vec::new(),
-                then: OnAppend::Created,
+                on_append: OnAppend::Created,
             };
             self.begin_append(now, group_id, draft);
         }
     }
 
-    fn check_join(&self, asked: &JoinGroupRequest) -> Result<(), ErrorCode> {
-        if asked.group_id.is_empty() || is_too_long(&asked.group_id) {
+    fn check_join(&self, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
+        if request.group_id.is_empty() || is_too_long(&request.group_id) {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
         let allowed = self.settings.session_timeout_ms_min..=self.settings.session_timeout_ms_max;
-        if !allowed.contains(&asked.session_timeout_ms) {
+        if !allowed.contains(&request.session_timeout_ms) {
             return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
         }
-        if asked.group_instance_id.as_deref().is_some_and(|id| id.is_empty() || is_too_long(id))
-            || is_too_long(&asked.protocol_type)
-            || asked.protocols.iter().any(|protocol| is_too_long(&protocol.name))
+        if request.group_instance_id.as_deref().is_some_and(|id| id.is_empty() || is_too_long(id))
+            || is_too_long(&request.protocol_type)
+            || request.protocols.iter().any(|protocol| is_too_long(&protocol.name))
         {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        let asked_bytes = asked.protocols.iter().map(|one| one.name.len() + one.metadata.len() + 128).sum::<usize>();
+        let request_bytes =
+            request.protocols.iter().map(|one| one.name.len() + one.metadata.len() + 128).sum::<usize>();
         // A member that joins again takes the place that it has.
-        let known_bytes = match self.groups.get(&asked.group_id).map(|group| &group.kind) {
-            Some(Kind::Classic(group)) => group.members.get(&asked.member_id).map_or(0, |member| member.bytes()),
+        let known_bytes = match self.groups.get(&request.group_id).map(|group| &group.kind) {
+            Some(Kind::Classic(group)) => group.members.get(&request.member_id).map_or(0, |member| member.bytes()),
             _ => 0,
         };
         let is_full =
-            self.bytes.saturating_add(asked_bytes) > self.settings.state_bytes_max.saturating_add(known_bytes);
-        let is_over = !self.groups.contains_key(&asked.group_id) && self.groups.len() >= GROUPS_MAX;
+            self.bytes.saturating_add(request_bytes) > self.settings.state_bytes_max.saturating_add(known_bytes);
+        let is_over = !self.groups.contains_key(&request.group_id) && self.groups.len() >= GROUPS_MAX;
         if is_full || is_over { Err(ErrorCode::GROUP_MAX_SIZE_REACHED) } else { Ok(()) }
     }
 
@@ -417,14 +418,14 @@ impl GroupCoordinator {
         self.groups.entry(id).or_insert(group)
     }
 
-    fn ask_member(&mut self, now: Now, id: RequestId, context: &RequestContext, request: &Request) {
+    fn handle_member_request(&mut self, now: Now, id: RequestId, origin: &RequestContext, request: &Request) {
         let group_id = match request {
-            Request::SyncGroup(asked) => &asked.group_id,
-            Request::Heartbeat(asked) => &asked.group_id,
-            Request::LeaveGroup(asked) => &asked.group_id,
+            Request::SyncGroup(request) => &request.group_id,
+            Request::Heartbeat(request) => &request.group_id,
+            Request::LeaveGroup(request) => &request.group_id,
             _ => unreachable!("only requests of members come here"),
         };
-        let version = context.version;
+        let version = origin.version;
         // Kafka looks at this before it looks for the group.
         if request.lacks_protocol(version) {
             return self.answer(id, request.refuse(version, ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
@@ -432,24 +433,28 @@ impl GroupCoordinator {
         if group_id.is_empty() {
             return self.answer(id, request.refuse(version, ErrorCode::INVALID_GROUP_ID));
         }
-        if let Request::SyncGroup(asked) = request {
-            let brought = asked.assignments.iter().map(|one| one.assignment.len()).sum::<usize>();
+        if let Request::SyncGroup(sync) = request {
+            let brought = sync.assignments.iter().map(|one| one.assignment.len()).sum::<usize>();
             if self.bytes.saturating_add(brought) > self.settings.state_bytes_max && brought > 0 {
                 // As an assignment that is too large for the log: the leader fails, and another one tries.
                 return self.answer(id, request.refuse(version, ErrorCode::UNKNOWN_SERVER_ERROR));
             }
         }
-        let known = self.with_group(now, group_id, |kind, turn| {
+        let known = self.with_group(now, group_id, |kind, context| {
             match (kind, request) {
-                (Kind::Classic(group), Request::SyncGroup(asked)) => group.sync(turn, id, context, asked),
-                (Kind::Classic(group), Request::LeaveGroup(asked)) => group.leave(turn, id, context, asked),
-                (Kind::Classic(group), Request::Heartbeat(asked)) => {
-                    let error_code = group.heartbeat(turn, asked);
-                    turn.answer(id, Answer::Heartbeat(HeartbeatResponse { error_code, ..Default::default() }));
+                (Kind::Classic(group), Request::SyncGroup(request)) => group.sync(context, id, origin, request),
+                (Kind::Classic(group), Request::LeaveGroup(request)) => group.leave(context, id, origin, request),
+                (Kind::Classic(group), Request::Heartbeat(request)) => {
+                    let error_code = group.heartbeat(context, request);
+                    context.answer(id, Answer::Heartbeat(HeartbeatResponse { error_code, ..Default::default() }));
                 }
-                (Kind::Consumer(group), Request::SyncGroup(asked)) => group.classic_sync(turn, id, context, asked),
-                (Kind::Consumer(group), Request::LeaveGroup(asked)) => group.classic_leave(turn, id, context, asked),
-                (Kind::Consumer(group), Request::Heartbeat(asked)) => group.classic_heartbeat(turn, id, asked),
+                (Kind::Consumer(group), Request::SyncGroup(request)) => {
+                    group.classic_sync(context, id, origin, request)
+                }
+                (Kind::Consumer(group), Request::LeaveGroup(request)) => {
+                    group.classic_leave(context, id, origin, request)
+                }
+                (Kind::Consumer(group), Request::Heartbeat(request)) => group.classic_heartbeat(context, id, request),
                 _ => return false,
             }
             true
@@ -460,7 +465,7 @@ impl GroupCoordinator {
     }
 
     /// A group without members becomes one of another kind; its offsets stay. `tombstones` take the old one out of the log.
-    pub(super) fn become_another(
+    pub(super) fn convert(
         &mut self,
         now: Now,
         id: &KafkaString,
@@ -469,7 +474,11 @@ impl GroupCoordinator {
     ) {
         if !tombstones.is_empty() {
             let records = tombstones.into_iter().collect();
-            self.begin_append(now, id, Draft { records, producer: None, changes: Vec::new(), then: OnAppend::Removed });
+            self.begin_append(
+                now,
+                id,
+                Draft { records, producer: None, changes: Vec::new(), on_append: OnAppend::Removed },
+            );
         }
         self.set_kind(id, kind(detached_text(id), now));
     }
@@ -491,8 +500,8 @@ impl GroupCoordinator {
         id: &KafkaString,
         handle: impl FnOnce(&mut ClassicGroup, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
-        self.with_group(now, id, |kind, turn| match kind {
-            Kind::Classic(group) => Some(handle(group, turn)),
+        self.with_group(now, id, |kind, context| match kind {
+            Kind::Classic(group) => Some(handle(group, context)),
             Kind::Consumer(_) | Kind::Other { .. } => None,
         })?
     }
@@ -504,8 +513,8 @@ impl GroupCoordinator {
         id: &KafkaString,
         handle: impl FnOnce(&mut ConsumerGroup, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
-        self.with_group(now, id, |kind, turn| match kind {
-            Kind::Consumer(group) => Some(handle(group, turn)),
+        self.with_group(now, id, |kind, context| match kind {
+            Kind::Consumer(group) => Some(handle(group, context)),
             Kind::Classic(_) | Kind::Other { .. } => None,
         })?
     }
@@ -518,13 +527,13 @@ impl GroupCoordinator {
         id: &KafkaString,
         handle: impl FnOnce(&mut Kind, &mut GroupContext<'_>) -> R,
     ) -> Option<R> {
-        self.with_kind(now, id, |kind, turn| {
-            let result = handle(kind, turn);
+        self.with_kind(now, id, |kind, context| {
+            let result = handle(kind, context);
             if let Kind::Consumer(group) = kind
-                && group.is_to_be_classic(turn)
+                && group.is_to_be_classic(context)
             {
                 let group = std::mem::replace(&mut **group, ConsumerGroup::new(KafkaString::EMPTY));
-                *kind = Kind::Classic(Box::new(group.into_classic(turn)));
+                *kind = Kind::Classic(Box::new(group.into_classic(context)));
             }
             result
         })
@@ -538,15 +547,15 @@ impl GroupCoordinator {
     ) -> Option<R> {
         let metadata = Arc::clone(&self.metadata);
         let group = self.groups.get_mut(id)?;
-        let mut turn = GroupContext::new(now, &self.settings, &metadata, &self.history);
+        let mut context = GroupContext::new(now, &self.settings, &metadata, &self.history);
         let before = group.kind.bytes();
-        let result = handle(&mut group.kind, &mut turn);
+        let result = handle(&mut group.kind, &mut context);
         self.bytes = self.bytes - before + group.kind.bytes();
-        let steps = turn.steps;
+        let steps = context.steps;
         self.arm(id);
         for step in steps {
             match step {
-                Step::Answer(request, answer) => self.answer(request, answer),
+                Step::Answer(request_id, answer) => self.answer(request_id, answer),
                 Step::Append(draft) => self.begin_append(now, id, draft),
                 Step::AnswerWhenWritten(waiting) => self.answer_when_written(id, waiting),
             }
@@ -582,7 +591,7 @@ impl GroupCoordinator {
     }
 
     pub(super) fn begin_append(&mut self, now: Now, group_id: &KafkaString, draft: Draft) {
-        let Draft { records, producer, changes, then } = draft;
+        let Draft { records, producer, changes, on_append } = draft;
         let Some(group) = self.groups.get_mut(group_id) else { return };
         let records = match records {
             Err(_) => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
@@ -600,7 +609,7 @@ impl GroupCoordinator {
             group: group_id.clone(),
             producer: producer.map(|(id, _)| id),
             changes,
-            then,
+            on_append,
             fetches: Vec::new(),
             waiting: Vec::new(),
         };
@@ -643,47 +652,49 @@ impl GroupCoordinator {
 
     /// The fate of an append is known, and of all before it.
     fn settle(&mut self, now: Now, pending: Pending, result: Result<Offset, ErrorCode>) {
-        let Pending { group: id, producer, changes, then, fetches, waiting } = pending;
+        let Pending { group: id, producer, changes, on_append, fetches, waiting } = pending;
         if let Some(group) = self.groups.get_mut(&id) {
             group.in_flight -= 1;
         }
         // Nobody but who asked for it depends on an offset.
-        let is_of_offsets = !changes.is_empty() && matches!(then, OnAppend::Answer { .. } | OnAppend::Removed);
+        let is_of_offsets = !changes.is_empty() && matches!(on_append, OnAppend::Answer { .. } | OnAppend::Removed);
         self.settle_offsets(&id, producer, changes, result);
         let result = result.map(|_| ()).map_err(append_error);
-        match then {
+        match on_append {
             OnAppend::Removed => {}
             OnAppend::Emptied => self.has_recorded(&id, result),
             OnAppend::Created => {
                 self.has_recorded(&id, result);
                 if let Err(code) = result {
-                    self.with_classic(now, &id, |group, turn| {
+                    self.with_classic(now, &id, |group, context| {
                         // What has gone on since is written with the next record, or being deleted.
                         if group.generation == 0 && group.state != State::Dead {
-                            group.disband(turn, code);
+                            group.disband(context, code);
                         }
                     });
                 }
             }
             OnAppend::Assigned { generation, assignments } => {
                 self.has_recorded(&id, result);
-                self.with_classic(now, &id, |group, turn| group.assigned_is(turn, generation, assignments, result));
+                self.with_classic(now, &id, |group, context| {
+                    group.on_assignment_written(context, generation, assignments, result)
+                });
             }
             OnAppend::Replaced(replacement) => {
                 self.has_recorded(&id, result);
-                self.with_classic(now, &id, |group, turn| group.replaced(turn, *replacement, result));
+                self.with_classic(now, &id, |group, context| group.replaced(context, *replacement, result));
             }
-            OnAppend::Answer { id: request, answer, request: asked, version } => {
-                if matches!(*asked, Request::LeaveGroup(_)) {
+            OnAppend::Answer { id: request_id, answer, request, version } => {
+                if matches!(*request, Request::LeaveGroup(_)) {
                     self.has_recorded(&id, result);
                 }
                 let answer = match result {
                     Ok(()) => *answer,
-                    Err(code) => asked.refuse(version, code),
+                    Err(code) => request.refuse(version, code),
                 };
-                self.answer(request, answer);
+                self.answer(request_id, answer);
             }
-            OnAppend::Deleted { request } => self.deleted(now, &id, request, result),
+            OnAppend::Deleted { request_id } => self.deleted(now, &id, request_id, result),
             OnAppend::Written(keys) => {
                 self.has_recorded(&id, result);
                 if result.is_err() {
@@ -693,19 +704,19 @@ impl GroupCoordinator {
         }
         for waiting in waiting {
             let answer = match result {
-                Err(code) if !is_of_offsets => waiting.refusal(code),
+                Err(code) if !is_of_offsets => waiting.error_answer(code),
                 _ => *waiting.answer,
             };
-            self.answer(waiting.request, answer);
+            self.answer(waiting.request_id, answer);
         }
         if let Err(code) = result
             && !is_of_offsets
         {
             self.refuse_waiting(&id, code);
         }
-        for (request, fetch) in fetches {
+        for (request_id, fetch) in fetches {
             let answer = self.fetched(&fetch, true);
-            self.answer(request, Answer::OffsetFetch(answer));
+            self.answer(request_id, Answer::OffsetFetch(answer));
         }
         self.forget_if_nothing(&id);
     }

@@ -65,11 +65,11 @@ impl Durable {
     /// That the answer promises nothing that a crash right now could take back.
     pub(super) fn check(&self, request: &Request, answer: &Answer) {
         match (request, answer) {
-            (Request::OffsetCommit(asked), Answer::OffsetCommit(response)) => {
-                for (topic, answered) in asked.topics.iter().zip(&response.topics) {
+            (Request::OffsetCommit(request), Answer::OffsetCommit(response)) => {
+                for (topic, answered) in request.topics.iter().zip(&response.topics) {
                     for (partition, answered) in topic.partitions.iter().zip(&answered.partitions) {
                         let committed = (
-                            asked.group_id.to_string(),
+                            request.group_id.to_string(),
                             topic.name.to_string(),
                             partition.partition_index,
                             partition.committed_offset,
@@ -77,54 +77,54 @@ impl Durable {
                         let is_durable = self.ever.contains(&committed);
                         assert!(
                             !answered.error_code.is_none() || is_durable,
-                            "answered before it is durable: {asked:?}"
+                            "answered before it is durable: {request:?}"
                         );
                     }
                 }
             }
-            (Request::OffsetFetch { group: asked, .. }, Answer::OffsetFetch(answered)) if !self.is_partial => {
+            (Request::OffsetFetch { group: request, .. }, Answer::OffsetFetch(answered)) if !self.is_partial => {
                 for topic in answered.topics.iter().filter(|topic| topic.topic_id == Uuid::ZERO) {
                     for partition in &topic.partitions {
-                        let key = (asked.group_id.to_string(), topic.name.to_string(), partition.partition_index);
+                        let key = (request.group_id.to_string(), topic.name.to_string(), partition.partition_index);
                         let durable = self.offsets.get(&key).copied().unwrap_or(-1);
                         assert_eq!(partition.committed_offset, durable, "what is fetched is what is durable: {key:?}");
                     }
                 }
             }
-            (Request::SyncGroup(asked), Answer::SyncGroup(answered)) if answered.error_code.is_none() => {
-                let Some(group) = self.groups.get(asked.group_id.as_str()) else {
+            (Request::SyncGroup(request), Answer::SyncGroup(answered)) if answered.error_code.is_none() => {
+                let Some(group) = self.groups.get(request.group_id.as_str()) else {
                     // In a group of the consumer protocol each member has an epoch of its own.
-                    let key = (asked.group_id.to_string(), asked.member_id.to_string());
+                    let key = (request.group_id.to_string(), request.member_id.to_string());
                     let current = self.current.get(&key).expect("a member that is assigned is durable");
-                    assert_eq!(current.member_epoch, asked.generation_id);
+                    assert_eq!(current.member_epoch, request.generation_id);
                     return;
                 };
-                assert_eq!(group.generation, asked.generation_id);
-                let member = group.members.iter().find(|member| member.member_id == asked.member_id);
+                assert_eq!(group.generation, request.generation_id);
+                let member = group.members.iter().find(|member| member.member_id == request.member_id);
                 let assignment = &member.expect("a member that is assigned is durable").assignment;
                 assert_eq!(*assignment, answered.assignment, "an assignment is answered when it is durable");
             }
-            (Request::ConsumerGroupHeartbeat(asked), Answer::ConsumerGroupHeartbeat(answered))
-                if answered.error_code.is_none() && asked.member_epoch != -1 =>
+            (Request::ConsumerGroupHeartbeat(request), Answer::ConsumerGroupHeartbeat(answered))
+                if answered.error_code.is_none() && request.member_epoch != -1 =>
             {
                 let member = answered.member_id.clone().unwrap_or_default().to_string();
-                let current = self.current.get(&(asked.group_id.to_string(), member));
+                let current = self.current.get(&(request.group_id.to_string(), member));
                 let current = current.expect("a member that is answered is durable");
                 assert_eq!(current.member_epoch, answered.member_epoch, "an epoch is told when it is durable");
                 if let Some(assignment) = &answered.assignment {
                     let durable = current.assigned_partitions.iter().map(|topic| (topic.topic_id, &topic.partitions));
-                    let told = assignment.topic_partitions.iter().map(|topic| (topic.topic_id, &topic.partitions));
-                    assert!(durable.eq(told), "an assignment is told when it is durable");
+                    let sent = assignment.topic_partitions.iter().map(|topic| (topic.topic_id, &topic.partitions));
+                    assert!(durable.eq(sent), "an assignment is told when it is durable");
                 }
             }
             (Request::DeleteGroup(group), Answer::DeleteGroup(answered)) if answered.error_code.is_none() => {
                 assert!(!self.groups.contains_key(group.as_str()), "a deleted group is gone for good");
                 assert!(self.offsets.keys().all(|(of, _, _)| *of != **group), "and its offsets");
             }
-            (Request::OffsetDelete(asked), Answer::OffsetDelete(answered)) if answered.error_code.is_none() => {
+            (Request::OffsetDelete(request), Answer::OffsetDelete(answered)) if answered.error_code.is_none() => {
                 for topic in &answered.topics {
                     for partition in topic.partitions.iter().filter(|partition| partition.error_code.is_none()) {
-                        let key = (asked.group_id.to_string(), topic.name.to_string(), partition.partition_index);
+                        let key = (request.group_id.to_string(), topic.name.to_string(), partition.partition_index);
                         assert!(!self.offsets.contains_key(&key), "a deleted offset is gone for good");
                     }
                 }
@@ -149,16 +149,16 @@ impl Rounds {
 
     /// That generations grow, and that each has one leader.
     pub(super) fn check(&mut self, request: &Request, answer: &Answer) {
-        let (Request::JoinGroup(asked), Answer::JoinGroup(answer)) = (request, answer) else { return };
+        let (Request::JoinGroup(request), Answer::JoinGroup(answer)) = (request, answer) else { return };
         // In a group of the consumer protocol nobody leads.
-        if !answer.error_code.is_none() || asked.group_id != "g" || answer.leader.is_empty() {
+        if !answer.error_code.is_none() || request.group_id != "g" || answer.leader.is_empty() {
             return;
         }
         let generation = answer.generation_id;
         assert!(generation >= self.newest, "generations grow: {generation} after {}", self.newest);
         self.newest = generation;
         if answer.leader == answer.member_id {
-            let name = asked.group_instance_id.as_ref().unwrap_or(&answer.member_id).to_string();
+            let name = request.group_instance_id.as_ref().unwrap_or(&answer.member_id).to_string();
             let before = self.leaders.insert(generation, name.clone());
             let is_same = before.as_ref().is_none_or(|before| *before == name);
             assert!(is_same, "{before:?} and {name} both lead generation {generation}");

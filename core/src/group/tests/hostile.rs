@@ -62,7 +62,7 @@ impl Hostile {
         Bytes::from(bytes)
     }
 
-    fn ask(&mut self) {
+    fn send(&mut self) {
         let (newest, request) = match self.random.below(24) {
             0..=5 => (9, self.join()),
             6..=9 => (5, self.sync()),
@@ -90,11 +90,12 @@ impl Hostile {
         };
         let oldest = if matches!(request, Request::OffsetCommit(_) | Request::OffsetFetch { .. }) { 1 } else { 0 };
         // A request that asks for everything, or for what is stable, has a version that can.
-        let asks_more = matches!(&request, Request::OffsetFetch { .. });
-        let version = if asks_more { 8 } else { oldest + i16::try_from(self.random.below(newest + 1)).unwrap() };
+        let needs_new_version = matches!(&request, Request::OffsetFetch { .. });
+        let version =
+            if needs_new_version { 8 } else { oldest + i16::try_from(self.random.below(newest + 1)).unwrap() };
         let version = version.min(i16::try_from(newest).unwrap());
         let client = self.long_text(&["c", ""]);
-        self.broker.ask_as(version, &client, request);
+        self.broker.send_as(version, &client, request);
         for answer in self.broker.answers.values() {
             if let Answer::JoinGroup(response) = answer {
                 self.known.push(response.member_id.clone());
@@ -194,11 +195,11 @@ impl Hostile {
     fn happen(&mut self) {
         match self.random.below(12) {
             0..=3 => {
-                let waiting = self.broker.log.len() - self.broker.told;
+                let waiting = self.broker.log.len() - self.broker.completed;
                 for _ in 0..self.random.below(waiting + 1) {
-                    if self.broker.told < self.broker.log.len() {
+                    if self.broker.completed < self.broker.log.len() {
                         let fails = self.random.once_in(8);
-                        self.broker.tell(if fails { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) });
+                        self.broker.complete_append(if fails { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) });
                     }
                 }
             }
@@ -239,7 +240,7 @@ fn hostile_histories() {
         broker.prompt = false;
         let mut hostile = Hostile { broker, random: Random::new(seed), known: Vec::new() };
         for _ in 0..400 {
-            hostile.ask();
+            hostile.send();
             hostile.happen();
         }
         let Hostile { mut broker, .. } = hostile;

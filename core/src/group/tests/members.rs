@@ -8,7 +8,7 @@ const RANGE: &[(&str, &[u8])] = &[("range", b"m")];
 fn what_a_join_is_refused_for() {
     let mut broker = Broker::new();
     let refused = |broker: &mut Broker, request: JoinGroupRequest| {
-        let id = broker.ask(NEW, Request::JoinGroup(request));
+        let id = broker.send(NEW, Request::JoinGroup(request));
         broker.joined(id).error_code
     };
     let good = join_request("", None, RANGE);
@@ -122,9 +122,9 @@ fn the_protocol_is_the_one_with_most_votes_that_all_support() {
         assert_eq!(one.members.len(), if one.member_id == one.leader { 3 } else { 0 });
     }
     let leader = joined.iter().find(|one| one.member_id == one.leader).unwrap();
-    let mut told: Vec<_> = leader.members.iter().map(|member| member.metadata.to_vec()).collect();
-    told.sort();
-    assert_eq!(told, [b"1", b"4", b"5"]);
+    let mut metadata: Vec<_> = leader.members.iter().map(|member| member.metadata.to_vec()).collect();
+    metadata.sort();
+    assert_eq!(metadata, [b"1", b"4", b"5"]);
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn nobody_is_answered_before_the_assignment_is_in_the_log() {
 
 #[test]
 fn an_assignment_that_cannot_be_written_is_nobodys() {
-    for (log, told) in [
+    for (log, expected) in [
         (ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::NOT_COORDINATOR),
         (ErrorCode::NOT_ENOUGH_REPLICAS, ErrorCode::COORDINATOR_NOT_AVAILABLE),
         (ErrorCode::KAFKA_STORAGE_ERROR, ErrorCode::NOT_COORDINATOR),
@@ -163,8 +163,8 @@ fn an_assignment_that_cannot_be_written_is_nobodys() {
         let member = broker.joined(join).member_id;
         broker.prompt = false;
         let sync = broker.sync(1, &member, &[(&member, "a")]);
-        broker.tell(Err(log));
-        assert_eq!(broker.synced(sync).error_code, told);
+        broker.complete_append(Err(log));
+        assert_eq!(broker.synced(sync).error_code, expected);
         assert_eq!(broker.state(), "PreparingRebalance");
     }
     let settings = GroupSettings { batch_bytes_max: 1_000, ..GroupSettings::default() };
@@ -202,11 +202,11 @@ fn what_a_sync_is_refused_for() {
         (4, SyncGroupRequest { group_id: "".into(), ..good.clone() }, ErrorCode::INVALID_GROUP_ID),
         (4, SyncGroupRequest { group_instance_id: Some("i".into()), ..good.clone() }, ErrorCode::UNKNOWN_MEMBER_ID),
     ] {
-        let id = broker.ask(version, Request::SyncGroup(request));
+        let id = broker.send(version, Request::SyncGroup(request));
         assert_eq!(broker.synced(id).error_code, code);
     }
     let _open = broker.join(OLD, "", None, RANGE);
-    let id = broker.ask(4, Request::SyncGroup(good));
+    let id = broker.send(4, Request::SyncGroup(good));
     assert_eq!(broker.synced(id).error_code, ErrorCode::REBALANCE_IN_PROGRESS);
 }
 
@@ -296,7 +296,7 @@ fn a_new_member_that_waits_too_long_is_given_up() {
     let mut broker = Broker::new();
     let members = broker.stable(1, RANGE);
     let request = JoinGroupRequest { rebalance_timeout_ms: 1_000_000, ..join_request("", None, RANGE) };
-    let waits = broker.ask(OLD, Request::JoinGroup(request));
+    let waits = broker.send(OLD, Request::JoinGroup(request));
     for _ in 0..35 {
         broker.pass(8_000);
         assert_eq!(broker.heartbeat(1, &members[0]), ErrorCode::REBALANCE_IN_PROGRESS);
@@ -334,7 +334,7 @@ fn joining_again_rebalances_only_if_something_changed() {
 }
 
 #[test]
-fn a_request_that_is_asked_again_ends_the_first_one() {
+fn a_retried_request_ends_the_first_one() {
     let mut broker = Broker::new();
     let members = broker.stable(2, RANGE);
     let first = broker.join(NEW, &members[0], None, RANGE);
@@ -400,13 +400,13 @@ fn leaving_in_old_versions_and_where_there_is_nothing() {
         })
     };
     let mut broker = Broker::new();
-    let id = broker.ask(2, leave("x"));
+    let id = broker.send(2, leave("x"));
     assert_eq!(broker.left(id), ErrorCode::UNKNOWN_MEMBER_ID);
     let id = broker.leave("x", None);
     let Some(Answer::LeaveGroup(response)) = broker.answer(id) else { panic!() };
     assert_eq!((response.error_code, response.members[0].error_code), (ErrorCode::NONE, ErrorCode::UNKNOWN_MEMBER_ID));
     let members = broker.stable(1, RANGE);
-    let id = broker.ask(2, leave(&members[0]));
+    let id = broker.send(2, leave(&members[0]));
     let Some(Answer::LeaveGroup(response)) = broker.answer(id) else { panic!() };
     assert_eq!((response.error_code, response.members.len()), (ErrorCode::NONE, 0));
 }
@@ -446,7 +446,7 @@ fn a_static_member_comes_back_without_a_rebalance() {
                 group_instance_id: Some(KafkaString::copied(instance)),
                 ..sync_request(1, &members[i], &[])
             };
-            let id = broker.ask(4, Request::SyncGroup(fenced));
+            let id = broker.send(4, Request::SyncGroup(fenced));
             assert_eq!(broker.synced(id).error_code, ErrorCode::FENCED_INSTANCE_ID);
             let id = broker.sync(1, &joined.member_id, &[]);
             assert_eq!(broker.synced(id).assignment, assignments[i].1.as_bytes());
@@ -490,7 +490,7 @@ fn a_static_member_whose_new_id_cannot_be_written_keeps_the_old_one() {
     broker.synced(sync);
     broker.prompt = false;
     let back = broker.join(9, "", Some("a"), RANGE);
-    broker.tell(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    broker.complete_append(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(broker.joined(back).error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
     assert_eq!(broker.heartbeat(1, &old), ErrorCode::NONE);
     let sync = broker.sync(1, &old, &[]);
@@ -557,7 +557,7 @@ fn a_group_that_could_not_be_written_has_never_been() {
     let open = broker.join(OLD, "", None, RANGE);
     let pending = broker.join(NEW, "", None, RANGE);
     assert_eq!(broker.joined(pending).error_code, ErrorCode::MEMBER_ID_REQUIRED);
-    broker.tell(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+    broker.complete_append(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
     assert_eq!(broker.joined(open).error_code, ErrorCode::NOT_COORDINATOR);
     assert_eq!(broker.list(), []);
     assert_eq!(broker.coordinator.state_bytes(), 0);
@@ -571,7 +571,7 @@ fn who_resigns_leaves_nobody_waiting() {
     let open = [
         broker.join(OLD, "", None, RANGE),
         broker.commit(7, 1, &members[0], "t", 5),
-        broker.ask(8, fetch_request(Some(&["t"]), true)),
+        broker.send(8, fetch_request(Some(&["t"]), true)),
     ];
     let settings = broker.settings.clone();
     let (empty, _) = GroupLoader::new(settings, Arc::default()).finish(broker.now());
@@ -587,7 +587,7 @@ fn who_resigns_leaves_nobody_waiting() {
 fn what_operators_see() {
     let mut broker = Broker::new();
     let members = broker.stable(1, RANGE);
-    let id = broker.ask(6, Request::DescribeGroup("g".into()));
+    let id = broker.send(6, Request::DescribeGroup("g".into()));
     let Some(Answer::DescribeGroup(group)) = broker.answer(id) else { panic!() };
     assert_eq!((group.error_code, group.group_state.as_str()), (ErrorCode::NONE, "Stable"));
     assert_eq!((group.protocol_type.as_str(), group.protocol_data.as_str()), ("consumer", "range"));
@@ -596,7 +596,7 @@ fn what_operators_see() {
     assert_eq!((member.client_host.as_str(), &member.member_metadata[..]), ("/127.0.0.1", &b"m"[..]));
     assert_eq!(member.member_assignment, members[0].as_bytes());
     for (version, code) in [(5, ErrorCode::NONE), (6, ErrorCode::GROUP_ID_NOT_FOUND)] {
-        let id = broker.ask(version, Request::DescribeGroup("none".into()));
+        let id = broker.send(version, Request::DescribeGroup("none".into()));
         let Some(Answer::DescribeGroup(group)) = broker.answer(id) else { panic!() };
         assert_eq!((group.error_code, group.group_state.as_str()), (code, "Dead"));
     }
@@ -609,7 +609,7 @@ fn what_operators_see() {
         (vec![], vec!["nonsense"], 0),
     ] {
         let texts = |texts: Vec<&'static str>| texts.into_iter().map(KafkaString::from).collect();
-        let id = broker.ask(5, Request::ListGroups { states: texts(states), types: texts(types) });
+        let id = broker.send(5, Request::ListGroups { states: texts(states), types: texts(types) });
         let Some(Answer::ListGroups(response)) = broker.answer(id) else { panic!() };
         assert_eq!(response.groups.len(), count);
     }
@@ -618,11 +618,11 @@ fn what_operators_see() {
 }
 
 #[test]
-fn a_clients_name_that_fits_no_record_is_cut() {
+fn a_clients_name_that_fits_no_record_is_truncated() {
     let mut broker = Broker::new();
     // What decoding makes of 32767 bytes that are not UTF-8.
     let name = "\u{fffd}".repeat(32_767);
-    let id = broker.ask_as(OLD, &name, Request::JoinGroup(join_request("", None, RANGE)));
+    let id = broker.send_as(OLD, &name, Request::JoinGroup(join_request("", None, RANGE)));
     broker.pass_until(id);
     let member = broker.joined(id).member_id;
     let id = broker.sync(1, &member, &[(&member, "a")]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::consumer::{assigned, beating, having, joining, name_of, places};
+use super::consumer::{assigned, beating, having, joining, name_of, partitions};
 use super::*;
 use crate::protocol::Message;
 use crate::protocol::records::{
@@ -11,7 +11,7 @@ use crate::protocol::records::{
 };
 use crate::protocol::wire::{Reader, Writer};
 
-type Place = (u8, i32);
+type TopicPartition = (u8, i32);
 
 /// Version in which clients tell what they have.
 const VERSION: i16 = 1;
@@ -29,13 +29,13 @@ fn read<M: Message>(bytes: &Bytes) -> M {
     M::decode(&mut reader, VERSION).unwrap()
 }
 
-fn by_topic(places: &BTreeSet<Place>) -> BTreeMap<u8, Vec<i32>> {
+fn by_topic(partitions: &BTreeSet<TopicPartition>) -> BTreeMap<u8, Vec<i32>> {
     let mut topics: BTreeMap<u8, Vec<i32>> = BTreeMap::new();
-    places.iter().for_each(|(topic, index)| topics.entry(*topic).or_default().push(*index));
+    partitions.iter().for_each(|(topic, index)| topics.entry(*topic).or_default().push(*index));
     topics
 }
 
-fn subscription(topics: &[u8], owned: &BTreeSet<Place>) -> Vec<u8> {
+fn subscription(topics: &[u8], owned: &BTreeSet<TopicPartition>) -> Vec<u8> {
     let owned_partitions = by_topic(owned).into_iter().map(|(topic, partitions)| {
         consumer_protocol_subscription::TopicPartition { topic: name_of(topic).into(), partitions }
     });
@@ -46,27 +46,27 @@ fn subscription(topics: &[u8], owned: &BTreeSet<Place>) -> Vec<u8> {
     })
 }
 
-fn assignment(places: &BTreeSet<Place>) -> Vec<u8> {
-    let assigned_partitions = by_topic(places).into_iter().map(|(topic, partitions)| {
+fn assignment(partitions: &BTreeSet<TopicPartition>) -> Vec<u8> {
+    let assigned_partitions = by_topic(partitions).into_iter().map(|(topic, partitions)| {
         consumer_protocol_assignment::TopicPartition { topic: name_of(topic).into(), partitions }
     });
     written(&ConsumerProtocolAssignment { assigned_partitions: assigned_partitions.collect(), user_data: None })
 }
 
-fn told(bytes: &Bytes) -> BTreeSet<Place> {
+fn decoded_assignment(bytes: &Bytes) -> BTreeSet<TopicPartition> {
     if bytes.is_empty() {
         return BTreeSet::new();
     }
-    let told: ConsumerProtocolAssignment = read(bytes);
+    let decoded: ConsumerProtocolAssignment = read(bytes);
     let topic = |name: &str| name.strip_prefix('t').unwrap().parse::<u8>().unwrap();
-    let all = told.assigned_partitions.iter();
+    let all = decoded.assigned_partitions.iter();
     all.flat_map(|its| its.partitions.iter().map(|index| (topic(&its.topic), *index))).collect()
 }
 
 impl Broker {
     /// A classic group of two that share a topic of four partitions.
     fn classic_pair(&mut self) -> Vec<String> {
-        self.classic_pair_with([assignment(&places(1, 0..2)), assignment(&places(1, 2..4))])
+        self.classic_pair_with([assignment(&partitions(1, 0..2)), assignment(&partitions(1, 2..4))])
     }
 
     fn classic_pair_with(&mut self, shares: [Vec<u8>; 2]) -> Vec<String> {
@@ -90,23 +90,23 @@ impl Broker {
         for id in &ids {
             let mine = if *id == ids[0] { assignments.clone() } else { Vec::new() };
             let request = SyncGroupRequest { assignments: mine, ..sync_request(generation, id, &[]) };
-            let sync = self.ask(4, Request::SyncGroup(request));
+            let sync = self.send(4, Request::SyncGroup(request));
             assert_eq!(self.synced(sync).error_code, ErrorCode::NONE);
         }
         ids
     }
 
-    fn rejoin(&mut self, member: &str, owned: &BTreeSet<Place>) -> JoinGroupResponse {
+    fn rejoin(&mut self, member: &str, owned: &BTreeSet<TopicPartition>) -> JoinGroupResponse {
         let protocols: &[(&str, &[u8])] = &[("range", &subscription(&[1], owned))];
         let id = self.join(NEW, member, None, protocols);
         self.joined(id)
     }
 
-    fn sync_told(&mut self, generation: i32, member: &str) -> Result<BTreeSet<Place>, ErrorCode> {
+    fn sync_assignment(&mut self, generation: i32, member: &str) -> Result<BTreeSet<TopicPartition>, ErrorCode> {
         let id = self.sync(generation, member, &[]);
         let synced = self.synced(id);
         match synced.error_code {
-            ErrorCode::NONE => Ok(told(&synced.assignment)),
+            ErrorCode::NONE => Ok(decoded_assignment(&synced.assignment)),
             code => Err(code),
         }
     }
@@ -137,18 +137,18 @@ fn a_classic_group_changes_over_and_back_while_it_is_at_work() {
     let mut all = BTreeSet::new();
     for id in &ids {
         assert_eq!(broker.heartbeat(1, id), ErrorCode::REBALANCE_IN_PROGRESS);
-        assert_eq!(broker.sync_told(1, id), Err(ErrorCode::REBALANCE_IN_PROGRESS));
+        assert_eq!(broker.sync_assignment(1, id), Err(ErrorCode::REBALANCE_IN_PROGRESS));
         let again = broker.rejoin(id, &BTreeSet::new());
         assert_eq!((again.error_code, again.generation_id, again.leader.as_str()), (ErrorCode::NONE, 2, ""));
         assert_eq!(again.protocol_name.as_deref(), Some("range"));
-        all.extend(broker.sync_told(2, id).unwrap());
+        all.extend(broker.sync_assignment(2, id).unwrap());
         assert_eq!(broker.heartbeat(2, id), ErrorCode::NONE);
         assert_eq!(broker.heartbeat(1, id), ErrorCode::ILLEGAL_GENERATION);
     }
     let new = assigned(&broker.beat_now(beating("new", 2))).unwrap();
     assert_eq!((all.len(), new.len()), (3, 1));
     all.extend(new.iter().copied());
-    assert_eq!(all, places(1, 0..4));
+    assert_eq!(all, partitions(1, 0..4));
     assert_eq!(broker.described().group_state, "Stable");
     let kinds: Vec<i8> = broker.described().members.iter().map(|member| member.member_type).collect();
     assert_eq!((kinds.iter().filter(|it| **it == 0).count(), kinds.iter().filter(|it| **it == 1).count()), (2, 1));
@@ -222,13 +222,13 @@ fn the_policy_says_which_way() {
 fn what_an_assignor_of_the_application_has_made_does_not_change_over() {
     let of_its_own = ConsumerProtocolAssignment { user_data: Some(vec![1].into()), ..Default::default() };
     for (other, code) in [
-        (assignment(&places(1, 2..4)), ErrorCode::NONE),
+        (assignment(&partitions(1, 2..4)), ErrorCode::NONE),
         (Vec::new(), ErrorCode::NONE),
         (written(&of_its_own), ErrorCode::GROUP_ID_NOT_FOUND),
         (vec![0, 0, 9], ErrorCode::GROUP_ID_NOT_FOUND),
     ] {
         let mut broker = Broker::new();
-        let ids = broker.classic_pair_with([assignment(&places(1, 0..2)), other]);
+        let ids = broker.classic_pair_with([assignment(&partitions(1, 0..2)), other]);
         assert_eq!(broker.beat_now(joining("new", &["t1"])).error_code, code);
         if !code.is_none() {
             assert_eq!(broker.heartbeat(1, &ids[0]), ErrorCode::NONE, "nobody is disturbed");
@@ -294,10 +294,10 @@ struct Client {
     is_classic: bool,
     id: String,
     epoch: i32,
-    reads: BTreeSet<Place>,
+    reads: BTreeSet<TopicPartition>,
     is_full: bool,
     at_ms: u64,
-    asks: Option<(u64, Request)>,
+    in_flight: Option<(u64, Request)>,
     step: Step,
 }
 
@@ -310,7 +310,7 @@ enum Step {
 }
 
 impl Client {
-    fn request(&self, others: &BTreeMap<String, BTreeSet<Place>>) -> Request {
+    fn request(&self, others: &BTreeMap<String, BTreeSet<TopicPartition>>) -> Request {
         if !self.is_classic {
             let topic_partitions = super::consumer::owned(&self.reads);
             let full = ConsumerGroupHeartbeatRequest { member_epoch: self.epoch, ..joining(&self.id, &["t1"]) };
@@ -324,9 +324,9 @@ impl Client {
         match self.step {
             Step::Join => Request::JoinGroup(join_request(&self.id, None, protocols)),
             Step::Sync => {
-                let assignments = others.iter().map(|(id, places)| SyncGroupRequestAssignment {
+                let assignments = others.iter().map(|(id, partitions)| SyncGroupRequestAssignment {
                     member_id: KafkaString::copied(id),
-                    assignment: assignment(places).into(),
+                    assignment: assignment(partitions).into(),
                 });
                 let plain = sync_request(self.epoch, &self.id, &[]);
                 Request::SyncGroup(SyncGroupRequest { assignments: assignments.collect(), ..plain })
@@ -341,14 +341,14 @@ impl Client {
     }
 
     /// Takes an answer in; what it is to assign, if it leads.
-    fn hear(&mut self, answer: &Answer, now_ms: u64) -> BTreeMap<String, BTreeSet<Place>> {
+    fn hear(&mut self, answer: &Answer, now_ms: u64) -> BTreeMap<String, BTreeSet<TopicPartition>> {
         let mut shares = BTreeMap::new();
         let code = match answer {
             Answer::ConsumerGroupHeartbeat(response) => {
                 if response.error_code.is_none() {
                     (self.epoch, self.is_full) = (response.member_epoch, false);
-                    if let Some(places) = assigned(response) {
-                        self.reads = places;
+                    if let Some(partitions) = assigned(response) {
+                        self.reads = partitions;
                     }
                 }
                 response.error_code
@@ -373,7 +373,7 @@ impl Client {
             Answer::SyncGroup(response) => {
                 if response.error_code.is_none() {
                     self.step = Step::Beat;
-                    self.reads = told(&response.assignment);
+                    self.reads = decoded_assignment(&response.assignment);
                 }
                 response.error_code
             }
@@ -416,9 +416,9 @@ fn check_readers(clients: &[Client], now_ms: u64, seed: u64) {
     let mut all = BTreeMap::new();
     for client in clients {
         let session_ms = if client.is_classic { CLASSIC_SESSION_MS } else { CONSUMER_SESSION_MS };
-        for place in client.reads.iter().filter(|_| client.at_ms + session_ms > now_ms) {
-            let before = all.insert(*place, &client.id);
-            assert!(before.is_none(), "seed {seed}: {place:?} is read by {before:?} and {}", client.id);
+        for partition in client.reads.iter().filter(|_| client.at_ms + session_ms > now_ms) {
+            let before = all.insert(*partition, &client.id);
+            assert!(before.is_none(), "seed {seed}: {partition:?} is read by {before:?} and {}", client.id);
         }
     }
 }
@@ -432,7 +432,7 @@ fn clients_of_both_protocols_come_and_go_and_no_partition_is_read_by_two() {
         broker.prompt = false;
         broker.topics(&[(1, 6)]);
         let (mut clients, mut made) = (Vec::<Client>::new(), 0);
-        let mut shares: BTreeMap<String, BTreeMap<String, BTreeSet<Place>>> = BTreeMap::new();
+        let mut shares: BTreeMap<String, BTreeMap<String, BTreeSet<TopicPartition>>> = BTreeMap::new();
         let mut kind = String::new();
         for step in 0..600 {
             let is_calm = step >= 450;
@@ -446,14 +446,14 @@ fn clients_of_both_protocols_come_and_go_and_no_partition_is_read_by_two() {
                 0..7 if !clients.is_empty() => {
                     let client = random.below(clients.len());
                     let client = &mut clients[client];
-                    if client.asks.is_none() {
+                    if client.in_flight.is_none() {
                         let mine = shares.get(&client.id).cloned().unwrap_or_default();
                         let request = client.request(&mine);
                         let version = if client.is_classic { 4 } else { 1 };
-                        client.asks = Some((broker.ask(version, request.clone()), request));
+                        client.in_flight = Some((broker.send(version, request.clone()), request));
                     }
                 }
-                7..10 if broker.told < broker.log.len() => broker.tell(Ok(())),
+                7..10 if broker.completed < broker.log.len() => broker.complete_append(Ok(())),
                 10 => broker.pass(u64::try_from(random.below(1_500)).unwrap()),
                 11 if !is_calm && random.once_in(12) && clients.len() > 1 => {
                     let gone = clients.swap_remove(random.below(clients.len()));
@@ -464,11 +464,11 @@ fn clients_of_both_protocols_come_and_go_and_no_partition_is_read_by_two() {
                     }
                 }
                 11 if !is_calm && random.once_in(30) => {
-                    let tail = random.below(broker.log.len() - broker.told + 1);
+                    let tail = random.below(broker.log.len() - broker.completed + 1);
                     broker.crash(tail);
                     broker.answers.clear();
                     for client in &mut clients {
-                        if client.asks.take().is_some() {
+                        if client.in_flight.take().is_some() {
                             client.is_full = true;
                             if client.is_classic {
                                 client.reads.clear();
@@ -480,8 +480,8 @@ fn clients_of_both_protocols_come_and_go_and_no_partition_is_read_by_two() {
                 _ => {}
             }
             for client in &mut clients {
-                if let Some(answer) = client.asks.as_ref().and_then(|(id, _)| broker.answers.remove(id)) {
-                    client.asks = None;
+                if let Some(answer) = client.in_flight.as_ref().and_then(|(id, _)| broker.answers.remove(id)) {
+                    client.in_flight = None;
                     let mine = client.hear(&answer, broker.now_ms);
                     shares.insert(client.id.clone(), mine);
                 }
@@ -505,21 +505,21 @@ fn clients_of_both_protocols_come_and_go_and_no_partition_is_read_by_two() {
         for _ in 0..200 {
             broker.pass(400);
             for client in &mut clients {
-                if client.asks.is_none() {
+                if client.in_flight.is_none() {
                     let request = client.request(&shares.get(&client.id).cloned().unwrap_or_default());
                     let version = if client.is_classic { 4 } else { 1 };
-                    client.asks = Some((broker.ask(version, request.clone()), request));
+                    client.in_flight = Some((broker.send(version, request.clone()), request));
                 }
-                if let Some(answer) = client.asks.as_ref().and_then(|(id, _)| broker.answers.remove(id)) {
-                    client.asks = None;
+                if let Some(answer) = client.in_flight.as_ref().and_then(|(id, _)| broker.answers.remove(id)) {
+                    client.in_flight = None;
                     let mine = client.hear(&answer, broker.now_ms);
                     shares.insert(client.id.clone(), mine);
                 }
             }
             check_readers(&clients, broker.now_ms, seed);
         }
-        let read: BTreeSet<Place> = clients.iter().flat_map(|client| client.reads.iter().copied()).collect();
-        assert_eq!(read, if clients.is_empty() { BTreeSet::new() } else { places(1, 0..6) }, "seed {seed}");
+        let read: BTreeSet<TopicPartition> = clients.iter().flat_map(|client| client.reads.iter().copied()).collect();
+        assert_eq!(read, if clients.is_empty() { BTreeSet::new() } else { partitions(1, 0..6) }, "seed {seed}");
     }
     assert!(upgrades > 15 && downgrades > 3, "{upgrades} over and {downgrades} back are too few to say anything");
 }

@@ -57,7 +57,7 @@ struct Broker {
     now_ms: u64,
     /// All appends in order, and how many of them are told of.
     log: Vec<Append>,
-    told: usize,
+    completed: usize,
     /// Offsets at which the acknowledged ones stand.
     end: i64,
     /// Appends are acknowledged as soon as they are made.
@@ -69,7 +69,7 @@ struct Broker {
     rounds: Rounds,
     open: BTreeMap<u64, (i16, Request)>,
     answers: BTreeMap<u64, Answer>,
-    asked: u64,
+    last_request_id: u64,
     /// The result of the last search, and one that the next heartbeat brings in place of its own.
     last_matches: PatternMatches,
     searched: Option<PatternMatches>,
@@ -90,7 +90,7 @@ impl Broker {
             metadata: Arc::default(),
             now_ms: 0,
             log: Vec::new(),
-            told: 0,
+            completed: 0,
             end: 0,
             prompt: true,
             session_ms: SESSION_MS,
@@ -98,7 +98,7 @@ impl Broker {
             rounds: Rounds::default(),
             open: BTreeMap::new(),
             answers: BTreeMap::new(),
-            asked: 0,
+            last_request_id: 0,
             last_matches: PatternMatches::default(),
             searched: None,
             random: Random::new(7),
@@ -140,24 +140,24 @@ impl Broker {
 
     /// Everything on its way has arrived.
     fn acknowledge(&mut self) {
-        while self.told < self.log.len() {
-            self.tell(Ok(()));
+        while self.completed < self.log.len() {
+            self.complete_append(Ok(()));
         }
     }
 
     /// The next append has arrived or failed.
-    fn tell(&mut self, result: Result<(), ErrorCode>) {
-        let append = &self.log[self.told];
+    fn complete_append(&mut self, result: Result<(), ErrorCode>) {
+        let append = &self.log[self.completed];
         let (id, count) = (append.id, i64::try_from(append.records.len()).unwrap());
         let result = match result {
             Ok(()) => {
                 self.durable.append(append);
-                self.told += 1;
+                self.completed += 1;
                 self.end += count;
                 Ok(Offset(self.end - count))
             }
             Err(code) => {
-                self.log.remove(self.told);
+                self.log.remove(self.completed);
                 Err(code)
             }
         };
@@ -178,8 +178,8 @@ impl Broker {
         self.coordinator.metadata_changed(Arc::clone(&self.metadata), &Arc::new(delta));
     }
 
-    fn ask_as(&mut self, version: i16, client: &str, request: Request) -> u64 {
-        self.asked += 1;
+    fn send_as(&mut self, version: i16, client: &str, request: Request) -> u64 {
+        self.last_request_id += 1;
         let random = u128::from(self.random.next_u64());
         let mut context = RequestContext {
             version,
@@ -190,20 +190,20 @@ impl Broker {
             random,
             matches: PatternMatches::default(),
         };
-        if let Request::ConsumerGroupHeartbeat(asked) = &request {
+        if let Request::ConsumerGroupHeartbeat(heartbeat) = &request {
             let searched = self.searched.take();
-            let search = || self.coordinator.pattern_search(self.now(), &context, asked).finish();
+            let search = || self.coordinator.pattern_search(self.now(), &context, heartbeat).finish();
             context.matches = searched.unwrap_or_else(search);
             self.last_matches = context.matches.clone();
         }
-        self.open.insert(self.asked, (version, request.clone()));
-        let effects = self.coordinator.handle(self.now(), RequestId(self.asked), &context, request);
+        self.open.insert(self.last_request_id, (version, request.clone()));
+        let effects = self.coordinator.handle(self.now(), RequestId(self.last_request_id), &context, request);
         self.perform(effects);
-        self.asked
+        self.last_request_id
     }
 
-    fn ask(&mut self, version: i16, request: Request) -> u64 {
-        self.ask_as(version, "c", request)
+    fn send(&mut self, version: i16, request: Request) -> u64 {
+        self.send_as(version, "c", request)
     }
 
     fn answer(&mut self, id: u64) -> Option<Answer> {
@@ -230,7 +230,7 @@ impl Broker {
 
     /// The broker crashes: what was acknowledged is in the log, and of what was on its way `tail` appends.
     fn crash(&mut self, tail: usize) -> LoadReport {
-        self.log.truncate(self.told + tail);
+        self.log.truncate(self.completed + tail);
         let (mut loader, mut offset) = (GroupLoader::new(self.settings.clone(), Arc::clone(&self.metadata)), Offset(0));
         for append in &self.log {
             let batch = append.batch().unwrap().stamped(offset, LeaderEpoch(0));
@@ -244,7 +244,7 @@ impl Broker {
         self.log.iter().for_each(|append| self.durable.append(append));
         self.rounds = Rounds::from(self.durable.groups.get("g").map_or(0, |group| group.generation));
         self.open.clear();
-        self.told = self.log.len();
+        self.completed = self.log.len();
         self.end = offset.0;
         report
     }
@@ -252,7 +252,7 @@ impl Broker {
     fn join(&mut self, version: i16, member: &str, instance: Option<&str>, protocols: &[(&str, &[u8])]) -> u64 {
         let session_timeout_ms = self.session_ms;
         let request = JoinGroupRequest { session_timeout_ms, ..join_request(member, instance, protocols) };
-        self.ask(version, Request::JoinGroup(request))
+        self.send(version, Request::JoinGroup(request))
     }
 
     fn joined(&mut self, id: u64) -> JoinGroupResponse {
@@ -264,7 +264,7 @@ impl Broker {
 
     fn sync(&mut self, generation: i32, member: &str, assignments: &[(&str, &str)]) -> u64 {
         let request = Request::SyncGroup(sync_request(generation, member, assignments));
-        self.ask(4, request)
+        self.send(4, request)
     }
 
     fn synced(&mut self, id: u64) -> SyncGroupResponse {
@@ -281,7 +281,7 @@ impl Broker {
             member_id: KafkaString::copied(member),
             ..Default::default()
         };
-        let id = self.ask(4, Request::Heartbeat(request));
+        let id = self.send(4, Request::Heartbeat(request));
         match self.answer(id) {
             Some(Answer::Heartbeat(response)) => response.error_code,
             other => panic!("{other:?}"),
@@ -295,7 +295,7 @@ impl Broker {
             reason: None,
         };
         let request = LeaveGroupRequest { group_id: "g".into(), members: vec![identity], ..Default::default() };
-        self.ask(5, Request::LeaveGroup(request))
+        self.send(5, Request::LeaveGroup(request))
     }
 
     fn left(&mut self, id: u64) -> ErrorCode {
@@ -307,7 +307,7 @@ impl Broker {
     }
 
     fn commit(&mut self, version: i16, generation: i32, member: &str, topic: &str, offset: i64) -> u64 {
-        self.ask(version, Request::OffsetCommit(commit_request(generation, member, topic, offset)))
+        self.send(version, Request::OffsetCommit(commit_request(generation, member, topic, offset)))
     }
 
     fn committed(&mut self, id: u64) -> ErrorCode {
@@ -319,7 +319,7 @@ impl Broker {
 
     /// What is committed for partition 0 of `topic`; −1 is nothing.
     fn fetch(&mut self, topic: &str) -> i64 {
-        let id = self.ask(8, fetch_request(Some(&[topic]), false));
+        let id = self.send(8, fetch_request(Some(&[topic]), false));
         match self.answer(id) {
             Some(Answer::OffsetFetch(group)) => group.topics[0].partitions[0].committed_offset,
             other => panic!("{other:?}"),
@@ -327,7 +327,7 @@ impl Broker {
     }
 
     fn list(&mut self) -> Vec<ListedGroup> {
-        let id = self.ask(5, Request::ListGroups { states: Vec::new(), types: Vec::new() });
+        let id = self.send(5, Request::ListGroups { states: Vec::new(), types: Vec::new() });
         match self.answer(id) {
             Some(Answer::ListGroups(response)) => response.groups,
             other => panic!("{other:?}"),
@@ -335,7 +335,7 @@ impl Broker {
     }
 
     fn state(&mut self) -> String {
-        let id = self.ask(5, Request::DescribeGroup("g".into()));
+        let id = self.send(5, Request::DescribeGroup("g".into()));
         match self.answer(id) {
             Some(Answer::DescribeGroup(group)) => group.group_state.to_string(),
             other => panic!("{other:?}"),
@@ -343,7 +343,7 @@ impl Broker {
     }
 
     fn delete(&mut self) -> u64 {
-        self.ask(2, Request::DeleteGroup("g".into()))
+        self.send(2, Request::DeleteGroup("g".into()))
     }
 
     fn deleted(&mut self, id: u64) -> ErrorCode {

@@ -31,7 +31,7 @@ struct Consumer {
     metadata: Vec<u8>,
     alive: bool,
     next_heartbeat_ms: u64,
-    asked_at_ms: u64,
+    sent_at_ms: u64,
 }
 
 struct World {
@@ -68,7 +68,7 @@ impl World {
             metadata: subscription(&["t"]),
             alive: true,
             next_heartbeat_ms: 0,
-            asked_at_ms: 0,
+            sent_at_ms: 0,
         });
         let mut consumers: Vec<_> = consumers.collect();
         for consumer in &mut consumers {
@@ -89,36 +89,36 @@ impl World {
 
     /// One thing that may happen.
     fn chaos(&mut self) {
-        let place = self.random.below(self.consumers.len());
+        let index = self.random.below(self.consumers.len());
         match self.random.below(40) {
             0..=9 => self.resolve(),
             10 => {
-                let waiting = self.broker.log.len() - self.broker.told;
+                let waiting = self.broker.log.len() - self.broker.completed;
                 let tail = self.random.below(waiting + 1);
                 self.crash(tail);
             }
             // A consumer dies, or comes back without knowing what it was.
-            11 => self.consumers[place].alive = false,
+            11 => self.consumers[index].alive = false,
             12 | 13 => {
-                let consumer = &mut self.consumers[place];
+                let consumer = &mut self.consumers[index];
                 consumer.alive = true;
                 consumer.member_id.clear();
                 consumer.step = Step::Idle;
             }
             // It loses patience, and asks again.
             14 => {
-                if matches!(self.consumers[place].step, Step::Joining(_) | Step::Syncing(_)) {
-                    self.consumers[place].step = Step::Idle;
+                if matches!(self.consumers[index].step, Step::Joining(_) | Step::Syncing(_)) {
+                    self.consumers[index].step = Step::Idle;
                 }
             }
             15 => {
                 let topic = *self.random.pick(&TOPICS[..2]);
-                self.consumers[place].metadata = subscription(&["t", topic]);
-                self.consumers[place].step = Step::Idle;
+                self.consumers[index].metadata = subscription(&["t", topic]);
+                self.consumers[index].step = Step::Idle;
             }
-            16 => self.leave(place),
+            16 => self.leave(index),
             17 => self.administer(),
-            18..=23 => self.commit(place),
+            18..=23 => self.commit(index),
             24 => {
                 let topic = *self.random.pick(&TOPICS);
                 self.commits += 1;
@@ -127,7 +127,7 @@ impl World {
             25..=27 => {
                 let stable = self.random.once_in(2);
                 let topics = [*self.random.pick(&TOPICS)];
-                self.broker.ask(8, fetch_request(self.random.once_in(3).then_some(&topics[..]), stable));
+                self.broker.send(8, fetch_request(self.random.once_in(3).then_some(&topics[..]), stable));
             }
             _ => {}
         }
@@ -141,7 +141,7 @@ impl World {
                 let partitions = vec![offset_delete_request::OffsetDeleteRequestPartition { partition_index: 0 }];
                 let name = KafkaString::copied(self.random.pick::<&str>(&TOPICS));
                 let topics = vec![offset_delete_request::OffsetDeleteRequestTopic { name, partitions }];
-                self.broker.ask(0, Request::OffsetDelete(OffsetDeleteRequest { group_id: "g".into(), topics }));
+                self.broker.send(0, Request::OffsetDelete(OffsetDeleteRequest { group_id: "g".into(), topics }));
                 self.allow_tombstones();
             }
             1 => {
@@ -149,12 +149,12 @@ impl World {
                 self.allow_tombstones();
             }
             2 => {
-                let place = self.random.below(self.consumers.len());
-                let instance = self.consumers[place].instance.clone();
+                let index = self.random.below(self.consumers.len());
+                let instance = self.consumers[index].instance.clone();
                 self.broker.leave("", instance.as_deref());
             }
             _ => {
-                let id = self.broker.ask(6, Request::DescribeGroup("g".into()));
+                let id = self.broker.send(6, Request::DescribeGroup("g".into()));
                 self.broker.answer(id);
             }
         }
@@ -202,14 +202,14 @@ impl World {
 
     /// Some of what is on its way to the log arrives or fails.
     fn resolve(&mut self) {
-        let waiting = self.broker.log.len() - self.broker.told;
+        let waiting = self.broker.log.len() - self.broker.completed;
         for _ in 0..self.random.below(waiting + 1) {
-            if self.broker.told == self.broker.log.len() {
+            if self.broker.completed == self.broker.log.len() {
                 break;
             }
             let fails = self.random.once_in(10);
             let code = *self.random.pick(&[ErrorCode::NOT_ENOUGH_REPLICAS, ErrorCode::KAFKA_STORAGE_ERROR]);
-            self.broker.tell(if fails { Err(code) } else { Ok(()) });
+            self.broker.complete_append(if fails { Err(code) } else { Ok(()) });
             self.seen_appends = self.seen_appends.min(self.broker.log.len());
         }
         self.seen_appends = self.seen_appends.min(self.broker.log.len());
@@ -233,8 +233,8 @@ impl World {
         self.broker.durable.groups.get("g")
     }
 
-    fn leave(&mut self, place: usize) {
-        let consumer = &mut self.consumers[place];
+    fn leave(&mut self, index: usize) {
+        let consumer = &mut self.consumers[index];
         let (member, instance) = (consumer.member_id.clone(), consumer.instance.clone());
         if !member.is_empty() {
             consumer.member_id.clear();
@@ -243,8 +243,8 @@ impl World {
         }
     }
 
-    fn commit(&mut self, place: usize) {
-        let consumer = &self.consumers[place];
+    fn commit(&mut self, index: usize) {
+        let consumer = &self.consumers[index];
         if consumer.step == Step::Stable {
             let (member, generation) = (consumer.member_id.clone(), consumer.generation);
             let topic = *self.random.pick(&TOPICS);
@@ -253,15 +253,15 @@ impl World {
                 group_instance_id: consumer.instance.as_deref().map(KafkaString::copied),
                 ..commit_request(generation, &member, topic, self.commits)
             };
-            self.broker.ask(9, Request::OffsetCommit(request));
+            self.broker.send(9, Request::OffsetCommit(request));
         }
     }
 
     /// Every consumer does its next step.
     fn tick(&mut self) {
-        for place in 0..self.consumers.len() {
-            if self.consumers[place].alive {
-                self.step(place);
+        for index in 0..self.consumers.len() {
+            if self.consumers[index].alive {
+                self.step(index);
             }
         }
         // Answers that nobody waits for are those to consumers that lost patience.
@@ -271,45 +271,45 @@ impl World {
             .retain(|id, _| waited.iter().any(|step| matches!(step, Step::Joining(w) | Step::Syncing(w) if w == id)));
     }
 
-    fn step(&mut self, place: usize) {
+    fn step(&mut self, index: usize) {
         let now_ms = self.broker.now_ms;
-        match self.consumers[place].step {
+        match self.consumers[index].step {
             Step::Idle => {
-                let consumer = &self.consumers[place];
+                let consumer = &self.consumers[index];
                 let protocols = [("range", consumer.metadata.as_slice())];
                 let request = join_request(&consumer.member_id, consumer.instance.as_deref(), &protocols);
                 let version = consumer.version;
-                let id = self.broker.ask(version, Request::JoinGroup(request));
-                self.consumers[place].step = Step::Joining(id);
-                self.consumers[place].asked_at_ms = now_ms;
+                let id = self.broker.send(version, Request::JoinGroup(request));
+                self.consumers[index].step = Step::Joining(id);
+                self.consumers[index].sent_at_ms = now_ms;
             }
             Step::Joining(id) => match self.broker.answer(id) {
-                Some(Answer::JoinGroup(answer)) => self.joined(place, &answer),
+                Some(Answer::JoinGroup(answer)) => self.joined(index, &answer),
                 Some(other) => panic!("{other:?}"),
                 None => assert!(self.broker.open.contains_key(&id), "seed {}: a join is lost", self.seed),
             },
             Step::Syncing(id) => match self.broker.answer(id) {
-                Some(Answer::SyncGroup(answer)) => self.synced(place, &answer),
+                Some(Answer::SyncGroup(answer)) => self.synced(index, &answer),
                 Some(other) => panic!("{other:?}"),
                 None => assert!(self.broker.open.contains_key(&id), "seed {}: a sync is lost", self.seed),
             },
             Step::Stable => {
-                if self.consumers[place].next_heartbeat_ms <= now_ms {
-                    self.heartbeat(place);
+                if self.consumers[index].next_heartbeat_ms <= now_ms {
+                    self.heartbeat(index);
                 }
             }
         }
         assert!(
             !self.is_calm
-                || self.consumers[place].asked_at_ms + 330_000 > now_ms
-                || self.consumers[place].step == Step::Stable,
+                || self.consumers[index].sent_at_ms + 330_000 > now_ms
+                || self.consumers[index].step == Step::Stable,
             "seed {}: nobody waits for ever",
             self.seed
         );
     }
 
-    fn joined(&mut self, place: usize, answer: &JoinGroupResponse) {
-        let consumer = &mut self.consumers[place];
+    fn joined(&mut self, index: usize, answer: &JoinGroupResponse) {
+        let consumer = &mut self.consumers[index];
         consumer.step = Step::Idle;
         match answer.error_code {
             ErrorCode::NONE => {}
@@ -342,13 +342,13 @@ impl World {
             group_instance_id: consumer.instance.as_deref().map(KafkaString::copied),
             ..sync_request(generation, &consumer.member_id, &pairs)
         };
-        let id = self.broker.ask(4, Request::SyncGroup(request));
-        self.consumers[place].step = Step::Syncing(id);
-        self.consumers[place].asked_at_ms = self.broker.now_ms;
+        let id = self.broker.send(4, Request::SyncGroup(request));
+        self.consumers[index].step = Step::Syncing(id);
+        self.consumers[index].sent_at_ms = self.broker.now_ms;
     }
 
-    fn synced(&mut self, place: usize, answer: &SyncGroupResponse) {
-        let consumer = &mut self.consumers[place];
+    fn synced(&mut self, index: usize, answer: &SyncGroupResponse) {
+        let consumer = &mut self.consumers[index];
         consumer.step = Step::Idle;
         match answer.error_code {
             ErrorCode::NONE => {}
@@ -376,8 +376,8 @@ impl World {
         assert!(text.starts_with(&prefix) || text.is_empty(), "seed {}: {text} instead of {prefix}", self.seed);
     }
 
-    fn heartbeat(&mut self, place: usize) {
-        let consumer = &mut self.consumers[place];
+    fn heartbeat(&mut self, index: usize) {
+        let consumer = &mut self.consumers[index];
         consumer.next_heartbeat_ms = self.broker.now_ms + 3_000;
         let request = HeartbeatRequest {
             group_id: "g".into(),
@@ -385,9 +385,9 @@ impl World {
             member_id: KafkaString::copied(&consumer.member_id),
             group_instance_id: consumer.instance.as_deref().map(KafkaString::copied),
         };
-        let id = self.broker.ask(4, Request::Heartbeat(request));
+        let id = self.broker.send(4, Request::Heartbeat(request));
         let Some(Answer::Heartbeat(answer)) = self.broker.answer(id) else { panic!("a heartbeat is answered at once") };
-        let consumer = &mut self.consumers[place];
+        let consumer = &mut self.consumers[index];
         match answer.error_code {
             ErrorCode::NONE => {}
             ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_INSTANCE_ID => {
@@ -405,7 +405,7 @@ impl World {
         self.broker.acknowledge();
         for consumer in &mut self.consumers {
             consumer.alive = true;
-            consumer.asked_at_ms = self.broker.now_ms;
+            consumer.sent_at_ms = self.broker.now_ms;
         }
         for _ in 0..800 {
             self.tick();

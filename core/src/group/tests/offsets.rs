@@ -10,7 +10,7 @@ use crate::protocol::messages::txn_offset_commit_request::{
 const RANGE: &[(&str, &[u8])] = &[("range", b"m")];
 
 fn fetch_whole(broker: &mut Broker, topics: Option<&[&str]>, require_stable: bool) -> u64 {
-    broker.ask(8, fetch_request(topics, require_stable))
+    broker.send(8, fetch_request(topics, require_stable))
 }
 
 fn fetched(broker: &mut Broker, id: u64) -> Vec<(String, i64, ErrorCode)> {
@@ -26,7 +26,7 @@ fn fetched(broker: &mut Broker, id: u64) -> Vec<(String, i64, ErrorCode)> {
 fn delete_offset(broker: &mut Broker, topic: &str) -> u64 {
     let partitions = vec![OffsetDeleteRequestPartition { partition_index: 0 }];
     let topics = vec![OffsetDeleteRequestTopic { name: KafkaString::copied(topic), partitions }];
-    broker.ask(0, Request::OffsetDelete(OffsetDeleteRequest { group_id: "g".into(), topics }))
+    broker.send(0, Request::OffsetDelete(OffsetDeleteRequest { group_id: "g".into(), topics }))
 }
 
 fn offset_deleted(broker: &mut Broker, id: u64) -> ErrorCode {
@@ -48,7 +48,7 @@ fn commit_in_transaction(broker: &mut Broker, producer: i64, topic: &str, offset
         topics: vec![topic],
         ..Default::default()
     };
-    broker.ask(3, Request::TxnOffsetCommit(request))
+    broker.send(3, Request::TxnOffsetCommit(request))
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn who_may_commit() {
     assert_eq!(commit(&mut broker, 9, -1, &members[0]), ErrorCode::ILLEGAL_GENERATION);
     assert_eq!(commit(&mut broker, 9, 1, &members[0]), ErrorCode::NONE);
     let fenced = OffsetCommitRequest { group_instance_id: Some("i".into()), ..commit_request(1, &members[0], "t", 5) };
-    let id = broker.ask(9, Request::OffsetCommit(fenced));
+    let id = broker.send(9, Request::OffsetCommit(fenced));
     assert_eq!(broker.committed(id), ErrorCode::UNKNOWN_MEMBER_ID);
     // A commit is a sign of life.
     for _ in 0..5 {
@@ -101,11 +101,11 @@ fn a_commit_counts_when_it_is_in_the_log() {
     let all = fetch_whole(&mut broker, None, true);
     let second = broker.commit(7, -1, "", "t", 6);
     assert_eq!(broker.answer(waits), None, "what is on its way is waited for");
-    broker.tell(Ok(()));
+    broker.complete_append(Ok(()));
     assert_eq!(broker.committed(first), ErrorCode::NONE);
     assert_eq!(fetched(&mut broker, waits), [("t".into(), 5, ErrorCode::NONE), ("u".into(), -1, ErrorCode::NONE)]);
     assert_eq!(fetched(&mut broker, all), [("t".into(), 5, ErrorCode::NONE)]);
-    broker.tell(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    broker.complete_append(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(broker.committed(second), ErrorCode::COORDINATOR_NOT_AVAILABLE);
     assert_eq!(broker.fetch("t"), 5);
     let at_once = fetch_whole(&mut broker, Some(&["t"]), true);
@@ -117,7 +117,7 @@ fn a_group_whose_first_commit_failed_has_never_been() {
     let mut broker = Broker::new();
     broker.prompt = false;
     let id = broker.commit(7, -1, "", "t", 5);
-    broker.tell(Err(ErrorCode::KAFKA_STORAGE_ERROR));
+    broker.complete_append(Err(ErrorCode::KAFKA_STORAGE_ERROR));
     assert_eq!(broker.committed(id), ErrorCode::NOT_COORDINATOR);
     assert_eq!(broker.list(), []);
     assert_eq!((broker.coordinator.state_bytes(), broker.coordinator.offset_count), (0, 0));
@@ -160,7 +160,7 @@ fn too_much_metadata_is_refused_by_partition() {
             ..Default::default()
         };
         request.topics[0].partitions.push(bad);
-        let id = broker.ask(7, Request::OffsetCommit(request));
+        let id = broker.send(7, Request::OffsetCommit(request));
         let Some(Answer::OffsetCommit(response)) = broker.answer(id) else { panic!() };
         let codes: Vec<_> = response.topics[0].partitions.iter().map(|one| one.error_code).collect();
         assert_eq!(codes, [ErrorCode::NONE, code]);
@@ -174,11 +174,11 @@ fn what_was_committed_is_fetched_whole() {
     request.topics[0].topic_id = Uuid([7; 16]);
     request.topics[0].partitions[0].committed_leader_epoch = 3;
     request.topics[0].partitions[0].committed_metadata = Some("note".into());
-    broker.ask(10, Request::OffsetCommit(request));
+    broker.send(10, Request::OffsetCommit(request));
     for (topic_id, offset) in [(Uuid::ZERO, 5), (Uuid([7; 16]), 5), (Uuid([8; 16]), -1)] {
         let Request::OffsetFetch { mut group, .. } = fetch_request(Some(&["t"]), false) else { panic!() };
         group.topics.as_mut().unwrap()[0].topic_id = topic_id;
-        let id = broker.ask(10, Request::OffsetFetch { group, require_stable: false });
+        let id = broker.send(10, Request::OffsetFetch { group, require_stable: false });
         let Some(Answer::OffsetFetch(group)) = broker.answer(id) else { panic!() };
         let partition = &group.topics[0].partitions[0];
         assert_eq!((partition.committed_offset, group.topics[0].topic_id), (offset, topic_id), "by {topic_id:?}");
@@ -188,7 +188,7 @@ fn what_was_committed_is_fetched_whole() {
             assert_eq!((partition.committed_leader_epoch, partition.metadata.as_deref()), (-1, Some("")));
         }
     }
-    let none = broker.ask(8, fetch_request(None, false));
+    let none = broker.send(8, fetch_request(None, false));
     assert_eq!(fetched(&mut broker, none).len(), 1);
 }
 
@@ -211,7 +211,7 @@ fn old_versions_of_offset_fetch() {
     let all = OffsetFetchRequest { group_id: "g".into(), topics: None, ..Default::default() };
     assert_eq!(offset_fetch_groups(&all, 2)[0].topics, None);
 
-    let id = broker.ask(1, Request::OffsetFetch { group: group.clone(), require_stable: false });
+    let id = broker.send(1, Request::OffsetFetch { group: group.clone(), require_stable: false });
     let Some(Answer::OffsetFetch(answered)) = broker.answer(id) else { panic!() };
     let response = offset_fetch_response(vec![answered.clone()], 1);
     assert_eq!(response.topics[0].partitions[0].committed_offset, 5);
@@ -261,7 +261,7 @@ fn offsets_are_deleted_where_nobody_reads() {
     // Members that are no consumers may read anything; what cannot be understood may, too.
     let mut broker = Broker::new();
     let join = JoinGroupRequest { protocol_type: "connect".into(), ..join_request("", None, RANGE) };
-    broker.ask(OLD, Request::JoinGroup(join));
+    broker.send(OLD, Request::JoinGroup(join));
     let id = delete_offset(&mut broker, "t");
     assert_eq!(offset_deleted(&mut broker, id), ErrorCode::NON_EMPTY_GROUP);
     let mut broker = Broker::new();
@@ -282,7 +282,7 @@ fn a_group_is_deleted_with_all_that_it_has() {
     broker.prompt = false;
     let late = broker.commit(7, -1, "", "late", 5);
     let id = broker.delete();
-    let appends = broker.log.len() - broker.told;
+    let appends = broker.log.len() - broker.completed;
     assert!(appends > 3, "the tombstones take several batches: {appends}");
     let again = broker.delete();
     assert_eq!(broker.deleted(again), ErrorCode::GROUP_ID_NOT_FOUND);
@@ -308,7 +308,7 @@ fn a_deletion_that_fails_leaves_the_group_as_it_was() {
     broker.commit(7, -1, "", "t", 5);
     broker.prompt = false;
     let id = broker.delete();
-    broker.tell(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    broker.complete_append(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(broker.deleted(id), ErrorCode::COORDINATOR_NOT_AVAILABLE);
     assert_eq!((broker.state(), broker.fetch("t")), ("Empty".into(), 5));
     broker.prompt = true;
@@ -322,7 +322,7 @@ fn a_deletion_that_fails_leaves_the_group_as_it_was() {
     }
     broker.prompt = false;
     let id = broker.delete();
-    broker.tell(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    broker.complete_append(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     broker.prompt = true;
     broker.acknowledge();
     assert_eq!(broker.deleted(id), ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -340,7 +340,7 @@ fn a_group_may_be_deleted_before_it_is_known_whether_it_was_written() {
         let id = broker.join(NEW, "", None, RANGE);
         assert_eq!(broker.joined(id).error_code, ErrorCode::MEMBER_ID_REQUIRED);
         let id = broker.delete();
-        results.into_iter().for_each(|result| broker.tell(result));
+        results.into_iter().for_each(|result| broker.complete_append(result));
         assert_eq!(broker.deleted(id), ErrorCode::COORDINATOR_NOT_AVAILABLE);
         assert_eq!(broker.state(), "Empty");
     }
@@ -401,7 +401,7 @@ fn a_consumer_group_at_work_keeps_what_it_reads() {
 fn a_client_may_say_how_long_its_offsets_are_kept() {
     let mut broker = Broker::new();
     let request = OffsetCommitRequest { retention_time_ms: 1_000, ..commit_request(-1, "", "t", 5) };
-    broker.ask(2, Request::OffsetCommit(request));
+    broker.send(2, Request::OffsetCommit(request));
     assert_eq!(broker.fetch("t"), 5);
     broker.crash(0);
     broker.pass(600_000);
@@ -409,7 +409,7 @@ fn a_client_may_say_how_long_its_offsets_are_kept() {
     // Version 1 says when a partition was committed.
     let mut request = commit_request(-1, "", "t", 5);
     request.topics[0].partitions[0].commit_timestamp = 1;
-    broker.ask(1, Request::OffsetCommit(request));
+    broker.send(1, Request::OffsetCommit(request));
     broker.crash(0);
     let known = broker.coordinator.groups["g"].offsets.get("t", PartitionIndex(0)).unwrap();
     assert_eq!(known.committed.committed_at, Timestamp(1));
@@ -471,7 +471,7 @@ fn offsets_of_deleted_topics_go_with_them() {
     let mut broker = Broker::new();
     let mut request = commit_request(-1, "", "t", 5);
     request.topics[0].topic_id = Uuid([7; 16]);
-    broker.ask(10, Request::OffsetCommit(request));
+    broker.send(10, Request::OffsetCommit(request));
     broker.commit(7, -1, "", "u", 6);
     let now = broker.now();
     let effects =
@@ -535,7 +535,7 @@ fn commits_are_put_off_or_refused_when_there_is_too_much() {
     let mut request = commit_request(-1, "", "t", 5);
     let more = (1..100).map(|index| OffsetCommitRequestPartition { partition_index: index, ..Default::default() });
     request.topics[0].partitions.extend(more);
-    let id = broker.ask(7, Request::OffsetCommit(request));
+    let id = broker.send(7, Request::OffsetCommit(request));
     let Some(Answer::OffsetCommit(response)) = broker.answer(id) else { panic!() };
     let codes = response.topics[0].partitions.iter().map(|one| one.error_code);
     assert_eq!(codes.filter(|code| *code == ErrorCode::UNKNOWN_SERVER_ERROR).count(), 100);

@@ -23,7 +23,7 @@ fn a_stable_group_goes_on_after_a_restart() {
         let id = broker.sync(1, member, &[]);
         assert_eq!(broker.synced(id).assignment, member.as_bytes());
     }
-    let id = broker.ask(5, Request::DescribeGroup("g".into()));
+    let id = broker.send(5, Request::DescribeGroup("g".into()));
     let Some(Answer::DescribeGroup(group)) = broker.answer(id) else { panic!() };
     assert_eq!((group.protocol_data.as_str(), &group.members[0].member_metadata[..]), ("range", &b"m"[..]));
     // Sessions begin anew, and end.
@@ -244,7 +244,7 @@ fn members_that_a_record_has_twice_are_there_once() {
     };
     let LogRecord { key, value } = group_record(&"g".into(), &value).unwrap();
     let (mut broker, _) = load(loader(), &[batch(BatchOptions::default(), &[(&key, value.as_deref())])]);
-    let id = broker.ask(6, Request::DescribeGroup("g".into()));
+    let id = broker.send(6, Request::DescribeGroup("g".into()));
     let Some(Answer::DescribeGroup(group)) = broker.answer(id) else { panic!() };
     let ids: Vec<_> = group.members.iter().map(|member| member.member_id.as_str()).collect();
     assert_eq!(ids, ["b", "c"]);

@@ -9,7 +9,7 @@ struct Client {
     instance: Option<String>,
     topics: Vec<u8>,
     epoch: i32,
-    reads: BTreeSet<Place>,
+    reads: BTreeSet<TopicPartition>,
     waits: Option<u64>,
     /// The last answer was lost, or refused for a while: it tells everything.
     is_full: bool,
@@ -48,8 +48,8 @@ impl Client {
                 self.epoch = response.member_epoch;
                 self.is_full = false;
                 self.at_ms = now_ms;
-                if let Some(places) = assigned(response) {
-                    self.reads = places;
+                if let Some(partitions) = assigned(response) {
+                    self.reads = partitions;
                 }
             }
             ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::GROUP_ID_NOT_FOUND => {
@@ -65,9 +65,9 @@ impl Client {
 fn check_readers(clients: &[Client], now_ms: u64, seed: u64) {
     let mut all = BTreeMap::new();
     for client in clients.iter().filter(|client| client.at_ms + MEMBER_SESSION_MS > now_ms) {
-        for place in &client.reads {
-            let before = all.insert(*place, &client.id);
-            assert!(before.is_none(), "seed {seed}: {place:?} is read by {before:?} and {}", client.id);
+        for partition in &client.reads {
+            let before = all.insert(*partition, &client.id);
+            assert!(before.is_none(), "seed {seed}: {partition:?} is read by {before:?} and {}", client.id);
         }
     }
 }
@@ -103,13 +103,13 @@ fn a_partition_has_one_reader_whatever_happens_and_all_get_there() {
                         clients[at].is_full = true;
                     }
                 }
-                8..12 if broker.told < broker.log.len() => {
+                8..12 if broker.completed < broker.log.len() => {
                     let fails = !is_calm && random.once_in(12);
-                    broker.tell(if fails { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) });
+                    broker.complete_append(if fails { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) });
                 }
                 12 => broker.pass(u64::try_from(random.below(4_000)).unwrap()),
                 13 if !is_calm && random.once_in(6) => {
-                    let tail = random.below(broker.log.len() - broker.told + 1);
+                    let tail = random.below(broker.log.len() - broker.completed + 1);
                     broker.crash(tail);
                     broker.answers.clear();
                     for client in &mut clients {

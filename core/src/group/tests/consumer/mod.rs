@@ -16,7 +16,7 @@ const HEARTBEAT_MS: i32 = 5_000;
 const MEMBER_SESSION_MS: u64 = 45_000;
 const MEMBER_REBALANCE_MS: i32 = 30_000;
 
-type Place = (u8, i32);
+type TopicPartition = (u8, i32);
 
 pub(super) fn id_of(topic: u8) -> TopicId {
     Uuid([topic; 16])
@@ -38,7 +38,7 @@ impl Broker {
     }
 
     pub(super) fn beat(&mut self, request: ConsumerGroupHeartbeatRequest) -> u64 {
-        self.ask(1, Request::ConsumerGroupHeartbeat(request))
+        self.send(1, Request::ConsumerGroupHeartbeat(request))
     }
 
     fn heard(&mut self, id: u64) -> ConsumerGroupHeartbeatResponse {
@@ -60,7 +60,7 @@ impl Broker {
     }
 
     pub(super) fn described(&mut self) -> DescribedGroup {
-        let id = self.ask(1, Request::DescribeConsumerGroup("g".into()));
+        let id = self.send(1, Request::DescribeConsumerGroup("g".into()));
         match self.answer(id) {
             Some(Answer::DescribeConsumerGroup(group)) => group,
             other => panic!("{other:?}"),
@@ -88,9 +88,9 @@ fn named(request: ConsumerGroupHeartbeatRequest, instance: &str) -> ConsumerGrou
     ConsumerGroupHeartbeatRequest { instance_id: Some(KafkaString::copied(instance)), ..request }
 }
 
-pub(super) fn owned(places: &BTreeSet<Place>) -> Option<Vec<TopicPartitions>> {
+pub(super) fn owned(partitions: &BTreeSet<TopicPartition>) -> Option<Vec<TopicPartitions>> {
     let mut topics: BTreeMap<u8, Vec<i32>> = BTreeMap::new();
-    places.iter().for_each(|(topic, index)| topics.entry(*topic).or_default().push(*index));
+    partitions.iter().for_each(|(topic, index)| topics.entry(*topic).or_default().push(*index));
     let topic = |(topic, partitions): (u8, Vec<i32>)| TopicPartitions { topic_id: id_of(topic), partitions };
     Some(topics.into_iter().map(topic).collect())
 }
@@ -104,21 +104,21 @@ pub(super) fn beating(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest
     }
 }
 
-pub(super) fn having(member: &str, epoch: i32, places: &[Place]) -> ConsumerGroupHeartbeatRequest {
+pub(super) fn having(member: &str, epoch: i32, partitions: &[TopicPartition]) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
-        topic_partitions: owned(&places.iter().copied().collect()),
+        topic_partitions: owned(&partitions.iter().copied().collect()),
         ..beating(member, epoch)
     }
 }
 
 /// What an answer assigns; `None` if it does not say.
-pub(super) fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<BTreeSet<Place>> {
+pub(super) fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<BTreeSet<TopicPartition>> {
     let topics = &response.assignment.as_ref()?.topic_partitions;
-    let places = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id.0[0], *index)));
-    Some(places.collect())
+    let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id.0[0], *index)));
+    Some(partitions.collect())
 }
 
-pub(super) fn places(topic: u8, indexes: std::ops::Range<i32>) -> BTreeSet<Place> {
+pub(super) fn partitions(topic: u8, indexes: std::ops::Range<i32>) -> BTreeSet<TopicPartition> {
     indexes.map(|index| (topic, index)).collect()
 }
 
@@ -128,7 +128,7 @@ fn a_group_of_one_and_then_of_two() {
     broker.topics(&[(1, 4)]);
     let first = broker.beat_now(joining("a", &["t1"]));
     assert_eq!((first.error_code, first.member_epoch, first.heartbeat_interval_ms), (ErrorCode::NONE, 2, HEARTBEAT_MS));
-    assert_eq!(assigned(&first), Some(places(1, 0..4)));
+    assert_eq!(assigned(&first), Some(partitions(1, 0..4)));
     let again = broker.beat_now(beating("a", 2));
     assert_eq!((again.member_epoch, again.assignment.is_none()), (2, true), "nothing new");
     assert_eq!(broker.described().group_state, "Stable");
@@ -144,20 +144,20 @@ fn a_group_of_one_and_then_of_two() {
     assert_eq!((second.member_epoch, second.assignment.is_none()), (3, true), "the first has not given back");
     assert_eq!(broker.described().group_state, "Reconciling");
     let first = broker.beat_now(beating("a", 2));
-    assert_eq!((first.member_epoch, assigned(&first)), (2, Some(places(1, 0..2))), "two of four go");
+    assert_eq!((first.member_epoch, assigned(&first)), (2, Some(partitions(1, 0..2))), "two of four go");
     let waiting = broker.beat_now(beating("b", 3));
     assert_eq!((waiting.member_epoch, waiting.assignment.is_none()), (3, true));
     let first = broker.beat_now(having("a", 2, &[(1, 0), (1, 1)]));
     assert_eq!((first.member_epoch, first.assignment.is_none()), (3, true));
     let second = broker.beat_now(beating("b", 3));
-    assert_eq!(assigned(&second), Some(places(1, 2..4)));
+    assert_eq!(assigned(&second), Some(partitions(1, 2..4)));
     assert_eq!(broker.described().group_state, "Stable");
 
     // One leaves; the other gets everything.
     let left = broker.beat_now(beating("a", -1));
     assert_eq!((left.error_code, left.member_epoch), (ErrorCode::NONE, -1));
     broker.pass(1_000);
-    assert_eq!(assigned(&broker.beat_now(beating("b", 3))), Some(places(1, 0..4)));
+    assert_eq!(assigned(&broker.beat_now(beating("b", 3))), Some(partitions(1, 0..4)));
     assert_eq!(broker.refused(beating("a", 3)), ErrorCode::UNKNOWN_MEMBER_ID);
     broker.beat_now(beating("b", -1));
     let described = broker.described();
@@ -178,7 +178,7 @@ fn what_a_heartbeat_must_say() {
         ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, ..joining("a", &[]) },
         ConsumerGroupHeartbeatRequest { rebalance_timeout_ms: -1, ..joining("a", &["t1"]) },
         ConsumerGroupHeartbeatRequest { topic_partitions: None, ..joining("a", &["t1"]) },
-        ConsumerGroupHeartbeatRequest { topic_partitions: owned(&places(1, 0..1)), ..joining("a", &["t1"]) },
+        ConsumerGroupHeartbeatRequest { topic_partitions: owned(&partitions(1, 0..1)), ..joining("a", &["t1"]) },
         named(joining("a", &["t1"]), ""),
         ConsumerGroupHeartbeatRequest { rack_id: Some("".into()), ..joining("a", &["t1"]) },
         beating("a", -2),
@@ -212,7 +212,7 @@ fn what_a_heartbeat_must_say() {
 
     // Version 0 leaves the id to the broker.
     let nameless = ConsumerGroupHeartbeatRequest { member_id: "".into(), ..range("range") };
-    let id = broker.ask(0, Request::ConsumerGroupHeartbeat(nameless));
+    let id = broker.send(0, Request::ConsumerGroupHeartbeat(nameless));
     let made = broker.heard(id);
     assert_eq!((made.error_code, made.member_id.unwrap().len()), (ErrorCode::NONE, 22));
     assert_eq!(broker.described().assignor_name, "range");
@@ -233,12 +233,12 @@ fn epochs_fence_and_a_lost_answer_does_not() {
     // It did not hear that, and tells everything again.
     let full = ConsumerGroupHeartbeatRequest {
         rebalance_timeout_ms: MEMBER_REBALANCE_MS,
-        topic_partitions: owned(&places(1, 0..2)),
+        topic_partitions: owned(&partitions(1, 0..2)),
         ..wider
     };
     let again = broker.beat_now(full.clone());
     assert_eq!((again.member_epoch, assigned(&again).unwrap().len()), (3, 3));
-    let foreign = ConsumerGroupHeartbeatRequest { topic_partitions: owned(&places(3, 0..1)), ..full };
+    let foreign = ConsumerGroupHeartbeatRequest { topic_partitions: owned(&partitions(3, 0..1)), ..full };
     assert_eq!(broker.refused(foreign), ErrorCode::FENCED_MEMBER_EPOCH);
     assert_eq!(broker.refused(beating("a", 2)), ErrorCode::FENCED_MEMBER_EPOCH);
     assert_eq!(broker.refused(beating("a", 4)), ErrorCode::FENCED_MEMBER_EPOCH);
@@ -261,8 +261,8 @@ fn who_is_silent_or_does_not_give_back_is_out() {
     broker.beat_now(joining("b", &["t1"]));
     broker.pass(1_000);
     broker.beat_now(beating("b", epoch));
-    let told = broker.beat_now(beating("a", epoch));
-    assert_eq!(assigned(&told).map(|it| it.len()), Some(1));
+    let response = broker.beat_now(beating("a", epoch));
+    assert_eq!(assigned(&response).map(|it| it.len()), Some(1));
     let b_epoch = broker.described().members[1].member_epoch;
     for _ in 0..5 {
         broker.pass(5_000);
@@ -272,7 +272,7 @@ fn who_is_silent_or_does_not_give_back_is_out() {
     }
     broker.pass(5_000);
     assert_eq!(broker.refused(beating("a", epoch)), ErrorCode::UNKNOWN_MEMBER_ID);
-    assert_eq!(assigned(&broker.beat_now(beating("b", b_epoch))), Some(places(1, 0..2)));
+    assert_eq!(assigned(&broker.beat_now(beating("b", b_epoch))), Some(partitions(1, 0..2)));
 }
 
 #[test]
@@ -288,7 +288,7 @@ fn static_members_keep_their_place_for_a_while() {
     broker.crash(0);
     broker.pass(MEMBER_SESSION_MS - 1_000);
     let back = broker.beat_now(named(joining("b", &["t1"]), "i"));
-    assert_eq!((back.member_epoch, assigned(&back)), (epoch, Some(places(1, 0..4))), "as if it had not been away");
+    assert_eq!((back.member_epoch, assigned(&back)), (epoch, Some(partitions(1, 0..4))), "as if it had not been away");
     assert_eq!(broker.described().members.len(), 1);
     broker.beat_now(named(beating("b", -2), "i"));
     broker.pass(MEMBER_SESSION_MS);
@@ -307,7 +307,7 @@ fn who_reads_nothing_yet_may_join() {
             ..having("a", joined.member_epoch, &[])
         };
         broker.pass(1_000);
-        assert_eq!(assigned(&broker.beat_now(names)), Some(places(1, 0..2)));
+        assert_eq!(assigned(&broker.beat_now(names)), Some(partitions(1, 0..2)));
     }
 }
 
@@ -406,8 +406,8 @@ fn each_revocation_has_its_own_time() {
     broker.beat_now(patient(joining("a", &["t1"])));
     broker.pass(1_000);
     broker.beat_now(joining("b", &["t1"]));
-    let told = broker.beat_now(beating("a", 2));
-    assert_eq!(assigned(&told), Some(places(1, 0..3)), "three are to be given back");
+    let response = broker.beat_now(beating("a", 2));
+    assert_eq!(assigned(&response), Some(partitions(1, 0..3)), "three are to be given back");
     // While it is at that, another one comes; it gives back what it was asked for late, and is asked for more.
     broker.pass(1_000);
     broker.beat_now(joining("c", &["t1"]));
@@ -417,11 +417,11 @@ fn each_revocation_has_its_own_time() {
         broker.beat_now(beating("b", 3));
         broker.beat_now(beating("c", 4));
     }
-    let told = broker.beat_now(having("a", 2, &[(1, 0), (1, 1), (1, 2)]));
-    assert_eq!(assigned(&told), Some(places(1, 0..2)), "one more");
+    let response = broker.beat_now(having("a", 2, &[(1, 0), (1, 1), (1, 2)]));
+    assert_eq!(assigned(&response), Some(partitions(1, 0..2)), "one more");
     for _ in 0..10 {
         broker.pass(1_000);
-        assert_eq!(broker.beat_now(beating("a", told.member_epoch)).error_code, ErrorCode::NONE);
+        assert_eq!(broker.beat_now(beating("a", response.member_epoch)).error_code, ErrorCode::NONE);
     }
 }
 
@@ -432,12 +432,12 @@ fn static_members_keep_their_pattern() {
     broker.beat_now(named(matching("a", "t.*"), "i"));
     broker.beat_now(named(beating("a", -2), "i"));
     let back = broker.beat_now(named(matching("b", "t.*"), "i"));
-    assert_eq!(assigned(&back), Some(places(1, 0..4)));
+    assert_eq!(assigned(&back), Some(partitions(1, 0..4)));
     broker.crash(0);
     broker.topics(&[(2, 1)]);
     broker.pass(1_000);
     let wider = broker.beat_now(beating("b", back.member_epoch));
-    assert_eq!(assigned(&wider), Some(places(1, 0..4).into_iter().chain([(2, 0)]).collect()));
+    assert_eq!(assigned(&wider), Some(partitions(1, 0..4).into_iter().chain([(2, 0)]).collect()));
 }
 
 #[test]
@@ -453,7 +453,7 @@ fn a_pattern_that_the_log_has_lost_is_looked_for_again() {
     broker.crash(0);
     broker.pass(1_000);
     let wider = broker.beat_now(beating("a", joined.member_epoch));
-    assert_eq!(assigned(&wider), Some(places(1, 0..4).into_iter().chain([(2, 0)]).collect()));
+    assert_eq!(assigned(&wider), Some(partitions(1, 0..4).into_iter().chain([(2, 0)]).collect()));
 }
 
 #[test]
@@ -464,12 +464,12 @@ fn a_static_member_that_goes_for_a_while_holds_up_nobody() {
     broker.pass(1_000);
     let second = broker.beat_now(joining("b", &["t1"]));
     assert_eq!((second.member_epoch, assigned(&second)), (3, Some(BTreeSet::new())));
-    assert_eq!(assigned(&broker.beat_now(beating("a", 2))), Some(places(1, 0..2)), "two are to be given back");
+    assert_eq!(assigned(&broker.beat_now(beating("a", 2))), Some(partitions(1, 0..2)), "two are to be given back");
     broker.beat_now(named(beating("a", -2), "i"));
-    assert_eq!(assigned(&broker.beat_now(beating("b", 3))), Some(places(1, 2..4)));
+    assert_eq!(assigned(&broker.beat_now(beating("b", 3))), Some(partitions(1, 2..4)));
     broker.crash(0);
     let back = broker.beat_now(named(joining("c", &["t1"]), "i"));
-    assert_eq!((back.member_epoch, assigned(&back)), (3, Some(places(1, 0..2))));
+    assert_eq!((back.member_epoch, assigned(&back)), (3, Some(partitions(1, 0..2))));
 }
 
 #[test]
@@ -483,11 +483,11 @@ fn a_commit_that_fails_is_nobody_elses_failure() {
     let join = broker.beat(joining("b", &["t1"]));
     let other_commit = broker.commit(9, 2, "a", "t1", 6);
     let beats = [broker.beat(beating("a", 2)), broker.beat(beating("b", 2))];
-    broker.tell(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    broker.complete_append(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(broker.committed(commit), ErrorCode::COORDINATOR_NOT_AVAILABLE);
-    broker.tell(Ok(()));
+    broker.complete_append(Ok(()));
     assert_eq!(broker.heard(join).error_code, ErrorCode::NONE);
-    broker.tell(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    broker.complete_append(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(broker.committed(other_commit), ErrorCode::COORDINATOR_NOT_AVAILABLE);
     for beat in beats {
         assert_eq!(broker.heard(beat).error_code, ErrorCode::NONE);
@@ -534,9 +534,9 @@ fn a_look_at_what_changed_finds_what_a_look_at_all_finds() {
                         let epoch = members.get(member).copied().unwrap_or(0);
                         let joins =
                             if member == "a" { matching(member, pattern) } else { joining(member, &["t4", "t5"]) };
-                        let told =
+                        let response =
                             broker.beat_now(if epoch == 0 || joins_again { joins } else { beating(member, epoch) });
-                        heard.push(told);
+                        heard.push(response);
                     }
                 }
             }
@@ -640,7 +640,7 @@ fn commits_name_the_epoch_of_their_member() {
     let commit = |broker: &mut Broker, version, epoch, member: &str| {
         let mut request = commit_request(epoch, member, "t1", 5);
         request.topics[0].topic_id = id_of(1);
-        let id = broker.ask(version, Request::OffsetCommit(request));
+        let id = broker.send(version, Request::OffsetCommit(request));
         broker.committed(id)
     };
     assert_eq!(commit(&mut broker, 9, 2, "a"), ErrorCode::NONE);
@@ -664,7 +664,7 @@ fn commits_name_the_epoch_of_their_member() {
         };
         let group =
             OffsetFetchRequestGroup { member_id: member.map(KafkaString::copied), member_epoch: epoch, ..group };
-        let id = broker.ask(9, Request::OffsetFetch { group, require_stable });
+        let id = broker.send(9, Request::OffsetFetch { group, require_stable });
         match broker.answer(id) {
             Some(Answer::OffsetFetch(group)) => group.error_code,
             other => panic!("{other:?}"),
@@ -685,7 +685,7 @@ fn an_answer_waits_for_the_log_and_what_could_not_be_written_is_written_next() {
     broker.prompt = false;
     let join = broker.beat(joining("a", &["t1"]));
     assert!(!broker.answers.contains_key(&join));
-    broker.tell(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
+    broker.complete_append(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(broker.heard(join).error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
     let join = broker.beat(joining("a", &["t1"]));
     // Another one asks for nothing new, but is told what is on its way.
@@ -712,7 +712,7 @@ fn what_does_not_fit_one_batch_takes_several() {
     broker.beat_now(beating("m3", 2));
     assert!(broker.log.len() > before + 1);
     for left in (before..broker.log.len()).rev() {
-        broker.told = left;
+        broker.completed = left;
         broker.crash(0);
         assert_eq!(broker.described().members.len(), 30);
     }

@@ -29,7 +29,7 @@ impl Broker {
     /// Sends a heartbeat when the next assignment may be made. Gives the topics in the targets of all members, and the epoch.
     fn beat_as(&mut self, user: &str, request: ConsumerGroupHeartbeatRequest) -> (Vec<u8>, i32) {
         self.pass(1_000);
-        let id = self.ask_as(1, user, Request::ConsumerGroupHeartbeat(request));
+        let id = self.send_as(1, user, Request::ConsumerGroupHeartbeat(request));
         let heard = self.heard(id);
         assert_eq!(heard.error_code, ErrorCode::NONE, "{heard:?}");
         let members = self.described().members;

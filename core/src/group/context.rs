@@ -38,16 +38,16 @@ pub(super) enum Step {
 /// An answer that must not be lost, as long as what it tells is on its way to the log.
 #[derive(Debug)]
 pub(super) struct Waiting {
-    pub(super) request: RequestId,
+    pub(super) request_id: RequestId,
     pub(super) answer: Box<Answer>,
-    asked: Box<Request>,
+    request: Box<Request>,
     version: i16,
 }
 
 impl Waiting {
     /// The answer that refuses it.
-    pub(super) fn refusal(&self, code: ErrorCode) -> Answer {
-        self.asked.refuse(self.version, code)
+    pub(super) fn error_answer(&self, code: ErrorCode) -> Answer {
+        self.request.refuse(self.version, code)
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Draft {
     pub(super) producer: Option<(ProducerId, ProducerEpoch)>,
     /// What the records do to the group's offsets, in the order of the records.
     pub(super) changes: Vec<OffsetChange>,
-    pub(super) then: OnAppend,
+    pub(super) on_append: OnAppend,
 }
 
 /// What becomes of an offset when its record counts.
@@ -88,13 +88,13 @@ pub(super) enum OnAppend {
     /// These parts of the group are in the log.
     Written(BTreeSet<RecordKey>),
     /// The group is deleted: because it expired, or for this request.
-    Deleted { request: Option<RequestId> },
+    Deleted { request_id: Option<RequestId> },
 }
 
 /// A static member that came back under a new id while its group was stable.
 #[derive(Debug)]
 pub(super) struct Replacement {
-    pub(super) request: RequestId,
+    pub(super) request_id: RequestId,
     pub(super) version: i16,
     pub(super) instance_id: KafkaString,
     pub(super) old_id: KafkaString,
@@ -121,20 +121,26 @@ impl<'a> GroupContext<'a> {
         Self { now, settings, metadata, history, steps: Vec::new() }
     }
 
-    pub(super) fn answer(&mut self, request: RequestId, answer: Answer) {
-        self.steps.push(Step::Answer(request, answer));
+    pub(super) fn answer(&mut self, request_id: RequestId, answer: Answer) {
+        self.steps.push(Step::Answer(request_id, answer));
     }
 
-    pub(super) fn append(&mut self, record: Result<LogRecord, EncodeError>, then: OnAppend) {
+    pub(super) fn append(&mut self, record: Result<LogRecord, EncodeError>, on_append: OnAppend) {
         let records = record.map(|record| vec![record]);
-        self.steps.push(Step::Append(Draft { records, producer: None, changes: Vec::new(), then }));
+        self.steps.push(Step::Append(Draft { records, producer: None, changes: Vec::new(), on_append }));
     }
 
     /// Gives an answer when everything of the group that is on its way is in the log. `asked` is what is refused if that
     /// fails; of it no more need be known than its answer takes.
-    pub(super) fn answer_when_written(&mut self, request: RequestId, answer: Answer, asked: Request, version: i16) {
-        let (answer, asked) = (Box::new(answer), Box::new(asked));
-        self.steps.push(Step::AnswerWhenWritten(Waiting { request, answer, asked, version }));
+    pub(super) fn answer_when_written(
+        &mut self,
+        request_id: RequestId,
+        answer: Answer,
+        request: Request,
+        version: i16,
+    ) {
+        let (answer, request) = (Box::new(answer), Box::new(request));
+        self.steps.push(Step::AnswerWhenWritten(Waiting { request_id, answer, request, version }));
     }
 
     /// Appends parts of a group, in as many batches as it takes: whichever of them a crash leaves, the group can go on.
@@ -155,8 +161,8 @@ impl<'a> GroupContext<'a> {
                     (Err(_), _) => {}
                 }
             }
-            let then = OnAppend::Written(keys);
-            self.steps.push(Step::Append(Draft { records, producer: None, changes: Vec::new(), then }));
+            let on_append = OnAppend::Written(keys);
+            self.steps.push(Step::Append(Draft { records, producer: None, changes: Vec::new(), on_append }));
         }
     }
 

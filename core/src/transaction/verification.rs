@@ -16,32 +16,32 @@ pub(super) struct PendingVerification {
     pub(super) request: RequestId,
     pub(super) producer: ProducerIdAndEpoch,
     pub(super) partition: TopicPartition,
-    pub(super) give_up: Monotonic,
+    pub(super) deadline: Monotonic,
 }
 
 impl TransactionCoordinator {
-    pub(super) fn claim(&mut self, now: Now, key: &KafkaString, claim: PendingVerification) {
+    pub(super) fn queue_verification(&mut self, now: Now, key: &KafkaString, verification: PendingVerification) {
         let refused = match self.entries.get_mut(key) {
             _ if key.is_empty() => ErrorCode::INVALID_REQUEST,
-            _ if self.claims.len() >= TRANSACTION_VERIFICATIONS_MAX => ErrorCode::CONCURRENT_TRANSACTIONS,
+            _ if self.verifications.len() >= TRANSACTION_VERIFICATIONS_MAX => ErrorCode::CONCURRENT_TRANSACTIONS,
             Some(entry) if entry.settled.is_some() => {
                 let key = KafkaString::copied(key);
-                self.claims.insert((claim.give_up, claim.request), key.clone());
-                entry.claims.push(claim);
-                return self.settle_claims(now, &key);
+                self.verifications.insert((verification.deadline, verification.request), key.clone());
+                entry.verifications.push(verification);
+                return self.process_verifications(now, &key);
             }
             _ => ErrorCode::INVALID_PRODUCER_ID_MAPPING,
         };
-        self.answer(claim.request, Answer::AddPartitionImplicitly(Err(refused)));
+        self.answer(verification.request, Answer::AddPartitionImplicitly(Err(refused)));
     }
 
     /// Unless an id is changing or its transaction is being ended, the partitions that wait take part: all in one change.
-    pub(super) fn settle_claims(&mut self, now: Now, key: &KafkaString) {
+    pub(super) fn process_verifications(&mut self, now: Now, key: &KafkaString) {
         let Some(entry) = self.entries.get_mut(key).filter(|entry| !entry.is_changing) else { return };
         let Some(current) = entry.settled.as_ref().filter(|settled| settled.state.decided().is_none()) else { return };
         let (mut added, mut requests, mut answers) = (BTreeSet::new(), Vec::new(), Vec::new());
-        for PendingVerification { request, producer, partition, give_up } in std::mem::take(&mut entry.claims) {
-            self.claims.remove(&(give_up, request));
+        for PendingVerification { request, producer, partition, deadline } in std::mem::take(&mut entry.verifications) {
+            self.verifications.remove(&(deadline, request));
             match current.check(producer) {
                 Ok(()) if current.state == TransactionState::Ongoing && current.partitions.contains(&partition) => {
                     answers.push((request, Ok(())));
@@ -55,7 +55,7 @@ impl TransactionCoordinator {
         }
         let next = current.with_partitions(&added, TransactionVersion::V2, now.wall);
         if !requests.is_empty()
-            && let Err(code) = self.change(now, key, next, OnAppend::Claimed(requests.clone()))
+            && let Err(code) = self.change(now, key, next, OnAppend::AddedImplicitly(requests.clone()))
         {
             answers.extend(requests.into_iter().map(|request| (request, Err(code))));
         }
