@@ -1,7 +1,7 @@
-//! What the broker *means*: formats, arithmetic and state machines.
+//! The logic of the broker: formats, arithmetic and state machines.
 //!
 //! Pure and deterministic. Nothing here does I/O, reads a clock, starts a thread or draws a random number; time and
-//! random bits come in as arguments. Dependencies point one way: the server performs what this crate decides.
+//! random bits come in as arguments. Dependencies point one way: this crate decides, and the server performs.
 
 pub mod config;
 pub mod coordinator;

@@ -1,10 +1,9 @@
-//! For tests of this package and of others: random choices from a seed, and batches made of them.
+//! Seeded random values and random batches, for the tests of this crate and others.
 
 use crate::base::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
 use crate::record::legacy::{Format, down_convert};
 use crate::record::{Batch, BatchBuilder, BatchOptions, Codec, Compression, Header};
 
-/// Every codec.
 pub const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
 /// A sequence of random numbers that its seed determines (SplitMix64).
@@ -12,13 +11,11 @@ pub const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::
 pub struct Random(u64);
 
 impl Random {
-    /// Begins the sequence of this seed.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number.
     pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -54,7 +51,8 @@ impl Random {
         (!self.once_in(4)).then(|| self.bytes(bytes_max))
     }
 
-    /// Changes a few bytes: flips, overwrites, cuts, doubles. What stays alike reaches deep into a parser.
+    /// Makes a few small changes: flips, overwrites, truncations and repeats. Nearly valid input reaches deep into a
+    /// parser.
     pub fn mutate(&mut self, bytes: &mut Vec<u8>) {
         for _ in 0..=self.below(4) {
             let at = self.below(bytes.len());
@@ -87,7 +85,7 @@ pub fn random_batch(random: &mut Random, options: BatchOptions, records_max: usi
     builder.build().expect("a small batch can be built")
 }
 
-/// What an old client sends: some plain messages or a wrapper, of format 0 or 1.
+/// A random message set of format 0 or 1, plain or in a compressed wrapper, as an old client sends it.
 pub fn random_message_set(random: &mut Random) -> Vec<u8> {
     let format = *random.pick(&[Format::V0, Format::V1]);
     let codec = *random.pick(&[Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4]);
@@ -114,8 +112,8 @@ pub fn with_producer(options: BatchOptions, id: i64, epoch: i16, base_sequence: 
     }
 }
 
-/// Seeds of a test that plays so many random histories: a quarter of them, and all where `CORELANE_SIMULATION_SEEDS` asks for
-/// many, as the full tier of the tests does.
+/// Returns the seeds for a test of `histories` random histories. Only a quarter of them run, unless
+/// `CORELANE_SIMULATION_SEEDS` is set, as it is in the full test tier.
 #[must_use]
 pub fn seeds(histories: u64) -> std::ops::Range<u64> {
     let plays_all = std::env::var_os("CORELANE_SIMULATION_SEEDS").is_some();

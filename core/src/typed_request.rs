@@ -1,25 +1,25 @@
-//! Questions whose type names their answer.
+//! Requests whose type determines the type of their answer.
 //!
-//! Questions of many kinds travel through one queue, so they and their answers are enums there. Those who ask use the
-//! types of the table that [`typed_requests!`](crate::typed_requests) makes: an answer of another kind does not compile.
+//! Requests of many kinds share one queue, so requests and answers are enums there. Callers use the types in a
+//! [`typed_requests!`](crate::typed_requests) table instead, so code that expects the wrong kind of answer does not
+//! compile.
 
-/// One of the questions that travel as `Questions` and are answered by `Answers`.
+/// A request that is queued as a variant of `Requests` and answered by a variant of `Answers`.
 pub trait TypedRequest<Requests, Answers> {
-    /// Its answer.
     type Answer;
 
-    /// It, ready to travel.
+    /// Wraps the request in the queue's enum.
     fn into_request(self) -> Requests;
 
-    /// Its answer, as it arrived.
+    /// Unwraps the answer from the queue's enum.
     ///
     /// # Panics
-    /// If it answers a question of another kind, which only a defect of ours can do.
+    /// If the answer belongs to another kind of request, which is a bug in the broker.
     fn response_from(answers: Answers) -> Self::Answer;
 }
 
-/// Makes [`TypedRequest`]s from a table. Each line has the type of a question, how it becomes one that travels, and the variant
-/// and the type of its answer.
+/// Implements [`TypedRequest`] from a table. Each line has a request type, the function that wraps it, and the variant
+/// and type of its answer.
 #[macro_export]
 macro_rules! typed_requests {
     ($requests:ident => $answers:ident; $($request:ty, $into:expr => $variant:ident($answer:ty);)*) => {

@@ -1,5 +1,4 @@
-//! What coordinators of groups and of transactions have in common: their instants, numbers, appends and records, and which
-//! partition's leader coordinates what.
+//! Types shared by the group and transaction coordinators, and the mapping of ids to coordinator partitions.
 
 pub mod relocation;
 
@@ -13,17 +12,17 @@ use crate::protocol::wire::{EncodeError, Writer};
 use crate::protocol::{ErrorCode, KafkaString, Record};
 use crate::record::{Batch, BatchBuilder, BatchOptions, CodecError, RecordError};
 
-/// The partition, of `partitions` in all, whose leader coordinates a group or a transactional id.
+/// Returns the partition, of `partitions` in all, whose leader coordinates a group or a transactional id.
 ///
-/// Every broker and some tools compute it alone, from the absolute value of Java's `hashCode`. The smallest number has none
-/// and counts as 0.
+/// Every broker and some tools compute it on their own, from the absolute value of Java's `hashCode`. `i32::MIN` has no
+/// absolute value and counts as 0.
 #[must_use]
 pub fn coordinator_partition(id: &str, partitions: i32) -> PartitionIndex {
     let hash = id.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
     PartitionIndex(hash.checked_abs().unwrap_or(0).checked_rem(partitions).unwrap_or(0))
 }
 
-/// One instant on both clocks: deadlines are monotonic, what is stored is wall time.
+/// One instant on both clocks. Deadlines use monotonic time, and records use wall time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
     /// For deadlines.
@@ -32,27 +31,26 @@ pub struct Now {
     pub wall: Timestamp,
 }
 
-/// A request's number, chosen by who asks and unique among the open ones; its answer carries it.
+/// Links a request to its answer. The caller chooses an id that is unique among its open requests.
 ///
 /// Every request gets exactly one answer, some only after minutes: JoinGroup and SyncGroup wait for other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RequestId(pub u64);
 
-/// An append's number; they count up by one.
+/// Numbers the appends of a coordinator consecutively.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AppendId(pub u64);
 
-/// One record as it stands in the log.
+/// A record of an internal topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRecord {
-    /// What it is about.
     pub key: Bytes,
-    /// What is the case from now on; `None` deletes.
+    /// `None` is a tombstone.
     pub value: Option<Bytes>,
 }
 
 impl LogRecord {
-    /// An upper bound of what the record takes in a batch, in bytes.
+    /// An upper bound of the record's size in a batch, in bytes.
     #[must_use]
     pub fn size_bytes_max(&self) -> usize {
         // Length, attributes, two deltas, two lengths, header count: at most 33 bytes.
@@ -60,42 +58,41 @@ impl LogRecord {
     }
 }
 
-/// That a batch, or a commit of offsets, takes part in a transaction. Before one begins a transaction in its partition, the
-/// coordinator of the transactional id is asked.
+/// The transaction that a batch or an offset commit belongs to. A partition checks with the coordinator of the
+/// transactional id before it begins that transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionVerification {
-    /// The transactional id; it keeps no request alive.
+    /// A copy that does not keep the request frame alive.
     pub transactional_id: KafkaString,
-    /// Whose transaction.
     pub producer: ProducerId,
-    /// Its generation.
     pub epoch: ProducerEpoch,
-    /// The partition takes part from now on if it has not (KIP-890); else it must have been added before.
+    /// If set, the coordinator adds the partition to the transaction (KIP-890). Otherwise the client must have added
+    /// it.
     pub adds: bool,
 }
 
 /// Records that go to the log as one batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Append {
-    /// Its number.
     pub id: AppendId,
-    /// Time of all its records.
+    /// The timestamp of all its records.
     pub at: Timestamp,
-    /// The records; at least one.
+    /// Never empty.
     pub records: Vec<LogRecord>,
-    /// The producer whose transaction they belong to.
+    /// The producer whose transaction the records belong to.
     pub producer: Option<(ProducerId, ProducerEpoch)>,
 }
 
 impl Append {
-    /// The records as a batch whose offset and leader epoch are still to be stamped.
+    /// Builds the batch. Its offset and leader epoch are stamped later.
     ///
     /// # Errors
     /// None in practice: the coordinator keeps below its `batch_bytes_max`.
     pub fn batch(&self) -> Result<Batch, CodecError> {
         let mut options = BatchOptions::default();
         if let Some((id, epoch)) = self.producer {
-            // Kafka's coordinator appends without a sequence as well: it is the only one to write here.
+            // Kafka's coordinator appends without a sequence number too, because it is the only writer of this
+            // partition.
             options.producer_id = id;
             options.producer_epoch = epoch;
             options.transactional = true;
@@ -108,7 +105,7 @@ impl Append {
     }
 }
 
-/// The error that the log gave, as the answer has it.
+/// Maps an error of the log to the code that the client gets.
 pub(crate) fn append_error(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::NOT_ENOUGH_REPLICAS | ErrorCode::REQUEST_TIMED_OUT => {
@@ -122,7 +119,7 @@ pub(crate) fn append_error(code: ErrorCode) -> ErrorCode {
     }
 }
 
-/// Appends on their way, with what each changes. What becomes of them counts in the order of the log.
+/// Appends in flight, each with the change that it makes. Their results apply in log order.
 #[derive(Debug)]
 pub(crate) struct Appends<T> {
     pending: VecDeque<(T, Option<Result<Offset, ErrorCode>>)>,
@@ -140,7 +137,7 @@ impl<T> Appends<T> {
         self.pending.len()
     }
 
-    /// One more is on its way; its number.
+    /// Registers a new append and returns its id.
     pub(crate) fn push(&mut self, change: T) -> AppendId {
         let id = self.next;
         self.next = AppendId(id.0 + 1);
@@ -148,12 +145,12 @@ impl<T> Appends<T> {
         id
     }
 
-    /// Number of the oldest one that has not settled, or of the next one.
+    /// The id of the oldest unsettled append, or of the next append if all have settled.
     pub(crate) fn first_open(&self) -> AppendId {
         AppendId(self.next.0 - self.pending.len() as u64)
     }
 
-    /// Number of the last one that there was.
+    /// The id of the latest append.
     pub(crate) fn last(&self) -> AppendId {
         AppendId(self.next.0 - 1)
     }
@@ -162,31 +159,31 @@ impl<T> Appends<T> {
         usize::try_from(id.0.checked_sub(self.first_open().0)?).ok()
     }
 
-    /// What an append changes that has not settled.
+    /// Returns the change of an unsettled append.
     pub(crate) fn get_mut(&mut self, id: AppendId) -> Option<&mut T> {
         let index = self.index(id)?;
         self.pending.get_mut(index).map(|(change, _)| change)
     }
 
-    /// Says what became of one. What comes ahead of an earlier one waits for it here; only the first word counts.
+    /// Records an append's result. Results apply in log order; duplicates are ignored.
     pub(crate) fn record_result(&mut self, id: AppendId, result: Result<Offset, ErrorCode>) {
         if let Some((_, known)) = self.index(id).and_then(|index| self.pending.get_mut(index)) {
             known.get_or_insert(result);
         }
     }
 
-    /// Takes out the oldest one, if it is known what became of it.
+    /// Removes the oldest append if its result is known.
     pub(crate) fn pop_settled(&mut self) -> Option<(T, Result<Offset, ErrorCode>)> {
         let result = self.pending.front()?.1?;
         self.pending.pop_front().map(|(change, _)| (change, result))
     }
 
-    /// What all that have not settled would change.
+    /// Returns the changes of all unsettled appends.
     pub(crate) fn into_changes(self) -> impl Iterator<Item = T> {
         self.pending.into_iter().map(|(change, _)| change)
     }
 
-    /// What all that have not settled would change, the oldest first.
+    /// Returns the changes of all unsettled appends, oldest first.
     pub(crate) fn changes_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.pending.iter_mut().map(|(change, _)| change)
     }
@@ -197,12 +194,12 @@ impl<T> Appends<T> {
     }
 }
 
-/// Whether a text, which decoding may have made longer, cannot be written as a record any more.
+/// Whether a string is too long for a record. Decoding invalid UTF-8 can make a string longer than it was on the wire.
 pub(crate) fn is_too_long(text: &str) -> bool {
     i16::try_from(text.len()).is_err()
 }
 
-/// A key, which begins with its type, or a value, which begins with its version.
+/// Encodes a key or a value. `prefix` is the type of a key or the version of a value.
 pub(crate) fn record_bytes<R: Record>(record: &R, prefix: i16, version: i16) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(prefix);
@@ -210,31 +207,31 @@ pub(crate) fn record_bytes<R: Record>(record: &R, prefix: i16, version: i16) -> 
     Ok(writer.into_bytes())
 }
 
-/// Why a partition of an internal topic cannot be loaded; `E` is what can be wrong with its records. Nothing of it is served
-/// then: what is passed over would be lost.
+/// Why a partition of an internal topic cannot be loaded; `E` is the error of a single record. The partition is not
+/// served at all then, because skipping a record would lose state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError<E> {
     /// The payload of the batch at this offset cannot be decompressed.
     #[error("batch at offset {0}: {1}")]
     Codec(Offset, #[source] CodecError),
-    /// The payload of the batch at this offset is not the records that it promises.
+    /// The payload of the batch at this offset does not decode into the records that its header announces.
     #[error("batch at offset {0}: {1}")]
     Records(Offset, #[source] RecordError),
-    /// The record at this offset cannot be understood.
+    /// The record at this offset cannot be decoded.
     #[error("record at offset {0}: {1}")]
     Record(Offset, #[source] E),
-    /// All of it takes more memory than it may, with the record at this offset; how to mend that.
+    /// The state exceeds its memory limit at this offset. The text suggests a remedy.
     #[error("what this partition holds takes too much memory at offset {0}; {1}")]
     TooMuch(Offset, &'static str),
 }
 
-/// The payload of a batch of an internal topic.
+/// Returns the decompressed payload of a batch of an internal topic.
 pub(crate) fn open<E>(batch: &Batch) -> Result<Bytes, LoadError<E>> {
     let base = batch.header().base_offset();
     batch.open(COORDINATOR_BATCH_BYTES_MAX).map_err(|error| LoadError::Codec(base, error))
 }
 
-/// Hands the records of an opened batch on, with offset, key and value.
+/// Calls `handle` with the offset, key and value of each record of an opened batch.
 pub(crate) fn each_record<E>(
     batch: &Batch,
     payload: &Bytes,

@@ -1,17 +1,18 @@
-//! Incremental fetch sessions (KIP-227): what a consumer asked for last time need not be said again, and what has not
-//! changed need not be answered again.
+//! Incremental fetch sessions (KIP-227). A request omits the partitions whose parameters are unchanged, and a response
+//! omits those that have nothing new.
 //!
-//! A session lives on the shard of the connection that opened it, and moves with that connection. A client that comes
-//! back on another one is told that the session is unknown and opens a new one, which every client must cope with
-//! anyway because a broker may evict a session at any time.
+//! A session lives on the shard of the connection that opened it, and moves with that connection. A client that
+//! reconnects to another shard gets FETCH_SESSION_ID_NOT_FOUND and opens a new session. Every client must handle that,
+//! because a broker may evict a session at any time.
 //!
-//! The sessions of a shard are bounded in number and in bytes. A session with very many partitions in error is
-//! not kept either: a client needs no rights to open one.
+//! The sessions of a shard are bounded in number and in bytes. A session with very many partitions in error is not
+//! kept, because a client needs no permissions to open one.
 //!
-//! An incremental request takes time only for the partitions that it names, and its response for those that may have news.
+//! An incremental request takes time only for the partitions that it names, and its response for those that may have
+//! changed.
 //!
-//! A request of a few bytes may take memory for every partition of its session while it waits. So a session has each partition
-//! once, and a large session serves one request at a time.
+//! A request of a few bytes may take memory for every partition of its session while it waits. So a session has each
+//! partition once, and a large session serves one request at a time.
 
 pub mod requester;
 #[cfg(test)]
@@ -27,25 +28,25 @@ use crate::limits::{
 };
 use crate::protocol::ErrorCode;
 
-/// A session is evicted in favour of any newcomer once it was unused for this long, as in Kafka.
+/// Any new session may evict a session that was unused for this long, as in Kafka.
 const EVICTION_MS: u64 = 120_000;
 
-/// What a client wants of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wanted {
-    /// First offset wanted.
+    /// The fetch offset.
     pub offset: Offset,
-    /// Most bytes of this partition in one answer.
+    /// The most bytes of this partition in one response.
     pub bytes_max: i32,
-    /// Epoch the client believes in, to be fenced if it is not the current one.
+    /// The leader epoch that the client knows. The fetch is fenced if it is not the current one.
     pub current_epoch: LeaderEpoch,
     /// Epoch of the last record the client has, to find divergence (KIP-595).
     pub last_fetched_epoch: LeaderEpoch,
-    /// First offset of the log of a follower; −1 from consumers.
+    /// The log start offset of a follower; −1 from consumers.
     pub log_start: Offset,
 }
 
-/// What an incremental answer is compared with.
+/// The values last reported for a partition. An incremental response omits the partition while they are unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct CachedPartition {
     high_watermark: Offset,
@@ -53,7 +54,8 @@ struct CachedPartition {
 }
 
 impl CachedPartition {
-    /// After an error or a diverging epoch the next answer must mention the partition whatever it says.
+    /// Returns `None` after an error or a diverging epoch, so that the next response includes the partition in any
+    /// case.
     fn by(outcome: &Outcome) -> Option<Self> {
         let Outcome { high_watermark, log_start, .. } = *outcome;
         (!outcome.must_report).then_some(Self { high_watermark, log_start })
@@ -62,7 +64,7 @@ impl CachedPartition {
 
 #[derive(Debug)]
 struct Entry {
-    /// Its place in the serving order. One that was just served goes to the end, so that all partitions get their turn.
+    /// Position in the serving order. A partition that returned records moves to the end, so that none starves.
     order: u64,
     wanted: Wanted,
     cached: Option<CachedPartition>,
@@ -84,11 +86,11 @@ struct Session<K> {
     usage: Arc<()>,
 }
 
-/// Names one state of one session among all that a cache has had. Each request and each response makes a new one.
+/// Identifies one state of one session within a cache. Each request and each response creates a new version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionVersion(u64);
 
-/// A session on its way to another shard.
+/// A session that is moving to another shard.
 #[derive(Debug)]
 pub struct ReleasedSession<K> {
     id: i32,
@@ -100,19 +102,19 @@ pub struct ReleasedSession<K> {
 pub struct SessionRequest<K> {
     /// Session id; 0 is none.
     pub id: i32,
-    /// 0 opens a session, −1 wants none, larger continues one.
+    /// 0 opens a session, −1 fetches without one, and a positive epoch continues one.
     pub epoch: i32,
     /// Topics are named by id (Fetch 13 and later).
     pub by_id: bool,
-    /// It comes from a follower, whose session does not compete with those of consumers for the slots.
+    /// Sessions of followers do not compete with those of consumers for slots.
     pub is_of_follower: bool,
-    /// Partitions that are new or whose wishes changed; all of them in a full fetch.
+    /// Partitions that are new or whose parameters changed; all partitions in a full fetch.
     pub wanted: Vec<(K, Wanted)>,
     /// Partitions to drop from the session.
     pub forgotten: Vec<K>,
 }
 
-/// How a fetch goes on: what to read, and how its answer is put together.
+/// A fetch in progress: the partitions to read and the kind of response to build.
 #[derive(Debug)]
 pub struct SessionFetch<K> {
     /// The partitions that the request names, in order.
@@ -131,40 +133,39 @@ enum Kind {
 }
 
 impl<K> SessionFetch<K> {
-    /// Whether every partition is answered, also those without news.
+    /// Whether the response includes every partition, even unchanged ones.
     #[must_use]
     pub fn is_full(&self) -> bool {
         !matches!(self.kind, Kind::Incremental { .. })
     }
 
-    /// The state of the session that an incremental request has changed.
+    /// The version that the session had before this incremental request.
     #[must_use]
     pub fn continues(&self) -> Option<SessionVersion> {
         if let Kind::Incremental { before, .. } = self.kind { Some(before) } else { None }
     }
 }
 
-/// The end of a fetch.
+/// The result of [`SessionCache::finish`].
 #[derive(Debug, PartialEq, Eq)]
 pub struct Finished {
     /// The session id of the response.
     pub id: i32,
     /// For each outcome whether the response mentions its partition.
     pub mentioned: Vec<bool>,
-    /// The state of the session, if only this fetch has changed it since the request came.
+    /// The new version of the session; `None` if another fetch has changed it since this request arrived.
     pub version: Option<SessionVersion>,
 }
 
-/// What became of one partition, as far as the session cares.
+/// The parts of a partition's fetch result that the session needs.
 #[derive(Clone, Copy, Debug)]
 pub struct Outcome {
-    /// High watermark in the answer; −1 with an error.
+    /// High watermark in the response; −1 with an error.
     pub high_watermark: Offset,
-    /// Log start in the answer; −1 with an error.
+    /// Log start offset in the response; −1 with an error.
     pub log_start: Offset,
-    /// Records are in the answer.
     pub has_records: bool,
-    /// An error or a diverging epoch is in the answer.
+    /// The response has an error or a diverging epoch.
     pub must_report: bool,
 }
 
@@ -172,7 +173,7 @@ pub struct Outcome {
 #[derive(Debug)]
 pub struct SessionCache<K> {
     slots_max: usize,
-    /// Partitions in all sessions together.
+    /// The most partitions in all sessions together.
     entries_max: usize,
     sessions: BTreeMap<i32, Session<K>>,
     versions: u64,
@@ -186,22 +187,21 @@ impl<K: Ord + Clone> SessionCache<K> {
         Self { slots_max, entries_max, sessions: BTreeMap::new(), versions: 0 }
     }
 
-    /// Sessions that live.
     #[must_use]
     pub fn len(&self) -> usize {
         self.sessions.len()
     }
 
-    /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
-    /// Takes the session part of a request apart.
+    /// Starts a fetch and applies its request to the session.
     ///
     /// # Errors
-    /// The top-level error of the answer: the session is unknown, its epoch is another, or the naming of topics changed.
+    /// The top-level error of the response: the session is unknown, the epoch is wrong, or the request switched between
+    /// topic names and topic ids.
     pub fn begin(&mut self, request: SessionRequest<K>, now: Monotonic) -> Result<SessionFetch<K>, ErrorCode> {
         let SessionRequest { id, epoch, by_id, is_of_follower, wanted, forgotten } = request;
         if epoch <= 0 {
@@ -213,7 +213,8 @@ impl<K: Ord + Clone> SessionCache<K> {
         }
         let after = self.next_version();
         let session = self.sessions.get_mut(&id).ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
-        // A client learns from the response whether its epoch was taken, so it has no reason to send the next one before.
+        // A client learns from the response whether its epoch was accepted, so it has no reason to send the next
+        // earlier.
         let is_busy = session.entries.len() > FETCH_SESSION_SHARED_ENTRIES_MAX && Arc::strong_count(&session.usage) > 1;
         if session.next_epoch != epoch || is_busy {
             return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
@@ -239,7 +240,7 @@ impl<K: Ord + Clone> SessionCache<K> {
         }
         let (before, usage) = (std::mem::replace(&mut session.version, after), Some(Arc::clone(&session.usage)));
         if session.entries.len() > entries_before && self.entries() > self.entries_max {
-            // The client opens a new session, for which others may have to make room.
+            // The client will open a new session, which may evict others.
             self.end(id);
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
@@ -255,7 +256,7 @@ impl<K: Ord + Clone> SessionCache<K> {
         if let Kind::Incremental { id, .. } = fetch.kind { self.sessions.get(&id) } else { None }
     }
 
-    /// All partitions of the session that an incremental fetch has just continued, by their keys.
+    /// Returns all partitions of the session that an incremental fetch continues, sorted by key.
     #[must_use]
     pub fn partitions(&self, fetch: &SessionFetch<K>) -> Vec<(K, Wanted)> {
         let entries = self.session_of(fetch).into_iter().flat_map(|session| &session.entries);
@@ -279,8 +280,8 @@ impl<K: Ord + Clone> SessionCache<K> {
         self.sessions.values().map(|session| session.entries.len()).sum()
     }
 
-    /// Ends a fetch. `told` has the partitions of a full response in their order. For an incremental one, it has at least those
-    /// that may have news, in the order of [`sort`](Self::sort).
+    /// Ends a fetch. For a full response, `outcomes` has all partitions in order. For an incremental one, it has at
+    /// least those that may have changed, in the order of [`sort`](Self::sort).
     ///
     /// `random_id` must be positive; it becomes the id of a new session.
     pub fn finish<'a>(
@@ -340,12 +341,13 @@ impl<K: Ord + Clone> SessionCache<K> {
         }
     }
 
-    /// Takes a session out, for the shard that its connection moves to.
+    /// Removes a session so that it can follow its connection to another shard.
     pub fn release(&mut self, id: i32) -> Option<ReleasedSession<K>> {
         self.sessions.remove(&id).map(|session| ReleasedSession { id, session })
     }
 
-    /// Takes a session over. One whose id is taken, or for which there is no room, is forgotten as if it were evicted.
+    /// Accepts a session from another shard. If its id is in use or the cache is full, it is dropped as if it were
+    /// evicted.
     pub fn adopt(&mut self, released: ReleasedSession<K>, now: Monotonic) {
         let ReleasedSession { id, mut session } = released;
         if !self.sessions.contains_key(&id) && self.free_capacity(session.entries.len(), session.is_of_follower, now) {
@@ -354,7 +356,7 @@ impl<K: Ord + Clone> SessionCache<K> {
         }
     }
 
-    /// Makes room for a session of `size` partitions; false if every other has a better claim.
+    /// Evicts sessions until a new one of `size` partitions fits. Returns false if too few can be evicted.
     fn free_capacity(&mut self, size: usize, is_of_follower: bool, now: Monotonic) -> bool {
         if size > self.entries_max || self.slots_max == 0 {
             return false;
@@ -369,7 +371,7 @@ impl<K: Ord + Clone> SessionCache<K> {
         let mut entries = self.entries();
         while entries + size > self.entries_max {
             let evicted = match self.evict(size, now, |other| is_of_follower || !other.is_of_follower) {
-                // As in Kafka, a follower has a better claim than any consumer.
+                // As in Kafka, a follower takes priority over any consumer.
                 None if is_of_follower => self.evict_largest_of_consumers(),
                 evicted => evicted,
             };
@@ -379,7 +381,7 @@ impl<K: Ord + Clone> SessionCache<K> {
         true
     }
 
-    /// Takes out one of the `candidates` that has a worse claim than a new session of `size` partitions.
+    /// Evicts one of the `candidates`: an idle session, or else an old one with fewer than `size` partitions.
     fn evict(&mut self, size: usize, now: Monotonic, candidates: impl Fn(&Session<K>) -> bool) -> Option<Session<K>> {
         let old = |since: Monotonic| now.since_ns(since) > EVICTION_MS * 1_000_000;
         let idle = self.sessions.iter().filter(|(_, s)| candidates(s) && old(s.used)).min_by_key(|(_, s)| s.used);
@@ -398,7 +400,7 @@ impl<K: Ord + Clone> SessionCache<K> {
 }
 
 impl<K: Ord + Clone> Session<K> {
-    /// Adds partitions, or changes what is wanted of them. If one is named again, the last mention counts, as in Kafka.
+    /// Adds partitions or updates their parameters. If a request repeats a partition, the last entry wins, as in Kafka.
     fn put(&mut self, wanted: &[(K, Wanted)]) {
         for (key, wanted) in wanted {
             self.last_order += 1;
@@ -407,7 +409,8 @@ impl<K: Ord + Clone> Session<K> {
         }
     }
 
-    /// Keeps what is told of a partition, and puts it behind the others if it has brought records. True if that is news.
+    /// Caches a partition's outcome, and moves the partition to the end of the serving order if it returned records.
+    /// Returns whether the response must include it.
     fn remember(&mut self, key: &K, outcome: &Outcome) -> bool {
         let Some(entry) = self.entries.get_mut(key) else { return true };
         if outcome.has_records {

@@ -1,4 +1,4 @@
-//! The id and epoch of a session as the side that fetches keeps them: a consumer, or a follower.
+//! The client side of a fetch session: the id and epoch that a consumer or a follower keeps.
 
 use crate::protocol::messages::FetchRequest;
 
@@ -12,7 +12,7 @@ pub struct Requester {
     id: i32,
     /// Epoch of the request that is in flight, or of the next one.
     epoch: i32,
-    /// The next request opens another session.
+    /// The next request opens a new session.
     is_over: bool,
 }
 
@@ -27,7 +27,7 @@ impl Requester {
         self.epoch == OPENING
     }
 
-    /// Names the session in the next request.
+    /// Sets the session id and epoch of the next request.
     pub fn fill_in(&mut self, request: &mut FetchRequest) {
         if std::mem::take(&mut self.is_over) {
             self.epoch = OPENING;
@@ -35,7 +35,7 @@ impl Requester {
         (request.session_id, request.session_epoch) = (self.id, self.epoch);
     }
 
-    /// The broker has answered a request, and named this session.
+    /// Advances the session after a response that carried `session_id`.
     pub fn answered(&mut self, session_id: i32) {
         let is_ours = self.is_opening() || session_id == self.id;
         self.id = if is_ours { session_id } else { 0 };
@@ -48,7 +48,7 @@ impl Requester {
         self.is_over = true;
     }
 
-    /// The broker does not know the session.
+    /// Starts over because the broker does not know the session.
     pub fn evicted(&mut self) {
         self.id = 0;
         self.is_over = true;

@@ -117,7 +117,7 @@ impl PartialEq for Counted {
 
 impl Eq for Counted {}
 
-/// Comparisons that it takes to drop half of so many partitions, to change the others and to end the fetch.
+/// Counts the comparisons needed to drop half of the partitions, update the others and finish the fetch.
 fn steps_of_a_rebalance(partitions: u32) -> u64 {
     let mut cache = SessionCache::new(1);
     let request = |id, epoch, wanted: std::ops::Range<u32>, forgotten: std::ops::Range<u32>| SessionRequest {
@@ -227,7 +227,7 @@ fn of_range(id: i32, epoch: i32, keys: std::ops::Range<usize>) -> SessionRequest
     SessionRequest { id, epoch, by_id: true, is_of_follower: false, wanted, forgotten: Vec::new() }
 }
 
-/// The session id of the response.
+/// Serves a fetch and returns the session id of the response.
 fn serve(
     cache: &mut SessionCache<usize>,
     request: SessionRequest<usize>,

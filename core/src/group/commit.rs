@@ -25,13 +25,13 @@ use crate::protocol::messages::{
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
 
-/// First version in which a missing group is told by that name.
+/// From this version on, a missing group is reported as GROUP_ID_NOT_FOUND.
 const GROUP_NOT_FOUND_FROM: i16 = 9;
 
 /// First version of OffsetCommit that carries a member's epoch.
 const EPOCHS_FROM: i16 = 9;
 
-/// Who commits.
+/// The fields of a commit request that decide whether it is allowed.
 struct Committer<'a> {
     group_id: &'a KafkaString,
     member_id: &'a str,
@@ -39,17 +39,17 @@ struct Committer<'a> {
     generation: i32,
     is_transactional: bool,
     version: i16,
-    /// What is committed.
+    /// The partitions whose offsets are committed.
     topic_partitions: Vec<(TopicId, PartitionIndex)>,
 }
 
-/// Commits of one request, being gathered.
+/// The offset changes and records collected from one request.
 struct Gathering {
     changes: Vec<OffsetChange>,
     records: Result<Vec<LogRecord>, EncodeError>,
     /// Bytes that they add to the state.
     growth: usize,
-    /// Bytes that their records take in the log, at most.
+    /// An upper bound of their records' size in the log, in bytes.
     log_bytes: usize,
 }
 
@@ -70,7 +70,7 @@ impl GroupCoordinator {
             let answer = Request::OffsetCommit(request).refuse(origin.version, code);
             return self.answer(id, answer);
         }
-        // Clients before KIP-211 said how long their offsets shall be kept.
+        // Before KIP-211, clients chose the retention time of their offsets.
         let expires_at = (request.retention_time_ms != -1).then(|| now.wall + request.retention_time_ms);
         let mut gathering = Gathering::new();
         let mut response = OffsetCommitResponse::default();
@@ -78,7 +78,7 @@ impl GroupCoordinator {
             let name = detached_text(&topic.name);
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
-                // Only version 1 carries a time, and −1 there is now.
+                // Only version 1 carries a timestamp, and −1 means now.
                 let own_time = Some(partition.commit_timestamp).filter(|at| origin.version == 1 && *at != -1);
                 let committed = CommittedOffset {
                     offset: Offset(partition.committed_offset),
@@ -177,14 +177,13 @@ impl GroupCoordinator {
         );
     }
 
-    /// Whether this client may commit for this group now. A group of which nobody knows comes into being when a
-    /// client commits that is no member.
+    /// Checks that the client may commit for the group now. A commit without a generation creates an unknown group.
     fn check_commit(&mut self, now: Now, committer: &Committer<'_>) -> Result<(), ErrorCode> {
         if is_too_long(committer.group_id) {
             return Err(ErrorCode::INVALID_GROUP_ID);
         }
         if self.append_count() >= GROUP_APPENDS_MAX {
-            // Clients come again without looking for another coordinator.
+            // After this error, clients retry without looking for another coordinator.
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
         }
         let is_member = committer.generation >= 0 || !committer.member_id.is_empty() || committer.instance_id.is_some();
@@ -242,12 +241,12 @@ impl GroupCoordinator {
             self.groups.get(group_id).map_or(0, |group| group.offsets.growth(topic, partition, &committed.metadata));
         let bytes = self.bytes.saturating_add(gathering.growth).saturating_add(growth);
         let count = self.offset_count + gathering.changes.len();
-        // What does not grow, like the next commit of a partition, is never refused.
+        // A commit that adds no state, such as the next one for a known partition, is never refused for size.
         if growth > 0 && (bytes > self.settings.state_bytes_max || count >= GROUP_OFFSETS_MAX) {
             return ErrorCode::POLICY_VIOLATION;
         }
         if gathering.log_bytes > self.settings.batch_bytes_max {
-            // The request fails as a whole; the rest of it need not take memory as well.
+            // The request will fail as a whole, so the rest of it need not take memory.
             return ErrorCode::NONE;
         }
         let key = OffsetKey { group: group_id.clone(), topic: topic.clone(), partition };
@@ -281,7 +280,7 @@ impl GroupCoordinator {
 
     pub(super) fn fetch(&mut self, id: RequestId, group: OffsetFetchRequestGroup, require_stable: bool) {
         if let Err(code) = self.check_fetch(&group) {
-            // Only versions whose answer has a place for it carry an epoch.
+            // Every version that carries an epoch also has a field for the group's error.
             let refused = Request::OffsetFetch { group, require_stable }.refuse(i16::MAX, code);
             return self.answer(id, refused);
         }
@@ -292,7 +291,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// A member of a group of the consumer protocol says who it is; others need not.
+    /// Checks the member id and epoch, which only members of a consumer-protocol group send.
     fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
         let Some(Kind::Consumer(group)) = self.groups.get(&request.group_id).map(|group| &group.kind) else {
             return Ok(());
@@ -305,7 +304,7 @@ impl GroupCoordinator {
         if member.epoch() == request.member_epoch { Ok(()) } else { Err(ErrorCode::STALE_MEMBER_EPOCH) }
     }
 
-    /// What is committed now.
+    /// Builds the response from the offsets that are committed now.
     pub(super) fn fetched(&self, request: &OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
         let topics = match &request.topics {
             None => self.all_topics(&request.group_id, require_stable),
@@ -362,8 +361,8 @@ fn topic_partitions(all: impl Iterator<Item = (TopicId, i32)>) -> Vec<(TopicId, 
     all.map(|(topic, index)| (topic, PartitionIndex(index))).collect()
 }
 
-/// The rules of a group of the consumer protocol. Whoever is no member may commit only while nobody is there, except in
-/// transactions of old clients, who do not say who they are.
+/// Checks a commit to a group of the consumer protocol. A non-member may commit only while the group is empty.
+/// Transactions of old clients are exempt, because they send no member id.
 fn check_consumer_commit(group: &ConsumerGroup, committer: &Committer<'_>, is_member: bool) -> Result<(), ErrorCode> {
     if group.is_dead {
         return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -384,12 +383,12 @@ fn check_consumer_commit(group: &ConsumerGroup, committer: &Committer<'_>, is_me
     if is_current || committer.generation < member.epoch() && committer.topic_partitions.iter().all(is_its) {
         return Ok(());
     }
-    // Answers of transactions have no code for it.
+    // TxnOffsetCommit has no error code for a stale epoch.
     Err(if committer.is_transactional { ErrorCode::ILLEGAL_GENERATION } else { ErrorCode::STALE_MEMBER_EPOCH })
 }
 
-/// The rules of a classic group. Transactions may commit in any state of it; with old clients, who do not say which
-/// member they are, even while others are members.
+/// Checks a commit to a classic group. Transactions may commit during a rebalance. Those of old clients, which send no
+/// member id, may commit even while the group has members.
 fn check_classic_commit(group: &ClassicGroup, committer: &Committer<'_>, is_member: bool) -> Result<(), ErrorCode> {
     match group.state {
         State::Dead => return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
@@ -405,7 +404,7 @@ fn check_classic_commit(group: &ClassicGroup, committer: &Committer<'_>, is_memb
         return Err(ErrorCode::UNKNOWN_MEMBER_ID);
     }
     if !committer.is_transactional && group.state == State::CompletingRebalance {
-        // The member has joined the new generation, and what it read belongs to the old one.
+        // The member has joined the new generation, but its offsets belong to the old assignment.
         return Err(ErrorCode::REBALANCE_IN_PROGRESS);
     }
     Ok(())

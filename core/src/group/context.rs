@@ -1,4 +1,4 @@
-//! What a group wants done: answers and appends, gathered while it handles one fact.
+//! The context in which a group handles one event. It collects the resulting answers and appends.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::header::HEADER_BYTES;
 
-/// One fact being handled, and what came of it so far.
+/// The inputs for handling one event, and the steps that have resulted so far.
 pub(super) struct GroupContext<'a> {
     pub(super) now: Now,
     pub(super) settings: &'a GroupSettings,
@@ -26,16 +26,16 @@ pub(super) struct GroupContext<'a> {
     pub(super) steps: Vec<Step>,
 }
 
-/// Something to be done, in order.
+/// An action for the coordinator, which performs steps in order.
 #[derive(Debug)]
 pub(super) enum Step {
     Answer(RequestId, Answer),
     Append(Draft),
-    /// This is answered when everything of the group that is on its way is in the log.
+    /// Send an answer once all in-flight appends of the group are in the log.
     AnswerWhenWritten(Waiting),
 }
 
-/// An answer that must not be lost, as long as what it tells is on its way to the log.
+/// An answer that is held back until the state that it reports is in the log.
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) request_id: RequestId,
@@ -45,23 +45,23 @@ pub(super) struct Waiting {
 }
 
 impl Waiting {
-    /// The answer that refuses it.
+    /// The answer to send instead if an append fails.
     pub(super) fn error_answer(&self, code: ErrorCode) -> Answer {
         self.request.refuse(self.version, code)
     }
 }
 
-/// An append that is not numbered yet.
+/// An append that has no id yet.
 #[derive(Debug)]
 pub(super) struct Draft {
     pub(super) records: Result<Vec<LogRecord>, EncodeError>,
     pub(super) producer: Option<(ProducerId, ProducerEpoch)>,
-    /// What the records do to the group's offsets, in the order of the records.
+    /// The changes that the records make to the group's offsets, in record order.
     pub(super) changes: Vec<OffsetChange>,
     pub(super) on_append: OnAppend,
 }
 
-/// What becomes of an offset when its record counts.
+/// The change to an offset that applies once its record is acknowledged.
 #[derive(Debug)]
 pub(super) struct OffsetChange {
     pub(super) topic: KafkaString,
@@ -70,24 +70,24 @@ pub(super) struct OffsetChange {
     pub(super) committed: Option<CommittedOffset>,
 }
 
-/// What happens when the fate of an append is known.
+/// The action to take when the result of an append is known.
 #[derive(Debug)]
 pub(super) enum OnAppend {
-    /// Nothing more: the record of a group that became empty, whose loss is made good later.
+    /// No action. The record says that the group became empty; if it is lost, a restart recovers by expiring sessions.
     Emptied,
-    /// Nothing more: offsets are gone.
+    /// No action. The records are tombstones.
     Removed,
-    /// The group exists. If it could not be written, the group is as if it had never been.
+    /// The group's first record. If the append fails, the group is disbanded.
     Created,
-    /// The assignment of this generation counts: its members are answered.
+    /// The assignment of this generation takes effect, and its members get their responses.
     Assigned { generation: i32, assignments: Vec<(KafkaString, Bytes)> },
-    /// A static member has its new id. If that could not be written, it has the old one again.
+    /// A static member keeps its new id, or reverts to the old one if the append failed.
     Replaced(Box<Replacement>),
-    /// The request is answered; if the append failed, it is refused.
+    /// Send the answer, or refuse the request if the append failed.
     Answer { id: RequestId, answer: Box<Answer>, request: Box<Request>, version: i16 },
-    /// These parts of the group are in the log.
+    /// These records of a consumer group are in the log, or must be written again.
     Written(BTreeSet<RecordKey>),
-    /// The group is deleted: because it expired, or for this request.
+    /// The group is deleted. `request_id` is `None` if it expired.
     Deleted { request_id: Option<RequestId> },
 }
 
@@ -103,7 +103,7 @@ pub(super) struct Replacement {
     pub(super) old: JoinParameters,
 }
 
-/// What a member asks for when it joins.
+/// The protocols and timeouts of a member's JoinGroup request.
 #[derive(Clone, Debug)]
 pub(super) struct JoinParameters {
     pub(super) protocols: Vec<Protocol>,
@@ -130,8 +130,8 @@ impl<'a> GroupContext<'a> {
         self.steps.push(Step::Append(Draft { records, producer: None, changes: Vec::new(), on_append }));
     }
 
-    /// Gives an answer when everything of the group that is on its way is in the log. `asked` is what is refused if that
-    /// fails; of it no more need be known than its answer takes.
+    /// Sends an answer once all in-flight appends of the group are in the log. If one fails, `request` is refused
+    /// instead. It needs only the fields that its error response repeats.
     pub(super) fn answer_when_written(
         &mut self,
         request_id: RequestId,
@@ -143,7 +143,8 @@ impl<'a> GroupContext<'a> {
         self.steps.push(Step::AnswerWhenWritten(Waiting { request_id, answer, request, version }));
     }
 
-    /// Appends parts of a group, in as many batches as it takes: whichever of them a crash leaves, the group can go on.
+    /// Appends records of a group in as many batches as needed. The group can recover from any subset that a crash
+    /// leaves.
     pub(super) fn append_parts(&mut self, parts: Vec<(RecordKey, Result<LogRecord, EncodeError>)>) {
         let mut parts = parts.into_iter().peekable();
         while parts.peek().is_some() {
@@ -166,7 +167,7 @@ impl<'a> GroupContext<'a> {
         }
     }
 
-    /// Whether anything goes to the log.
+    /// Whether any step is an append.
     pub(super) fn appends(&self) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Append(_)))
     }

@@ -1,11 +1,12 @@
-//! From the log to a coordinator.
+//! Loads a group coordinator from its log.
 //!
-//! The log is read once from its start, batch by batch. What is held meanwhile is the state that the records so far
-//! amount to, not the records: memory is bounded by [`GROUP_LOAD_FACTOR`] times what a coordinator may hold, and one batch, whatever the log's length;
-//! the time is that of reading the log.
+//! The log is read once from its start, batch by batch. The loader keeps the resulting state and not the records. So
+//! its memory is bounded by [`GROUP_LOAD_FACTOR`] times a coordinator's limit plus one batch, however long the log is.
+//! Loading takes as long as reading the log.
 //!
-//! Records of groups of other protocols (KIP-932, KIP-1071) stay in the log untouched. Of these groups is known
-//! that they exist and who is a member; their offsets are served, and whatever would need to know more is refused.
+//! Records of share groups (KIP-932) and streams groups (KIP-1071) stay in the log untouched. The loader notes only
+//! that these groups exist and which members they have. Their offsets are served, and requests that need more are
+//! refused.
 
 use std::sync::Arc;
 
@@ -28,25 +29,23 @@ use crate::protocol::KafkaString;
 use crate::protocol::records::GroupMetadataValue;
 use crate::record::{Batch, EndMarker};
 
-/// Why a partition of `__consumer_offsets` cannot be loaded. Nothing of it is served then: an offset that is passed over is lost
-/// to its group.
+/// Why a partition of `__consumer_offsets` cannot be loaded. It is not served at all then, because a group would lose
+/// any offset that is skipped.
 pub type LoadError = coordinator::LoadError<LogRecordError>;
 
-/// How too much is mended.
+/// The remedy that the error suggests when the state is too large.
 const TOO_MUCH: &str = "delete groups or offsets that nobody uses with the broker that wrote them";
 
-/// What was loaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LoadReport {
     /// Records read.
     pub records: u64,
-    /// Records of types that nobody knows, which were passed over.
+    /// Records of unknown types, which were skipped.
     pub unknown_records: u64,
-    /// Groups that there are.
     pub groups: usize,
-    /// Of these, groups of protocols that this broker does not speak.
+    /// How many of the groups use a protocol that this broker does not support.
     pub other_groups: usize,
-    /// Offsets that there are, those of open transactions included.
+    /// Offsets loaded, including those of open transactions.
     pub offsets: usize,
 }
 
@@ -58,7 +57,6 @@ pub struct GroupLoader {
 }
 
 impl GroupLoader {
-    /// Nothing read yet.
     #[must_use]
     pub fn new(settings: GroupSettings, metadata: Arc<MetadataImage>) -> Self {
         let mut coordinator = GroupCoordinator::new(settings, Monotonic(0));
@@ -66,11 +64,10 @@ impl GroupLoader {
         Self { coordinator, report: LoadReport::default() }
     }
 
-    /// Takes the next batch of the partition, in the order of the log, up to the high watermark. Nothing of its bytes
-    /// is kept.
+    /// Replays the next batch of the partition, in log order up to the high watermark. Keeps no reference to its bytes.
     ///
     /// # Errors
-    /// The batch cannot be understood, or there is too much; the loader is of no use any more.
+    /// The batch cannot be decoded, or the state is too large. The loader is unusable afterwards.
     pub fn batch(&mut self, batch: &Batch) -> Result<(), LoadError> {
         let header = batch.header();
         let base = header.base_offset();
@@ -108,7 +105,7 @@ impl GroupLoader {
         Ok(())
     }
 
-    /// The log is read: from now on its groups are coordinated here. Sessions of members begin anew.
+    /// Returns the coordinator after the last batch. The sessions of all members restart.
     #[must_use]
     pub fn finish(self, now: Now) -> (GroupCoordinator, LoadReport) {
         let Self { mut coordinator, mut report } = self;
@@ -152,7 +149,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// A group of which nothing but offsets is known yet.
+    /// Creates a group that only has offsets so far.
     fn replay_new(&mut self, id: &KafkaString) {
         let group = ClassicGroup::new(detached_text(id), Timestamp::NONE);
         self.replay_kind(id, Kind::Classic(Box::new(group)), false);
@@ -185,7 +182,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// A group is no more. Offsets that it still has are those of a group that only has offsets.
+    /// Applies a group's tombstone. Any remaining offsets stay, in a group that only has offsets.
     fn replay_end(&mut self, id: &KafkaString, is_meant: impl FnOnce(&Kind) -> bool) {
         match self.groups.get(id) {
             Some(group) if !is_meant(&group.kind) => {}
@@ -202,7 +199,7 @@ impl GroupCoordinator {
         }
         if !self.groups.get(id).is_some_and(|group| is_it(&group.kind)) {
             if part.is_gone() {
-                // What is left of a group that is gone, or has become another.
+                // This record is left over from a group that was deleted or converted.
                 return;
             }
             let group = ConsumerGroup::new(detached_text(id));
@@ -218,7 +215,7 @@ impl GroupCoordinator {
     fn replay_other(&mut self, other: OtherKind, id: &KafkaString, part: OtherPart, exists: bool) {
         let is_it = |kind: &Kind| matches!(kind, Kind::Other { kind, .. } if *kind == other);
         if exists && !self.groups.get(id).is_some_and(|group| is_it(&group.kind)) {
-            // Parts of a group that is gone are gone themselves: what comes with a value belongs to one that is there.
+            // Deleting a group deletes all its records, so a record with a value proves that the group exists.
             let kind = Kind::Other { kind: other, members: Default::default() };
             self.replay_kind(id, kind, true);
         }
@@ -249,7 +246,7 @@ impl GroupCoordinator {
                 Kind::Classic(group) => {
                     group.resume(context.now);
                     if group.members.len() > context.settings.group_size_max {
-                        // `group.max.size` is lower than it was: everybody joins again, and the last ones are refused.
+                        // `group.max.size` was lowered. All members rejoin, and the last ones are refused.
                         group.prepare_rebalance(context);
                     }
                 }

@@ -1,7 +1,7 @@
 //! The records of `__consumer_offsets`, in Kafka's schemas.
 //!
-//! A key begins with an i16 that says what the record is about, a value with an i16 version; no value deletes. Written
-//! are the versions that Kafka 4.3 writes; read are all that there ever were.
+//! A key begins with an i16 record type, and a value with an i16 version. A null value is a tombstone. This module
+//! writes the same versions as Kafka 4.3 and reads all older ones.
 
 use bytes::Bytes;
 
@@ -18,31 +18,27 @@ use crate::protocol::{KafkaString, Record};
 /// Version of the value of a group's record; Kafka 4.3 knows 4 and writes 3, which older brokers read.
 const GROUP_VALUE_VERSION: i16 = 3;
 
-/// Version of the value of an offset's record, and that of one with an expiry time, which only version 1 has.
+/// Versions of the value of an offset's record. Only version 1 has an expiry time.
 const OFFSET_VALUE_VERSION: i16 = 4;
 const EXPIRING_OFFSET_VALUE_VERSION: i16 = 1;
 
-/// Whose offset of which partition.
+/// Identifies a committed offset.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OffsetKey {
-    /// The group.
     pub group: KafkaString,
-    /// The topic.
     pub topic: KafkaString,
-    /// The partition.
     pub partition: PartitionIndex,
 }
 
-/// How far a group has come in one partition.
+/// A group's position in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// Offset of the next record to read; any number that the client chose.
     pub offset: Offset,
     /// Epoch of the last record read; −1 if the client did not say.
     pub leader_epoch: LeaderEpoch,
-    /// Text that the client left with it.
+    /// Text that the client stored with the offset.
     pub metadata: KafkaString,
-    /// When it was committed.
     pub committed_at: Timestamp,
     /// When it expires, if the client said so (OffsetCommit 2 to 4).
     pub expires_at: Option<Timestamp>,
@@ -50,7 +46,7 @@ pub struct CommittedOffset {
     pub topic_id: Uuid,
 }
 
-/// Kinds of groups whose records this broker reads past.
+/// Kinds of groups that this broker does not coordinate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OtherKind {
     /// KIP-932.
@@ -59,7 +55,7 @@ pub enum OtherKind {
     Streams,
 }
 
-/// Which part of a group of another kind a record tells about.
+/// The subject of a record of a share or streams group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OtherPart {
     /// The group itself; it exists as long as this record does.
@@ -70,37 +66,31 @@ pub enum OtherPart {
     Detail,
 }
 
-/// What a record says.
 #[derive(Clone, Debug, PartialEq)]
 pub enum DecodedRecord {
-    /// A group has come this far, or nowhere any more.
+    /// A committed offset, or its tombstone.
     Offset(OffsetKey, Option<CommittedOffset>),
-    /// A classic group is in this state, or is no more.
+    /// The state of a classic group, or its tombstone.
     Group(KafkaString, Option<GroupMetadataValue>),
-    /// Something about a group of the consumer protocol (KIP-848).
+    /// A record of a group of the consumer protocol (KIP-848).
     Consumer(KafkaString, Part),
-    /// Something about a group of another kind.
+    /// A record of a share or streams group.
     Other {
-        /// Its kind.
         kind: OtherKind,
-        /// The group.
         group: KafkaString,
-        /// What of it.
         part: OtherPart,
-        /// Whether that is the case from now on, or no more.
+        /// False for a tombstone.
         exists: bool,
     },
-    /// A type that no release we know writes; Kafka's loader passes over such records, too.
+    /// A type that no known release writes. Kafka's loader skips such records too.
     Unknown(i16),
 }
 
-/// Why bytes are no record that can be understood.
+/// Why a record of `__consumer_offsets` cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogRecordError {
-    /// The record has no key.
     #[error("the record has no key")]
     NoKey,
-    /// The key is malformed.
     #[error("malformed key: {0}")]
     Key(#[source] DecodeError),
     /// The value of a record of this type is malformed, or has a version that this broker does not know.
@@ -108,10 +98,10 @@ pub enum LogRecordError {
     Value(i16, #[source] DecodeError),
 }
 
-/// Reads one record. What it returns keeps the bytes alive.
+/// Decodes one record. The result shares the bytes of the key and value.
 ///
 /// # Errors
-/// What is wrong with it. A type that nobody knows is no error.
+/// The key is missing, or the key or value is malformed. An unknown record type is not an error.
 pub fn decode_log_record(key: Option<Bytes>, value: Option<Bytes>) -> Result<DecodedRecord, LogRecordError> {
     let mut reader = Reader::new(key.ok_or(LogRecordError::NoKey)?);
     let id = reader.field("type").i16().map_err(LogRecordError::Key)?;

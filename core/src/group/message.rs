@@ -1,4 +1,4 @@
-//! What goes into a coordinator and what comes out of it.
+//! The requests, answers and effects of a group coordinator.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::protocol::messages::{
 };
 use crate::security::Principal;
 
-/// Who asks, and in which version.
+/// The sender and the API version of a request.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
     /// Version of the API; the answer is ready to be encoded in it.
@@ -29,9 +29,8 @@ pub struct RequestContext {
     pub client_id: KafkaString,
     /// Address as Kafka shows it, `/127.0.0.1`.
     pub client_host: KafkaString,
-    /// As whom the client acts. ACLs decide by this and its address which topics a pattern gives it.
+    /// ACLs use the principal and `address` to decide which topics a pattern may match.
     pub principal: Arc<Principal>,
-    /// Its address.
     pub address: IpAddr,
     /// 128 random bits, for the id of a new member.
     pub random: u128,
@@ -41,10 +40,10 @@ pub struct RequestContext {
 
 /// A request to the coordinator of its group.
 ///
-/// Before it comes here the caller has checked what the client may do, and that topics and partitions exist: what is
-/// unknown or forbidden is answered by the caller and taken out. Where a version names topics by id (OffsetCommit and
-/// OffsetFetch 10), the caller has filled in the names beside the ids; and for OffsetCommit in every version the ids
-/// beside the names, since they are stored with the offsets.
+/// The caller has already checked authorization and that the topics and partitions exist. It removes unknown or
+/// forbidden ones from the request and answers them itself. Where a version names topics by id (OffsetCommit and
+/// OffsetFetch 10), the caller has filled in their names. For OffsetCommit it has filled in the ids in every version,
+/// because they are stored with the offsets.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
     /// Key 11. Waits for the other members.
@@ -57,26 +56,27 @@ pub enum Request {
     LeaveGroup(LeaveGroupRequest),
     /// Key 8. Each topic has both name and id.
     OffsetCommit(OffsetCommitRequest),
-    /// Key 28. The caller has made sure that the partition takes part in the transaction
-    /// ([`TransactionVerification`](crate::coordinator::TransactionVerification)): the coordinator does not wait, and others need not wait for it.
+    /// Key 28. The caller has verified that the partition is in the transaction
+    /// ([`TransactionVerification`](crate::coordinator::TransactionVerification)), so the coordinator never waits for
+    /// that or delays other requests.
     TxnOffsetCommit(TxnOffsetCommitRequest),
     /// Key 9, one group of it; see [`offset_fetch_groups`](super::offset_fetch_groups). In version 10 each topic has
     /// both name and id.
     OffsetFetch {
-        /// The group, and which of its offsets; no topics are all.
+        /// The group and the offsets to fetch. Null topics select all.
         group: OffsetFetchRequestGroup,
-        /// Wait for commits that are on their way, and say where a transaction is open (KIP-447).
+        /// Wait for in-flight commits, and report partitions with an open transaction as unstable (KIP-447).
         require_stable: bool,
     },
     /// Key 47.
     OffsetDelete(OffsetDeleteRequest),
     /// Key 15, one group of it.
     DescribeGroup(KafkaString),
-    /// Key 16, asked of every coordinator. Empty filters let everything through.
+    /// Key 16, sent to every coordinator. An empty filter matches all groups.
     ListGroups {
-        /// States, in any case.
+        /// State names, case-insensitive.
         states: Vec<KafkaString>,
-        /// Types, in any case.
+        /// Group types, case-insensitive.
         types: Vec<KafkaString>,
     },
     /// Key 42, one group of it.
@@ -102,14 +102,14 @@ pub enum Answer {
     OffsetCommit(OffsetCommitResponse),
     /// Key 28.
     TxnOffsetCommit(TxnOffsetCommitResponse),
-    /// Key 9, one group of it; see [`offset_fetch_response`](super::offset_fetch_response). Where all topics were asked
-    /// for they have their names and no id, which the caller adds in version 10.
+    /// Key 9, one group of it; see [`offset_fetch_response`](super::offset_fetch_response). If the request selected all
+    /// topics, they have names but no ids. The caller adds the ids in version 10.
     OffsetFetch(OffsetFetchResponseGroup),
     /// Key 47.
     OffsetDelete(OffsetDeleteResponse),
     /// Key 15, one group of it, without authorized operations.
     DescribeGroup(DescribedGroup),
-    /// Key 16, what this coordinator has. An error of one coordinator is that of the whole answer.
+    /// Key 16, the groups of this coordinator. An error of one coordinator becomes the error of the whole response.
     ListGroups(ListGroupsResponse),
     /// Key 42, one group of it.
     DeleteGroup(DeletableGroupResult),
@@ -119,33 +119,33 @@ pub enum Answer {
     DescribeConsumerGroup(consumer_group_describe_response::DescribedGroup),
 }
 
-/// Asks for one group of a DescribeGroups request.
+/// One group of a DescribeGroups request.
 #[derive(Clone, Debug)]
 pub struct DescribeGroup(pub KafkaString);
 
-/// Asks for one group of a ConsumerGroupDescribe request.
+/// One group of a ConsumerGroupDescribe request.
 #[derive(Clone, Debug)]
 pub struct DescribeConsumerGroup(pub KafkaString);
 
-/// Asks to delete one group of a DeleteGroups request.
+/// One group of a DeleteGroups request.
 #[derive(Clone, Debug)]
 pub struct DeleteGroup(pub KafkaString);
 
-/// Asks for committed offsets, as [`Request::OffsetFetch`] does.
+/// The typed form of [`Request::OffsetFetch`].
 #[derive(Clone, Debug)]
 pub struct OffsetFetch {
-    /// The group, and which of its offsets; no topics are all.
+    /// The group and the offsets to fetch. Null topics select all.
     pub group: OffsetFetchRequestGroup,
-    /// Wait for commits that are on their way.
+    /// Wait for in-flight commits.
     pub require_stable: bool,
 }
 
-/// Asks every coordinator for its groups, as [`Request::ListGroups`] does.
+/// The typed form of [`Request::ListGroups`].
 #[derive(Clone, Debug)]
 pub struct ListGroups {
-    /// States, in any case; none is all.
+    /// State names, case-insensitive. An empty list matches all.
     pub states: Vec<KafkaString>,
-    /// Types, in any case; none is all.
+    /// Group types, case-insensitive. An empty list matches all.
     pub types: Vec<KafkaString>,
 }
 
@@ -168,27 +168,27 @@ crate::typed_requests! { Request => Answer;
         => DescribeConsumerGroup(consumer_group_describe_response::DescribedGroup);
 }
 
-/// What the caller has to do, in this order.
+/// An action for the caller, which must perform effects in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Append this to the partition, in the order of these effects, and tell
-    /// [`on_append`](super::GroupCoordinator::on_append) what became of it.
+    /// Append this to the partition, in order, and report the result to
+    /// [`on_append`](super::GroupCoordinator::on_append).
     Append(Append),
-    /// Give this answer.
+    /// Send this answer.
     Answer(RequestId, Answer),
 }
 
-/// A copy of bytes that does not keep the frame alive in which they came.
+/// Copies bytes, so that they do not keep their request frame alive.
 pub(super) fn detached(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
-/// A copy of text that does not keep the frame alive in which it came.
+/// Copies a string, so that it does not keep its request frame alive.
 pub(super) fn detached_text(text: &str) -> KafkaString {
     if text.is_empty() { KafkaString::EMPTY } else { KafkaString::copied(text) }
 }
 
-/// The beginning of a text, at most `bytes_max` long.
+/// Truncates a string to at most `bytes_max` bytes, at a character boundary.
 pub(super) fn beginning(text: &str, bytes_max: usize) -> &str {
     let mut end = text.len().min(bytes_max);
     while !text.is_char_boundary(end) {

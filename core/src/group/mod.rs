@@ -1,11 +1,13 @@
-//! Group coordinators: who belongs to a group, who reads what, and how far each has come.
+//! Group coordinators, which manage membership, assignments and committed offsets.
 //!
 //! The shard that leads a partition of `__consumer_offsets` coordinates the groups that map to it
-//! ([`coordinator_partition`](crate::coordinator::coordinator_partition)). One [`GroupCoordinator`] is one such partition: everything it must remember is a record
-//! there, in Kafka's own format, so that Kafka's tools read ours and we read theirs.
+//! ([`coordinator_partition`](crate::coordinator::coordinator_partition)). One [`GroupCoordinator`] serves one such
+//! partition. It keeps all durable state there in Kafka's record format, so Kafka's tools read our records and we read
+//! theirs.
 //!
-//! The machine does no I/O. Requests, instants and the fate of appends go in; answers and appends come out, as
-//! [`Effect`]s in order. An answer that promises durability leaves only after its append was acknowledged.
+//! The coordinator does no I/O. Its inputs are requests, the time and the results of appends. Its outputs are answers
+//! and appends, as [`Effect`]s in order. An answer that promises durability leaves only after its append was
+//! acknowledged.
 //!
 //! | in | when |
 //! | --- | --- |
@@ -51,7 +53,7 @@ pub use removal::short_list_filter;
 pub use settings::{ConsumerSettings, ConsumerTiming, GroupSettings, MigrationPolicy};
 pub use versions::{offset_fetch_groups, offset_fetch_response};
 
-/// Name of the topic that holds what coordinators must remember.
+/// The internal topic that holds the state of group coordinators.
 pub const OFFSETS_TOPIC_NAME: &str = "__consumer_offsets";
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! How far one group has come in each partition.
+//! The committed offsets of one group.
 //!
-//! Three tiers for each partition: what was committed and counts; what open transactions would commit; and how many
-//! commits are on their way to the log, which count only when they are there.
+//! Each partition has three tiers: the committed offset, the offsets of open transactions, and the number of in-flight
+//! commits. An in-flight commit takes effect only once it is in the log.
 
 use std::collections::BTreeMap;
 
@@ -9,16 +9,16 @@ use super::log_record::CommittedOffset;
 use crate::base::{Offset, PartitionIndex, ProducerId, Uuid};
 use crate::protocol::KafkaString;
 
-/// Estimates of what a topic, an offset and a commit on its way take besides their texts, in bytes.
+/// Estimated memory of a topic, an offset and an in-flight commit, without their strings, in bytes.
 const TOPIC_BYTES: usize = 192;
 const OFFSET_BYTES: usize = 192;
 const IN_FLIGHT_BYTES: usize = 48;
 
-/// A committed offset and where in `__consumer_offsets` that stands.
+/// A committed offset and the position of its record in `__consumer_offsets`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Stored {
     pub(super) committed: CommittedOffset,
-    /// Of two commits of a partition the later record counts, even if a transaction makes it count later.
+    /// Of two commits of a partition, the later record wins, even if the earlier one's transaction commits after it.
     pub(super) record_offset: Offset,
 }
 
@@ -64,7 +64,7 @@ impl Offsets {
         self.bytes
     }
 
-    /// Whether nothing was committed, not even in a transaction that is open. Commits on their way do not count.
+    /// Whether there are no offsets, not even in open transactions. In-flight commits do not count.
     pub(super) fn is_empty(&self) -> bool {
         self.topics.values().all(|topic| topic.committed.is_empty() && topic.transactional.is_empty())
     }
@@ -82,12 +82,13 @@ impl Offsets {
         self.topics.get(topic).is_some_and(|topic| topic.is_unstable(partition))
     }
 
-    /// What was committed, topic by topic.
+    /// Returns the committed offsets by topic.
     pub(super) fn committed(&self) -> impl Iterator<Item = (&KafkaString, &BTreeMap<PartitionIndex, Stored>)> {
         self.topics.iter().map(|(name, topic)| (name, &topic.committed)).filter(|(_, committed)| !committed.is_empty())
     }
 
-    /// Partitions of a topic that a tombstone has to name for nothing to be left, also of what is still on its way.
+    /// Returns the partitions of a topic that have an entry in any tier. Deleting the topic's offsets takes a tombstone
+    /// for each.
     pub(super) fn partitions(&self, topic: &str) -> Vec<PartitionIndex> {
         let Some(topic) = self.topics.get(topic) else { return Vec::new() };
         let transactional = topic.transactional.keys().map(|(partition, _)| partition);
@@ -98,7 +99,7 @@ impl Offsets {
         all
     }
 
-    /// What was committed for a partition, and what open transactions would commit.
+    /// Returns a partition's committed offset and its offsets in open transactions.
     pub(super) fn stored(&self, topic: &str, partition: PartitionIndex) -> impl Iterator<Item = &Stored> {
         let of_partition = (partition, ProducerId(i64::MIN))..=(partition, ProducerId(i64::MAX));
         self.topics.get(topic).into_iter().flat_map(move |topic| {
@@ -111,7 +112,7 @@ impl Offsets {
         self.topics.keys()
     }
 
-    /// Whether anything is known of this partition, or on its way.
+    /// Whether the partition has an entry in any tier.
     pub(super) fn knows(&self, topic: &str, partition: PartitionIndex) -> bool {
         self.topics.get(topic).is_some_and(|topic| {
             topic.committed.contains_key(&partition)
@@ -120,7 +121,6 @@ impl Offsets {
         })
     }
 
-    /// Whether a commit of this partition is on its way.
     pub(super) fn is_in_flight(&self, topic: &str, partition: PartitionIndex) -> bool {
         self.topics.get(topic).is_some_and(|topic| topic.in_flight.contains_key(&partition))
     }
@@ -135,7 +135,7 @@ impl Offsets {
         }
     }
 
-    /// A commit of this partition is on its way.
+    /// Counts an in-flight commit of this partition.
     pub(super) fn begin(&mut self, topic: &KafkaString, partition: PartitionIndex) {
         let tier = &mut self.topic(topic).in_flight;
         let count = tier.entry(partition).or_default();
@@ -145,7 +145,7 @@ impl Offsets {
         }
     }
 
-    /// A commit of this partition has arrived, or failed.
+    /// Stops counting an in-flight commit, which has succeeded or failed.
     pub(super) fn end(&mut self, topic: &KafkaString, partition: PartitionIndex) {
         let Some(tier) = self.topics.get_mut(topic).map(|topic| &mut topic.in_flight) else { return };
         let Some(count) = tier.get_mut(&partition) else { return };
@@ -157,7 +157,7 @@ impl Offsets {
         }
     }
 
-    /// From now on the group has come this far.
+    /// Stores a committed offset.
     pub(super) fn put(&mut self, topic: &KafkaString, partition: PartitionIndex, stored: Stored) {
         let bytes = stored.bytes();
         let before = self.topic(topic).committed.insert(partition, stored);
@@ -165,7 +165,7 @@ impl Offsets {
         before.into_iter().for_each(|before| self.shrink(before.bytes()));
     }
 
-    /// If the transaction of `producer` is committed, the group has come this far.
+    /// Stores an offset that takes effect if the transaction of `producer` commits.
     pub(super) fn put_transactional(
         &mut self,
         topic: &KafkaString,
@@ -179,7 +179,7 @@ impl Offsets {
         before.into_iter().for_each(|before| self.shrink(before.bytes()));
     }
 
-    /// Forgets a partition, also what open transactions would commit.
+    /// Removes a partition's offset, including those of open transactions.
     pub(super) fn remove(&mut self, topic: &KafkaString, partition: PartitionIndex) {
         let Some(known) = self.topics.get_mut(topic) else { return };
         let mut gone: Vec<_> = known.committed.remove(&partition).into_iter().collect();
@@ -190,8 +190,9 @@ impl Offsets {
         self.drop_if_empty(topic);
     }
 
-    /// A transaction has ended with the marker at `end`: what it would commit counts now, unless something later does
-    /// already, or is dropped. True if there is something behind the marker, which the next transaction would commit.
+    /// Ends a transaction at the marker offset `end`. If it committed, its offsets take effect, except where a later
+    /// record has replaced them. Otherwise they are dropped. Returns whether the producer has offsets after the marker,
+    /// which belong to its next transaction.
     pub(super) fn end_transaction(&mut self, producer: ProducerId, committed: bool, end: Offset) -> bool {
         let names: Vec<_> = self.topics.keys().cloned().collect();
         let mut is_next_open = false;
@@ -242,14 +243,14 @@ impl Offsets {
     }
 }
 
-/// Whether a stored offset is not of the topic that is asked for, but of one that had its name before.
+/// Whether a stored offset belongs to an earlier topic of the same name.
 pub(super) fn is_of_another_topic(stored: &CommittedOffset, topic_id: Uuid) -> bool {
     stored.topic_id != Uuid::ZERO && topic_id != Uuid::ZERO && stored.topic_id != topic_id
 }
 
 #[cfg(test)]
 impl Offsets {
-    /// That the counts are those of what is there.
+    /// Checks the totals against the stored offsets.
     pub(super) fn assert_consistent(&self) {
         let (mut count, mut bytes) = (0, 0);
         for (name, topic) in &self.topics {

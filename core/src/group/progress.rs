@@ -1,24 +1,23 @@
-//! How far groups are, for those who watch the broker.
+//! Snapshots of groups and their committed offsets, for monitoring.
 
 use super::coordinator::{GroupCoordinator, Kind};
 use crate::base::{Offset, PartitionIndex};
 use crate::protocol::KafkaString;
 
-/// How far a group is.
+/// The state and committed offsets of one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupProgress {
-    /// Its id.
     pub group: KafkaString,
     /// Kafka's name of its state.
     pub state: &'static str,
-    /// How many members it has.
     pub members: usize,
-    /// What it has committed: topic, partition, and the offset of the next record to read.
+    /// The committed offsets: topic, partition, and the offset of the next record to read.
     pub committed: Vec<(KafkaString, PartitionIndex, Offset)>,
 }
 
 impl GroupCoordinator {
-    /// The group behind `after` in the order of their ids, or the first. One at a time, as there may be many.
+    /// Returns the group that follows `after` in id order, or the first. There may be many, so callers take one at a
+    /// time.
     #[must_use]
     pub fn progress_after(&self, after: Option<&KafkaString>) -> Option<GroupProgress> {
         use std::ops::Bound::{Excluded, Unbounded};

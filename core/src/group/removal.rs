@@ -1,5 +1,5 @@
-//! What goes: OffsetDelete, DeleteGroups, offsets that expired, topics that were deleted. And what operators look at:
-//! ListGroups and DescribeGroups.
+//! Removal of offsets and groups: OffsetDelete, DeleteGroups, expiry and deleted topics. Also ListGroups and
+//! DescribeGroups.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -20,16 +20,15 @@ use crate::protocol::messages::{ListGroupsResponse, OffsetDeleteRequest, OffsetD
 use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::header::HEADER_BYTES;
 
-/// Time after which a look for expired offsets goes on where it stopped, so that others get their turn.
+/// The pause between two slices of the scan for expired offsets, which lets other work run.
 const EXPIRY_PAUSE_MS: u64 = 10;
 
-/// First version in which a missing group is told by that name.
+/// From this version of DescribeGroups on, a missing group is reported as GROUP_ID_NOT_FOUND.
 const GROUP_NOT_FOUND_FROM: i16 = 6;
 
 /// Whether a group reads a topic.
 type Reads<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 
-/// An offset of a group.
 type TopicPartition = (KafkaString, PartitionIndex);
 
 impl GroupCoordinator {
@@ -63,7 +62,7 @@ impl GroupCoordinator {
             }
             response.topics.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions });
         }
-        // Each tombstone has a copy of the group's id, so a partition that is named again gets none.
+        // Each tombstone has a copy of the group's id, so a repeated partition must not get a second one.
         gone.sort_unstable();
         gone.dedup();
         let group_id = request.group_id.clone();
@@ -95,7 +94,7 @@ impl GroupCoordinator {
             Some(Kind::Consumer(group)) if group.is_dead => Err(ErrorCode::GROUP_ID_NOT_FOUND),
             Some(Kind::Consumer(group)) => Ok(Box::new(|topic| group.reads(topic))),
             Some(Kind::Other { members, .. }) if members.is_empty() => Ok(Box::new(|_| false)),
-            // What its members read is not known here.
+            // The subscriptions of its members are unknown here.
             Some(Kind::Other { .. }) => Err(ErrorCode::NON_EMPTY_GROUP),
             Some(Kind::Classic(group)) => match group.state {
                 State::Dead => Err(ErrorCode::GROUP_ID_NOT_FOUND),
@@ -129,7 +128,7 @@ impl GroupCoordinator {
         self.begin_deletion(now, &group_id, Some(id));
     }
 
-    /// Writes tombstones for all that a group has, for what is on its way too, and for the group itself at last.
+    /// Appends tombstones for all of a group's offsets, including in-flight ones, and last for the group itself.
     fn begin_deletion(&mut self, now: Now, group_id: &KafkaString, request_id: Option<RequestId>) {
         let Some(group) = self.groups.get(group_id) else { return };
         let offsets = &group.offsets;
@@ -145,8 +144,8 @@ impl GroupCoordinator {
         self.append_tombstones(now, group_id, all, OnAppend::Deleted { request_id }, true);
     }
 
-    /// Appends the tombstones of these offsets, and of the group if it goes with them, in as many batches as it takes.
-    /// `then` comes after the last.
+    /// Appends tombstones for these offsets and, with `and_group`, for the group, in as many batches as needed.
+    /// `on_append` belongs to the last batch.
     fn append_tombstones(
         &mut self,
         now: Now,
@@ -191,7 +190,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// The tombstones of a group are in the log, or could not be written there.
+    /// Handles the result of the last append of a group's deletion.
     pub(super) fn deleted(
         &mut self,
         now: Now,
@@ -201,9 +200,9 @@ impl GroupCoordinator {
     ) {
         let code = match result {
             Ok(()) => {
-                // Of several batches an earlier one may have failed.
+                // Offsets remain if an earlier batch of tombstones failed.
                 let is_empty = self.groups.get(id).is_none_or(|group| group.offsets.is_empty());
-                // A group without anything, which is dropped as soon as nothing of it is on its way.
+                // This empty placeholder is dropped once it has no offsets and no appends in flight.
                 let nothing = ClassicGroup::new(super::message::detached_text(id), now.wall);
                 self.set_kind(id, Kind::Classic(Box::new(nothing)));
                 if is_empty { ErrorCode::NONE } else { ErrorCode::COORDINATOR_NOT_AVAILABLE }
@@ -259,7 +258,8 @@ impl GroupCoordinator {
                 ExpiryRule::of(classic, self.settings.offsets_retention_ms),
                 classic.state == State::Empty && classic.pending.is_empty(),
             ),
-            // Counted from each commit: a member commits what it reads, and what nobody reads is of no use for long.
+            // Retention counts from each commit. Members keep committing the partitions that they read, so only unread
+            // offsets age.
             Kind::Consumer(consumer) => (
                 Some(ExpiryRule { retention_ms: self.settings.offsets_retention_ms, since: None }),
                 consumer.is_empty(),
@@ -286,7 +286,8 @@ impl GroupCoordinator {
             }
         }
         if !gone.is_empty() {
-            // Looked at last: reading what all members subscribe to is long, and offsets that are in use are young.
+            // Subscriptions are checked last, because decoding them is slow and offsets in use are rarely old enough to
+            // get here.
             let before = gone.len();
             match &group.kind {
                 Kind::Classic(classic) => {
@@ -305,7 +306,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Topics were deleted: what was committed for them is, too. An offset without a topic id counts by name.
+    /// Deletes the offsets of deleted topics. An offset without a topic id is matched by name.
     pub fn on_topics_deleted(&mut self, now: Now, topics: &[(KafkaString, TopicId)]) -> Vec<Effect> {
         let ids: Vec<_> = self.groups.keys().cloned().collect();
         for id in ids {
@@ -317,7 +318,8 @@ impl GroupCoordinator {
             let mut gone = Vec::new();
             for (topic, topic_id) in topics {
                 let is_its = |known: Uuid| known == Uuid::ZERO || known == *topic_id;
-                // Also what a transaction would commit, and what is on its way to the log: the tombstone comes behind it.
+                // This includes offsets of open transactions and in-flight commits, because the tombstone follows them
+                // in the log.
                 let its = group.offsets.partitions(topic).into_iter().filter(|partition| {
                     group.offsets.stored(topic, *partition).all(|stored| is_its(stored.committed.topic_id))
                 });
@@ -384,8 +386,8 @@ const LISTED_NAMES: [&str; 12] = [
     "streams",
 ];
 
-/// A filter of ListGroups that passes the same groups and has few names. Each coordinator gets a copy of it and compares each
-/// group with it, before any right is checked.
+/// Reduces a ListGroups filter to an equivalent one with few names. Each coordinator gets a copy of the filter and
+/// compares every group with it before authorization is checked.
 #[must_use]
 pub fn short_list_filter(filter: &[KafkaString]) -> Vec<KafkaString> {
     let known = |one: &KafkaString| LISTED_NAMES.into_iter().find(|name| name.eq_ignore_ascii_case(one.trim()));
@@ -394,7 +396,7 @@ pub fn short_list_filter(filter: &[KafkaString]) -> Vec<KafkaString> {
     names.into_iter().map(KafkaString::from_static).collect()
 }
 
-/// A group of another protocol. What its members are doing is not known here.
+/// Lists a share or streams group. Its state is unknown unless it is empty.
 fn list_other(group_id: &KafkaString, kind: OtherKind, is_empty: bool) -> ListedGroup {
     let name = match kind {
         OtherKind::Share => "share",
@@ -408,21 +410,21 @@ fn list_other(group_id: &KafkaString, kind: OtherKind, is_empty: bool) -> Listed
     }
 }
 
-/// From when on the offsets of a group are kept for how long (KIP-211).
+/// How long the offsets of a group are retained, and from when (KIP-211).
 struct ExpiryRule {
     retention_ms: i64,
-    /// Counted from when the group became empty, if that is known; else from each commit.
+    /// The time at which the group became empty. If `None`, retention counts from each commit.
     since: Option<Timestamp>,
 }
 
 impl ExpiryRule {
-    /// `None` where nothing expires: the offsets of a group that is at work.
+    /// Returns `None` for an active group whose offsets never expire.
     fn of(group: &ClassicGroup, retention_ms: i64) -> Option<Self> {
         let since = match (&group.protocol_type, group.state) {
-            // A group of which only offsets are known: its readers manage themselves.
+            // The group only has offsets, so its consumers assign partitions themselves.
             (None, _) => None,
             (Some(_), State::Empty) => Some(group.since).filter(|since| *since != Timestamp::NONE),
-            // What a consumer group that is at work does not read any more.
+            // Active consumers lose the offsets of topics that they no longer subscribe to.
             (Some(_), State::Stable) if group.is_consumer_group() => None,
             _ => return None,
         };

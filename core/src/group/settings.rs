@@ -1,4 +1,4 @@
-//! What the broker's configuration says about groups and their offsets.
+//! The broker settings for groups and their offsets.
 
 use super::consumer::Assignor;
 use crate::config::BrokerConfig;
@@ -6,7 +6,7 @@ use crate::limits::{GROUP_STATE_BYTES_MAX, OFFSETS_BATCH_BYTES_MAX};
 use crate::metadata::{ConfigResource, ConfigResourceKind, MetadataImage};
 use crate::security::acl::AclRules;
 
-/// Settings of a coordinator; the default has Kafka's.
+/// The settings of a coordinator. The defaults are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
     /// Shortest session timeout that a member may ask for (`group.min.session.timeout.ms`).
@@ -17,51 +17,50 @@ pub struct GroupSettings {
     pub initial_rebalance_delay_ms: u64,
     /// Members of one group (`group.max.size`); [`GROUP_MEMBERS_MAX`](crate::limits::GROUP_MEMBERS_MAX) bounds it too.
     pub group_size_max: usize,
-    /// Length of the text that a member may leave with an offset (`offset.metadata.max.bytes`), counted as Java does,
-    /// in UTF-16 units.
+    /// The longest metadata string of a committed offset (`offset.metadata.max.bytes`), counted in UTF-16 units as in
+    /// Java.
     pub offset_metadata_length_max: usize,
     /// Time for which offsets outlive their readers (`offsets.retention.minutes`).
     pub offsets_retention_ms: i64,
-    /// Time between two looks for offsets that have expired (`offsets.retention.check.interval.ms`).
+    /// Time between two scans for expired offsets (`offsets.retention.check.interval.ms`).
     pub retention_check_interval_ms: u64,
     /// Bytes of one batch of `__consumer_offsets` (its `max.message.bytes`).
     pub batch_bytes_max: usize,
-    /// Bytes of groups and offsets that this coordinator holds in memory; beyond it what would add some is refused.
+    /// The memory limit for this coordinator's groups and offsets. Requests that would exceed it are refused.
     pub state_bytes_max: usize,
-    /// Those of groups of the consumer protocol.
     pub consumer: ConsumerSettings,
-    /// The rules beside the ACLs; `None` without an authorizer.
+    /// The authorizer's rules that apply besides the ACLs; `None` without an authorizer.
     pub authorizer: Option<AclRules>,
 }
 
-/// Settings of groups of the consumer protocol (KIP-848); the default has Kafka's.
+/// The settings for groups of the consumer protocol (KIP-848). The defaults are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerSettings {
-    /// What a group has that sets nothing of its own.
+    /// The values for a group without overrides.
     pub timing: ConsumerTiming,
-    /// Least that a group may set.
+    /// The lower bounds of a group's overrides.
     pub timing_min: ConsumerTiming,
-    /// Most that a group may set.
+    /// The upper bounds of a group's overrides.
     pub timing_max: ConsumerTiming,
     /// Members of one group (`group.consumer.max.size`).
     pub group_size_max: usize,
     /// The assignors that members may ask for; the first one is the default (`group.consumer.assignors`).
     pub assignors: Vec<Assignor>,
-    /// Which way a group may change its protocol while it is at work (`group.consumer.migration.policy`).
+    /// `group.consumer.migration.policy`.
     pub migration: MigrationPolicy,
 }
 
-/// Which way a group may change its protocol while it is at work.
+/// The directions in which a group with members may change its protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MigrationPolicy {
     /// From the classic to the consumer protocol.
     pub upgrades: bool,
-    /// Back.
+    /// From the consumer to the classic protocol.
     pub downgrades: bool,
 }
 
 impl MigrationPolicy {
-    /// By its name, in any case.
+    /// Parses a policy name, ignoring case.
     fn of_name(name: &str) -> Self {
         let is = |policy: &str| name.trim().eq_ignore_ascii_case(policy);
         let both = is("BIDIRECTIONAL");
@@ -69,19 +68,19 @@ impl MigrationPolicy {
     }
 }
 
-/// Times of a group of the consumer protocol, in milliseconds.
+/// The timeouts and intervals of a group of the consumer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ConsumerTiming {
-    /// After which a member that is not heard of is out (`consumer.session.timeout.ms`).
+    /// A member is removed after this long without a heartbeat (`consumer.session.timeout.ms`).
     pub session_timeout_ms: u64,
-    /// Between two heartbeats (`consumer.heartbeat.interval.ms`).
+    /// Time between two heartbeats (`consumer.heartbeat.interval.ms`).
     pub heartbeat_interval_ms: i32,
     /// Least time between two assignments (`consumer.assignment.interval.ms`).
     pub assignment_interval_ms: i64,
 }
 
 impl ConsumerSettings {
-    /// The times of a group: those that it sets, within what the broker allows.
+    /// Returns the timing of a group, with its overrides clamped to the broker's bounds.
     #[must_use]
     pub fn of_group(&self, metadata: &MetadataImage, group_id: &str) -> ConsumerTiming {
         let resource = ConfigResource { kind: ConfigResourceKind::GROUP, name: group_id.to_owned() };

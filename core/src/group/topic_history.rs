@@ -1,4 +1,4 @@
-//! Which topics have changed lately, so that a group looks at these instead of at all that there are.
+//! Recent changes of topics, so that a group need not check all topics after each metadata change.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -7,24 +7,24 @@ use crate::base::Offset;
 use crate::limits::GROUP_TOPIC_CHANGES_MAX;
 use crate::metadata::{MetadataDelta, TopicChange};
 
-/// The last changes of topics, oldest first. A group that has not looked for longer than they reach looks at all topics.
+/// The latest changes of topics, oldest first. A group that last checked before the oldest one must check all topics.
 #[derive(Debug, Default)]
 pub(super) struct TopicHistory {
-    /// Each with the position of the metadata after it.
+    /// Each delta with the metadata offset after it.
     deltas: VecDeque<(Offset, Arc<MetadataDelta>)>,
-    /// Topics in all of them.
+    /// The number of topic changes in all deltas.
     topics: usize,
-    /// Position of the metadata before the first of them.
+    /// The metadata offset before the first delta.
     begins: Offset,
 }
 
 impl TopicHistory {
-    /// The metadata is at `position`, and what changed until then is not known.
+    /// Clears the history and restarts it at `position`.
     pub(super) fn restart(&mut self, position: Offset) {
         *self = Self { begins: position, ..Self::default() };
     }
 
-    /// This change has led to `position`.
+    /// Records a delta that advanced the metadata to `position`.
     pub(super) fn push(&mut self, position: Offset, delta: &Arc<MetadataDelta>) {
         if delta.topics.is_empty() {
             return;
@@ -39,7 +39,8 @@ impl TopicHistory {
         }
     }
 
-    /// What has changed since the metadata was at `seen`, in order; `None` if that is not known any more.
+    /// Returns the changes since the metadata offset `seen`, in order; `None` if the history does not reach back that
+    /// far.
     pub(super) fn since(&self, seen: Offset) -> Option<impl Iterator<Item = &TopicChange>> {
         let known = self.deltas.partition_point(|(position, _)| *position <= seen);
         (seen >= self.begins).then(|| self.deltas.range(known..).flat_map(|(_, delta)| &delta.topics))

@@ -1,5 +1,5 @@
-//! What differs between versions of the group APIs, so that the rest need not know: refusals, and OffsetFetch, which
-//! asked for one group before version 8 and for many since.
+//! The differences between versions of the group APIs: error responses, and OffsetFetch, which has one group before
+//! version 8 and many from then on.
 
 use super::message::{Answer, Request};
 use crate::protocol::messages::consumer_group_describe_response;
@@ -22,7 +22,7 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{ErrorCode, KafkaString};
 
-/// First version of SyncGroup whose requests name the protocol that the member believes in (KIP-559).
+/// From this version on, a SyncGroup request names the protocol that the member expects (KIP-559).
 const SYNC_WITH_PROTOCOL_FROM: i16 = 5;
 
 impl Request {
@@ -32,11 +32,11 @@ impl Request {
         version >= SYNC_WITH_PROTOCOL_FROM && (request.protocol_type.is_none() || request.protocol_name.is_none())
     }
 
-    /// The answer that refuses the whole request with `code`, ready for `version`.
+    /// Builds the answer that refuses the whole request with `code`, ready to be encoded in `version`.
     ///
-    /// For the caller, too: NOT_COORDINATOR for a partition that is led elsewhere, COORDINATOR_LOAD_IN_PROGRESS while
-    /// it is loaded, COORDINATOR_NOT_AVAILABLE where it could not be loaded. While a group is loaded a heartbeat is
-    /// simply answered well, as in Kafka: there is nothing that the member could do better than to go on.
+    /// The caller uses it too: with NOT_COORDINATOR for a partition that is led elsewhere, COORDINATOR_LOAD_IN_PROGRESS
+    /// during a load, and COORDINATOR_NOT_AVAILABLE after a failed load. As in Kafka, a heartbeat succeeds during a
+    /// load, because the member can do nothing better than continue.
     #[must_use]
     pub fn refuse(&self, version: i16, code: ErrorCode) -> Answer {
         match self {
@@ -85,13 +85,13 @@ impl Request {
     }
 }
 
-/// A refused join. Before version 7 the protocol's name could not be null.
+/// Builds an error response to JoinGroup. Before version 7 the protocol name cannot be null.
 pub(super) fn refused_join(version: i16, code: ErrorCode) -> JoinGroupResponse {
     let protocol_name = (version < 7).then_some(KafkaString::EMPTY);
     JoinGroupResponse { error_code: code, protocol_name, ..Default::default() }
 }
 
-/// A refused leave. A missing member or group is told for each member since version 3.
+/// Builds an error response to LeaveGroup. From version 3 on, an unknown member or group is reported per member.
 fn refused_leave(request: &LeaveGroupRequest, version: i16, code: ErrorCode) -> LeaveGroupResponse {
     if version < 3 || code != ErrorCode::UNKNOWN_MEMBER_ID {
         return LeaveGroupResponse { error_code: code, ..Default::default() };
@@ -135,7 +135,7 @@ fn refused_txn_commit(request: &TxnOffsetCommitRequest, code: ErrorCode) -> TxnO
     TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// A refused fetch. Before version 2 an error could only stand at a partition.
+/// Builds an error response to OffsetFetch. Before version 2 only partitions have error codes.
 fn refused_fetch(group: &OffsetFetchRequestGroup, version: i16, code: ErrorCode) -> OffsetFetchResponseGroup {
     let group_id = group.group_id.clone();
     if version >= 2 {
@@ -160,7 +160,7 @@ pub(super) fn no_offset(partition_index: i32, code: ErrorCode) -> OffsetFetchRes
     }
 }
 
-/// The groups that an OffsetFetch request asks for, in whatever version it came.
+/// Returns the groups of an OffsetFetch request of any version.
 #[must_use]
 pub fn offset_fetch_groups(request: &OffsetFetchRequest, version: i16) -> Vec<OffsetFetchRequestGroup> {
     if version >= 8 {
@@ -179,7 +179,7 @@ pub fn offset_fetch_groups(request: &OffsetFetchRequest, version: i16) -> Vec<Of
     vec![OffsetFetchRequestGroup { group_id: request.group_id.clone(), topics, ..Default::default() }]
 }
 
-/// The answer to an OffsetFetch request in `version`, made of what was answered for each of its groups.
+/// Builds the OffsetFetch response in `version` from the answers for its groups.
 #[must_use]
 pub fn offset_fetch_response(groups: Vec<OffsetFetchResponseGroup>, version: i16) -> OffsetFetchResponse {
     if version >= 8 {

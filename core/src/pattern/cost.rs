@@ -1,7 +1,8 @@
 //! Refuses a pattern that would take long to compile.
 //!
-//! The engine bounds the size of the compiled pattern, but not the work before that. Nearly all of this work is in large classes
-//! of characters: it builds each one, and to ignore case it visits each character in it. Parsing alone takes linear time.
+//! The regex engine bounds the size of the compiled pattern, but not the work of compiling it. Nearly all of that work
+//! goes into large character classes: the engine builds each one, and visits each of its characters to ignore case.
+//! Parsing alone takes linear time.
 
 use std::convert::Infallible;
 
@@ -14,7 +15,7 @@ use crate::limits::{REQUEST_PATTERN_CLASSES_MAX, REQUEST_PATTERN_FOLDED_CLASSES_
 /// A range of more characters is a large class.
 const SMALL_RANGE_CHARS_MAX: usize = 256;
 
-/// What folding the case of a large class may visit.
+/// The number of characters that case folding may visit in a large class.
 const ALL_CHARS: usize = char::MAX as usize + 1;
 
 /// Checks the syntax of a pattern, and that it has few large classes.
@@ -36,7 +37,7 @@ struct Classes {
     large: usize,
     /// Characters that are visited if case is ignored.
     folded_chars: usize,
-    /// Inner classes and operations on classes around the item that is visited. Each of them folds it again.
+    /// The number of nested classes and class operations around the current item. Each of them folds the item again.
     depth: usize,
     /// Some part of the pattern ignores case.
     ignores_case: bool,

@@ -1,4 +1,4 @@
-//! Patterns that clients send, in the language of RE2, which is that of Kafka's brokers (KIP-848, KIP-1152).
+//! Regular expressions from clients, in the RE2 syntax that Kafka's brokers use (KIP-848, KIP-1152).
 
 mod cost;
 
@@ -22,18 +22,18 @@ pub enum PatternError {
     CompiledTooLarge,
 }
 
-/// A pattern from a setting that matches whole texts, compiled into at most `bytes_max` bytes.
+/// Compiles a pattern from a setting into at most `bytes_max` bytes. It matches whole strings only.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The pattern is invalid, or too large when compiled.
 pub fn whole_match(pattern: &str, bytes_max: usize) -> Result<RegexSet, regex::Error> {
     anchored(&without_quotes(pattern), bytes_max)
 }
 
-/// A pattern from a request that matches whole texts. The time and the memory that compiling takes are bounded too.
+/// Compiles a pattern from a request in bounded time and memory. It matches whole strings only.
 ///
 /// # Errors
-/// What is wrong with it, in a few words that do not repeat it.
+/// The pattern is invalid or too costly.
 pub fn of_request(pattern: &str) -> Result<RegexSet, PatternError> {
     if pattern.len() > REQUEST_PATTERN_BYTES_MAX {
         return Err(PatternError::TooLong);
@@ -49,13 +49,13 @@ pub fn of_request(pattern: &str) -> Result<RegexSet, PatternError> {
     })
 }
 
-/// A set does not capture groups. A `Regex` takes memory for each group in each of its states when it matches, which is
-/// hundreds of MiB for a pattern of 4 KiB.
+/// Uses a `RegexSet` because it does not capture groups. While matching, a `Regex` takes memory for each group in each
+/// of its states, which is hundreds of MiB for a pattern of 4 KiB.
 fn anchored(pattern: &str, bytes_max: usize) -> Result<RegexSet, regex::Error> {
     RegexSetBuilder::new([format!("^(?:{pattern})$")]).size_limit(bytes_max).build()
 }
 
-/// In RE2, `\d`, `\s` and `\w` match only ASCII. The engine here would make large classes of Unicode of them.
+/// In RE2, `\d`, `\s` and `\w` match only ASCII. The `regex` crate would expand them to large Unicode classes.
 fn with_ascii_classes(pattern: &str) -> String {
     let (mut ascii, mut chars) = (String::with_capacity(pattern.len()), pattern.chars());
     while let Some(c) = chars.next() {
@@ -73,7 +73,7 @@ fn with_ascii_classes(pattern: &str) -> String {
     ascii
 }
 
-/// What stands between `\Q` and `\E`, or the end, is meant as it is; the engine here does not know that.
+/// Escapes the literal text from `\Q` to `\E` or the end. The `regex` crate does not support this syntax.
 fn without_quotes(pattern: &str) -> String {
     let (mut plain, mut rest) = (String::with_capacity(pattern.len()), pattern);
     while let Some(at) = rest.find('\\') {
@@ -84,7 +84,7 @@ fn without_quotes(pattern: &str) -> String {
             plain.push_str(&escape(text));
             rest = behind;
         } else {
-            // The backslash and what it escapes, which may be another one.
+            // Copy the backslash with the character that it escapes, which may be another backslash.
             let length = escaped.chars().take(2).map(char::len_utf8).sum();
             let (pair, behind) = escaped.split_at(length);
             plain.push_str(pair);

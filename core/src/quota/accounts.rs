@@ -1,4 +1,4 @@
-//! What clients have used lately, by account.
+//! The recent usage of clients, by quota account.
 
 use std::collections::BTreeMap;
 
@@ -11,10 +11,9 @@ use crate::base::Monotonic;
 use crate::limits::QUOTA_ACCOUNTS_MAX;
 use crate::protocol::KafkaString;
 
-/// Names an account. An empty name stands for everybody.
+/// Identifies an account. An empty name means that all users or all client ids share it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AccountKey {
-    /// What it counts.
     pub kind: QuotaKind,
     /// The user whose clients share it.
     pub user: KafkaString,
@@ -23,13 +22,14 @@ pub struct AccountKey {
 }
 
 impl AccountKey {
-    /// A number by which accounts are spread. Those of one client id and user have the same.
+    /// A hash for distributing accounts. All accounts of one user and client id have the same hash.
     #[must_use]
     pub fn spread(&self) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c(self.user.as_bytes()), self.client_id.as_bytes())
     }
 
-    /// Stands for the names, which clients choose and which may have 32 KB. Nobody can find names with another's digest.
+    /// A fixed-size substitute for the names, which clients choose and which may be 32 KB long. The hash is
+    /// cryptographic, so a client cannot craft a collision with another account.
     fn digest(&self) -> AccountDigest {
         let mut context = Context::new(&SHA256);
         context.update(&(self.user.len() as u64).to_be_bytes());
@@ -48,16 +48,14 @@ struct Account {
     tokens: TokenBucket,
 }
 
-/// Whether a client gets what it asked for, and how long it has to wait before it asks again.
+/// Whether a client gets the amount that it requested, and how long it must wait before its next request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Granted {
-    /// It gets it.
     pub is_granted: bool,
-    /// Milliseconds.
     pub wait_ms: u64,
 }
 
-/// The answer to whoever wants to make or delete partitions.
+/// The quota decision on a request that creates or deletes partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Permits {
     /// For each change whether it may be made.
@@ -66,29 +64,28 @@ pub struct Permits {
     pub wait_ms: u64,
 }
 
-/// The accounts of one shard. There are never more than [`QUOTA_ACCOUNTS_MAX`]: then those go that were not used for longest.
+/// The accounts of one shard. At [`QUOTA_ACCOUNTS_MAX`], the least recently used ones are evicted.
 #[derive(Debug, Default)]
 pub struct Accounts(BTreeMap<AccountDigest, Account>);
 
 impl Accounts {
-    /// Counts what a client has used. Gives how long it has to wait, if its account is over the limit.
+    /// Records a client's usage. Returns its throttle time in milliseconds, which is 0 within the limit.
     pub fn charge(&mut self, window: Window, limit: &ClientLimit, amount: f64, now: Monotonic) -> u64 {
         let now_ms = now.0 / 1_000_000;
         let account = self.account(&limit.account, now_ms);
         account.rate.add(window, amount, now_ms);
         let wait_ms = account.rate.excess_ms(window, limit.per_second, now_ms);
         match limit.account.kind {
-            // As in Kafka, these waits end after one sample.
+            // As in Kafka, these throttle times are capped at one sample.
             QuotaKind::RequestTime | QuotaKind::Connection => wait_ms.min(window.sample_ms),
             _ => wait_ms,
         }
     }
 
-    /// As [`charge`](Self::charge), for something that the client gets only if its account allows it. Otherwise it does not
-    /// count.
+    /// Like [`charge`](Self::charge), but an amount over the limit is denied and not counted.
     ///
-    /// Something that is too much for a whole window is granted if there was nothing else in it: it could never pass, as in
-    /// Kafka.
+    /// As in Kafka, an amount that exceeds a whole window is granted if the window is empty. Otherwise it could never
+    /// pass.
     pub fn grant(&mut self, window: Window, limit: &ClientLimit, amount: f64, now: Monotonic) -> Granted {
         let is_alone = self.account(&limit.account, now.0 / 1_000_000).rate.is_empty(window, now.0 / 1_000_000);
         let wait_ms = self.charge(window, limit, amount, now);
@@ -99,7 +96,8 @@ impl Accounts {
         Granted { is_granted, wait_ms }
     }
 
-    /// Counts changes of so many partitions each. With `is_strict`, those are refused that come while something is owed.
+    /// Charges mutations, each given as a number of partitions. With `is_strict`, a mutation is refused while the
+    /// bucket is in debt.
     pub fn permit(
         &mut self,
         window: Window,
@@ -136,7 +134,7 @@ impl Accounts {
         account
     }
 
-    /// Drops the older half if there is no room, so that a flood of names costs little for each.
+    /// Evicts the older half of the accounts at the limit, so that a flood of new names has a low amortised cost.
     fn evict_if_full(&mut self) {
         if self.0.len() < QUOTA_ACCOUNTS_MAX {
             return;
@@ -198,7 +196,7 @@ mod tests {
         assert_eq!(accounts.charge(WINDOW, &limit, 10_000.0, Monotonic(0)), 1_000);
     }
 
-    /// The bucket holds 11 partitions. Whoever takes more owes the rest.
+    /// The bucket holds 11 seconds' worth of partitions. A client that takes more owes the rest.
     #[test]
     fn partitions_are_permitted_while_nothing_is_owed() {
         let (mut accounts, now) = (Accounts::default(), Monotonic(0).plus_ms(1_000_000));

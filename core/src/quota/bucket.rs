@@ -1,8 +1,8 @@
-//! A bucket of tokens, as Kafka counts changes of its metadata: many at once are fine, if few came before.
+//! The token bucket with which Kafka limits controller mutations. It allows a burst after a quiet period.
 
 use super::rate::Window;
 
-/// Tokens that come at a rate, up to what a whole window brings. It may go below zero once.
+/// Refills at a fixed rate, up to one window's worth of tokens. Taking tokens may leave it in debt.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TokenBucket {
     tokens: f64,
@@ -10,7 +10,7 @@ pub(super) struct TokenBucket {
 }
 
 impl Default for TokenBucket {
-    /// A full one.
+    /// A full bucket.
     fn default() -> Self {
         Self { tokens: f64::INFINITY, filled_ms: 0 }
     }
@@ -29,7 +29,7 @@ impl TokenBucket {
         self.tokens -= amount;
     }
 
-    /// How long it takes until nothing is owed; 0 if nothing is.
+    /// Returns the time until the debt is repaid; 0 without debt.
     pub(super) fn debt_ms(&mut self, window: Window, per_second: f64, now_ms: u64) -> u64 {
         self.fill(window, per_second, now_ms);
         if self.tokens < 0.0 { (-self.tokens / per_second * 1_000.0).round().max(1.0) as u64 } else { 0 }

@@ -1,4 +1,4 @@
-//! All quotas of a cluster, and the one that holds for a client.
+//! The quotas of a cluster, and the choice of the one that applies to a client.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,6 @@ use super::entity::{EntityName, QuotaEntity};
 use crate::metadata::SharedMap;
 use crate::protocol::KafkaString;
 
-/// What a quota limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum QuotaKind {
     /// Bytes of Produce requests a second.
@@ -42,9 +41,9 @@ pub const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 /// The limit of one client.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClientLimit {
-    /// The account that it counts against.
+    /// The account that the client's usage is charged to.
     pub account: AccountKey,
-    /// What all who share it may use a second.
+    /// The rate that all clients of the account share.
     pub per_second: f64,
 }
 
@@ -53,7 +52,6 @@ pub struct ClientLimit {
 pub struct ClientQuotas(SharedMap<QuotaEntity, BTreeMap<KafkaString, f64>>);
 
 impl ClientQuotas {
-    /// Whether nobody has a quota.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.len() == 0
@@ -64,18 +62,16 @@ impl ClientQuotas {
         self.0.into_iter()
     }
 
-    /// A quota of an entity.
     #[must_use]
     pub fn get(&self, entity: &QuotaEntity, key: &str) -> Option<f64> {
         self.0.get(entity)?.get(key).copied()
     }
 
-    /// Sets a quota.
     pub fn set(&mut self, entity: QuotaEntity, key: &str, value: f64) {
         self.0.get_or_default_cow(entity).insert(KafkaString::copied(key), value);
     }
 
-    /// Takes a quota away, if it is there.
+    /// Removes a quota if it is set.
     pub fn remove(&mut self, entity: &QuotaEntity, key: &str) {
         if let Some(quotas) = self.0.get_mut_cow(entity) {
             quotas.remove(key);
@@ -85,13 +81,14 @@ impl ClientQuotas {
         }
     }
 
-    /// The limit of a client, if it has any: that of the most specific entity, which also decides who shares the account.
+    /// Returns a client's limit, if it has one. The most specific entity sets the limit and decides which clients share
+    /// the account.
     #[must_use]
     pub fn of_client(&self, kind: QuotaKind, user: &KafkaString, client_id: &KafkaString) -> Option<ClientLimit> {
         let (any, nobody) = (Some(EntityName::Default), &KafkaString::EMPTY);
         let (this_user, this_client) =
             (Some(EntityName::Name(user.clone())), Some(EntityName::Name(client_id.clone())));
-        // Each with the names of its account. Defaults are a limit for each, not for all together.
+        // Each entity comes with the names of its account. A default limits each user or client separately.
         let by_precedence = [
             (&this_user, &this_client, (user, client_id)),
             (&this_user, &any, (user, client_id)),
@@ -110,7 +107,7 @@ impl ClientQuotas {
         })
     }
 
-    /// The quotas on new connections: the name of an address or host, which is none for the default, and the rate.
+    /// Returns the quotas on new connections: an address or host name (`None` for the default) and its rate.
     pub fn of_addresses(&self) -> impl Iterator<Item = (Option<&KafkaString>, f64)> {
         let of_addresses = self.iter().take_while(|(entity, _)| entity.user.is_none() && entity.client_id.is_none());
         of_addresses.filter_map(|(entity, quotas)| {

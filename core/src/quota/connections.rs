@@ -9,49 +9,48 @@ use super::rate::Window;
 use crate::base::Monotonic;
 use crate::protocol::KafkaString;
 
-/// Kafka's default for rates, from which on nothing is counted.
+/// Kafka's default rate. At or above it, new connections are not counted.
 const UNLIMITED_PER_SECOND: f64 = i32::MAX as f64;
 
 /// The limits on all connections of a node or of one listener.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ConnectionLimit {
-    /// How many there may be.
+    /// The most open connections.
     pub count: usize,
-    /// How many may come in a second.
+    /// The most new connections per second.
     pub per_second: f64,
 }
 
 impl Default for ConnectionLimit {
-    /// None.
+    /// No limit.
     fn default() -> Self {
         Self { count: usize::MAX, per_second: f64::INFINITY }
     }
 }
 
-/// What the settings of a broker say of connections.
+/// The connection limits from a broker's settings.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConnectionLimits {
-    /// Of the whole node.
     pub node: ConnectionLimit,
-    /// Of each listener, in their order.
+    /// In the order of the listeners.
     pub listeners: Vec<ConnectionLimit>,
-    /// The listener of other brokers, which the limits of the node spare if there is another one.
+    /// The inter-broker listener. It is exempt from the node's limits unless it is the only listener.
     pub spared: Option<usize>,
-    /// How many one address may have.
+    /// The most connections from one address.
     pub per_address: usize,
-    /// How many the addresses of some hosts may have instead.
+    /// Overrides of `per_address` for the addresses of some hosts.
     pub of_hosts: Vec<(String, usize)>,
 }
 
 impl Default for ConnectionLimits {
-    /// None.
+    /// No limits.
     fn default() -> Self {
         let (node, per_address) = (ConnectionLimit::default(), usize::MAX);
         Self { node, listeners: Vec::new(), spared: None, per_address, of_hosts: Vec::new() }
     }
 }
 
-/// What one client address may have.
+/// The limits of one client address.
 #[derive(Clone, Copy, Debug)]
 pub struct AddressLimit {
     /// Open connections.
@@ -60,15 +59,15 @@ pub struct AddressLimit {
     pub per_second: Option<f64>,
 }
 
-/// Whether a new connection stays.
+/// The decision on a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It counts from now on.
+    /// The connection is open and counted.
     Admitted,
-    /// Its address has as many as it may.
+    /// Its address has reached its connection limit.
     TooMany,
-    /// Its address is over its quota. It is kept for so many milliseconds without being read, and then closed, so that the
-    /// client does not come back at once.
+    /// Its address is over its quota. The connection stays unread for this many milliseconds and is then closed, so
+    /// that the client does not reconnect at once.
     TooFast(u64),
 }
 
@@ -91,14 +90,14 @@ impl ConnectionLimits {
     }
 }
 
-/// The accounts of new connections have the name of an address, or the number of a listener.
+/// Builds the limit of a connection-rate account. `name` identifies an address, a listener or the node.
 fn rate(name: String, per_second: f64) -> ClientLimit {
     let account = AccountKey { kind: QuotaKind::Connection, user: name.into(), client_id: KafkaString::EMPTY };
     ClientLimit { account, per_second }
 }
 
 impl ConnectionCounts {
-    /// Counts a connection that came. Gives for how long no other may be accepted on its listener.
+    /// Counts a new connection. Returns the milliseconds for which its listener must stop accepting.
     pub fn come(&mut self, limits: &ConnectionLimits, window: Window, listener: usize, now: Monotonic) -> u64 {
         self.count_rates(limits, window, listener, 1.0, now)
     }
@@ -126,7 +125,7 @@ impl ConnectionCounts {
         on_listener < limits.of_listener(listener).count && (limits.spares(listener) || self.total < limits.node.count)
     }
 
-    /// Admits a connection that came, unless its address is over its limit.
+    /// Admits a new connection unless its address is over its limit.
     pub fn admit(
         &mut self,
         limits: &ConnectionLimits,
@@ -225,7 +224,7 @@ mod tests {
         }
     }
 
-    /// Two a second let twenty come at once, as measured with Kafka 4.3.1.
+    /// A quota of two per second allows a burst of twenty, as measured with Kafka 4.3.1.
     #[test]
     fn an_address_over_its_quota_does_not_keep_others_out() {
         let (mut counts, mut limits, now) = (ConnectionCounts::default(), limits(), Monotonic(0));

@@ -7,25 +7,21 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// The name of a client in one respect.
+/// A user, client id or address in a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EntityName {
-    /// All that have no quota under their own name.
+    /// Every name that has no quota of its own.
     Default,
-    /// One name.
     Name(KafkaString),
 }
 
-/// The clients that a quota is for: those with a name of each type that is here.
+/// The clients that a quota applies to: those that match every field that is set.
 ///
-/// Addresses stand alone, and therefore sort before all others.
+/// An address is never combined with the other fields, so address entities sort first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaEntity {
-    /// As whom they have logged in.
     pub user: Option<EntityName>,
-    /// What they call themselves.
     pub client_id: Option<EntityName>,
-    /// Where they are.
     pub ip: Option<EntityName>,
 }
 
@@ -35,10 +31,10 @@ pub struct QuotaEntity {
 pub struct UnknownEntityType(pub KafkaString);
 
 impl QuotaEntity {
-    /// The entity with these types and names; a name that is null is the default. Copies the text.
+    /// Builds an entity from pairs of type and name, copying the names. A null name means the default.
     ///
     /// # Errors
-    /// A type that there is not.
+    /// A type is unknown.
     pub fn new<'a>(
         parts: impl IntoIterator<Item = (&'a KafkaString, &'a Option<KafkaString>)>,
     ) -> Result<Self, UnknownEntityType> {

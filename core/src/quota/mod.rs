@@ -1,9 +1,8 @@
-//! Quotas of clients: how much each may send, fetch, change and take of the broker's time, and how long it waits if that
-//! was more.
+//! Client quotas: limits on bytes, mutations and broker time, and the throttle time for exceeding them.
 //!
-//! [`ClientQuotas`] has the limits, as the metadata says them. The most specific one that fits a client also names the
-//! account that the client shares with others. [`Accounts`] count by Kafka's rules, so that a client waits here as long as
-//! there.
+//! [`ClientQuotas`] holds the limits from the metadata. The most specific quota that matches a client also names the
+//! account that the client shares with others. [`Accounts`] count by Kafka's rules, so a client is throttled as long as
+//! it would be there.
 
 mod accounts;
 mod bucket;

@@ -1,8 +1,8 @@
 //! A rate over the last seconds, as Kafka measures it.
 //!
-//! What is counted goes into samples of a second. A sample begins with what is counted first in it, and is forgotten when
-//! nothing was counted in it for as long as the window is. The rate is taken over at least all samples but one, so that the
-//! first requests of a client do not look like a flood.
+//! Amounts are summed in samples, each a second long by default. A sample starts with its first amount, and is dropped
+//! one window after its last. The rate is averaged over at least all samples but one, so that a client's first requests
+//! do not look like a flood.
 
 use std::collections::VecDeque;
 
@@ -22,7 +22,7 @@ impl Default for Window {
 }
 
 impl Window {
-    /// The time over which a rate is taken at least.
+    /// The shortest time over which a rate is averaged.
     #[must_use]
     pub const fn full_ms(self) -> u64 {
         (self.samples.saturating_sub(1)).saturating_mul(self.sample_ms)
@@ -41,7 +41,7 @@ struct Sample {
 pub struct SampledRate(VecDeque<Sample>);
 
 impl SampledRate {
-    /// Counts something; less than 0 takes back what was counted just before.
+    /// Records an amount. A negative one reverts an amount that was just recorded.
     pub fn add(&mut self, window: Window, amount: f64, now_ms: u64) {
         match self.0.back_mut() {
             Some(sample) if now_ms.saturating_sub(sample.began_ms) < window.sample_ms => {
@@ -53,7 +53,7 @@ impl SampledRate {
         self.forget(window, now_ms);
     }
 
-    /// How long nothing may be counted until the rate is at the limit again; 0 if it is not above.
+    /// Returns the idle time that brings the rate back down to the limit; 0 if it is not above the limit.
     pub fn excess_ms(&mut self, window: Window, per_second: f64, now_ms: u64) -> u64 {
         self.forget(window, now_ms);
         let elapsed_ms = self.0.front().map_or(0, |oldest| now_ms.saturating_sub(oldest.began_ms));
@@ -64,7 +64,7 @@ impl SampledRate {
         if rate > per_second { ((rate - per_second) / per_second * span_ms).round() as u64 } else { 0 }
     }
 
-    /// Whether the window has nothing that counts.
+    /// Whether the window holds no usage.
     pub fn is_empty(&mut self, window: Window, now_ms: u64) -> bool {
         self.forget(window, now_ms);
         self.0.iter().map(|sample| sample.sum).sum::<f64>() <= 0.0
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
     use crate::test_support::Random;
 
-    /// Works the wait out from everything that was ever counted, with nothing remembered in between.
+    /// Computes the throttle time from the whole history, without incremental state.
     fn naive_excess_ms(window: Window, counted: &[(u64, f64)], per_second: f64, now_ms: u64) -> u64 {
         let mut samples: Vec<Vec<(u64, f64)>> = Vec::new();
         for event in counted {

@@ -1,7 +1,7 @@
-//! Client telemetry (KIP-714): clients send the metrics of their own that an operator has subscribed to.
+//! Client telemetry (KIP-714): clients push the metrics that an operator has subscribed to.
 //!
-//! A subscription is a resource of settings in the metadata. A client asks what is wanted of it, and then sends that at
-//! the interval that it was told.
+//! A subscription is a config resource in the metadata. A client requests its subscription, and then pushes those
+//! metrics at the interval in the response.
 
 mod pushes;
 mod subscriptions;

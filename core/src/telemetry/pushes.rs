@@ -1,4 +1,4 @@
-//! When a client may ask what is wanted of it, and when it may send that.
+//! Rate limits and checks for GetTelemetrySubscriptions and PushTelemetry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::protocol::ErrorCode;
 use crate::protocol::messages::PushTelemetryRequest;
 use crate::record::Codec;
 
-/// The clients that have asked or sent lately.
+/// The clients that have recently requested a subscription or pushed metrics.
 #[derive(Debug, Default)]
 pub struct TelemetryClients {
     subscriptions: Subscriptions,
@@ -25,7 +25,7 @@ struct Known {
     requested_at: Option<Monotonic>,
     pushed_at: Option<Monotonic>,
     last_error: ErrorCode,
-    /// It has said that this is its last push.
+    /// The client has marked a push as its last.
     is_terminating: bool,
     expires_at: Monotonic,
 }
@@ -38,15 +38,16 @@ impl Known {
 }
 
 impl TelemetryClients {
-    /// What is wanted of a client, by the subscriptions in the metadata.
+    /// Returns the metrics that the subscriptions in the metadata request from a client.
     pub fn wanted(&mut self, client: &TelemetryClient, image: &MetadataImage) -> WantedMetrics {
         self.subscriptions.wanted(client, image)
     }
 
-    /// A client asks what is wanted of it.
+    /// Records a client's GetTelemetrySubscriptions request.
     ///
     /// # Errors
-    /// THROTTLING_QUOTA_EXCEEDED before its interval is over, unless its last push was refused for an outdated subscription.
+    /// THROTTLING_QUOTA_EXCEEDED before its interval is over, unless its last push was refused for an outdated
+    /// subscription or an unsupported compression type.
     pub fn asked(&mut self, instance: Uuid, wanted: &WantedMetrics, now: Monotonic) -> Result<(), ErrorCode> {
         let known = self.known(instance, wanted, now);
         let is_due = known.is_due(wanted.interval_ms, now);
@@ -62,10 +63,10 @@ impl TelemetryClients {
         Ok(())
     }
 
-    /// A client sends metrics, of which `bytes_max` are taken. Gives how they are compressed.
+    /// Checks a push of at most `bytes_max` bytes of metrics, and returns its codec.
     ///
     /// # Errors
-    /// Kafka's, in its order.
+    /// The same codes as in Kafka, checked in the same order.
     pub fn pushed(
         &mut self,
         push: &PushTelemetryRequest,
@@ -80,7 +81,7 @@ impl TelemetryClients {
         checked
     }
 
-    /// What is known of a client. A change of what is wanted makes it a new one, which may ask at once.
+    /// Returns a client's state. A changed subscription resets it, so that the client may send a request at once.
     fn known(&mut self, instance: Uuid, wanted: &WantedMetrics, now: Monotonic) -> &mut Known {
         let before = self.clients.remove(&instance);
         if let Some(before) = &before {
@@ -122,7 +123,7 @@ fn check(
     if known.is_terminating {
         return Err(ErrorCode::INVALID_REQUEST);
     }
-    // The first push after a question comes early: clients draw a part of the interval, so that they do not come together.
+    // The first push after a subscription request may be early, because clients add jitter to spread their pushes.
     let is_due = known.requested_at > known.pushed_at || known.is_due(wanted.interval_ms, now);
     if is_due {
         known.pushed_at = Some(now);
@@ -168,7 +169,7 @@ mod tests {
         assert_eq!(send(&large, &first, 2500), Err(ErrorCode::TELEMETRY_TOO_LARGE));
         let unknown = PushTelemetryRequest { compression_type: 9, ..push(1) };
         assert_eq!(send(&unknown, &first, 3500), Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE));
-        // Something else is wanted: it hears so at its next push, and may ask at once.
+        // The subscription has changed. The client learns that at its next push, and may request the new one at once.
         assert_eq!(send(&push(1), &wanted(2), 3600), Err(ErrorCode::UNKNOWN_SUBSCRIPTION_ID));
         assert_eq!(clients.asked(CLIENT, &wanted(2), at_ms(3601)), Ok(()));
     }

@@ -1,4 +1,4 @@
-//! Which metrics are wanted of a client.
+//! Client metrics subscriptions, and which of them apply to a client.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -13,17 +13,16 @@ use crate::metadata::{ConfigOverrides, MetadataImage};
 use crate::pattern::whole_match;
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
-/// Without another one, clients send every five minutes.
+/// By default, clients push every five minutes.
 const INTERVAL_MS_DEFAULT: i32 = 5 * 60 * 1000;
-/// A subscription that wants this wants everything.
+/// The metric name that subscribes to all metrics.
 const ALL_METRICS: &str = "*";
 
-/// What a client says of its software in ApiVersions.
+/// The software name and version that a client sends in ApiVersions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientSoftware {
     /// Name, such as `apache-kafka-java`.
     pub name: KafkaString,
-    /// Version.
     pub version: KafkaString,
 }
 
@@ -33,22 +32,19 @@ impl Default for ClientSoftware {
     }
 }
 
-/// A client that has metrics.
+/// The attributes of a client that subscriptions can match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TelemetryClient {
-    /// Names this one object in this one process.
+    /// The client instance id, which is unique to one client object in one process.
     pub instance: Uuid,
-    /// What its requests call it.
     pub client_id: KafkaString,
-    /// Its software.
     pub software: ClientSoftware,
-    /// Where it connects from.
     pub address: IpAddr,
-    /// Port on its side.
+    /// The client's source port.
     pub port: u16,
 }
 
-/// By what a subscription chooses clients.
+/// An attribute by which a subscription selects clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Label {
     Instance,
@@ -84,7 +80,7 @@ impl Label {
     }
 }
 
-/// What an operator wants to know, and of which clients.
+/// The metrics that an operator requests, and from which clients.
 #[derive(Debug)]
 pub struct Subscription {
     metrics: BTreeSet<String>,
@@ -128,7 +124,7 @@ fn interval_ms(text: &str) -> Result<i32, ApiError> {
     })
 }
 
-/// `label=pattern`, where the pattern has to match the whole text.
+/// Parses `label=pattern`. The pattern must match the whole attribute.
 fn pattern(text: &str) -> Result<(Label, RegexSet), ApiError> {
     let parse = || {
         let (label, pattern) = text.split_once('=')?;
@@ -138,18 +134,18 @@ fn pattern(text: &str) -> Result<(Label, RegexSet), ApiError> {
     parse().ok_or_else(|| ApiError::new(ErrorCode::INVALID_CONFIG, format!("Illegal client matching pattern: {text}")))
 }
 
-/// What a client is asked for.
+/// The metrics that a client must push.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WantedMetrics {
-    /// Another one as soon as something else is wanted.
+    /// Changes whenever the metrics or the interval change.
     pub subscription_id: i32,
     /// Time between two pushes.
     pub interval_ms: i32,
-    /// Beginnings of names; `*` is everything, and none is nothing.
+    /// Prefixes of metric names. `*` selects all metrics, and an empty set selects none.
     pub metrics: BTreeSet<String>,
 }
 
-/// All subscriptions. To compile a pattern takes long, so their settings are read once.
+/// All subscriptions. They are parsed only when their settings change, because compiling patterns is slow.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
     settings: Vec<Arc<ConfigOverrides>>,
@@ -157,17 +153,17 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
-    /// Takes over the settings of an image. Images share those that have not changed.
+    /// Parses the subscriptions again if the image has new settings. Images share unchanged settings.
     fn follow(&mut self, image: &MetadataImage) {
         if image.client_metrics_configs().map(Arc::as_ptr).eq(self.settings.iter().map(Arc::as_ptr)) {
             return;
         }
         self.settings = image.client_metrics_configs().cloned().collect();
-        // Controllers have checked the settings; those that this broker does not understand want nothing here.
+        // The controller has validated the settings. A subscription that this broker cannot parse is ignored.
         self.all = self.settings.iter().filter_map(|settings| Subscription::parse(settings).ok()).collect();
     }
 
-    /// What all of them together want of a client.
+    /// Merges all subscriptions that match a client.
     pub(super) fn wanted(&mut self, client: &TelemetryClient, image: &MetadataImage) -> WantedMetrics {
         self.follow(image);
         let (interval_ms, metrics) = (INTERVAL_MS_DEFAULT, BTreeSet::new());

@@ -1,12 +1,9 @@
-//! The coordinator of one partition of `__transaction_state`: its transactional ids, its timers, and its appends and
-//! markers on their way.
+//! The coordinator of one partition of `__transaction_state`: its ids, timers, and in-flight appends and markers.
 //!
-//! One change of an id is on its way at a time. It is a record; when that is acknowledged the change counts, and what hangs
-//! on it is done: an answer, or the markers of an end that is decided. When all partitions of an ended transaction have
-//! their markers, that is a change, too. If a record cannot be written nothing has changed: a client asks again, and an end
-//! that was decided is recorded as told as soon as that works.
-//!
-//! Partitions that are written to for the first time wait here while their id changes, and then become one change together.
+//! An id has at most one change in flight. The change takes effect when its record is acknowledged. Only then does the
+//! coordinator answer, or send the markers of a decided transaction. Once all partitions have their markers, completing
+//! the transaction is another change. A failed append changes nothing: the client retries its request, and the
+//! coordinator retries a completion.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,18 +27,18 @@ use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::header::HEADER_BYTES;
 
-/// What is known of a transactional id.
+/// The state of a transactional id.
 #[derive(Debug)]
 pub(super) struct Entry {
-    /// What the log says; `None` until it says anything.
+    /// The state in the log; `None` until the first record is acknowledged.
     pub(super) settled: Option<Transaction>,
-    /// A change is on its way to the log.
+    /// A change is in flight.
     pub(super) is_changing: bool,
-    /// Of an end that is decided, the partitions that have no marker yet.
+    /// The partitions of a decided transaction that have no marker yet.
     unmarked: BTreeSet<TopicPartition>,
-    /// Of those, the ones that could not take theirs and are to be tried again.
+    /// The subset of `unmarked` whose marker failed and must be sent again.
     to_retry: BTreeSet<TopicPartition>,
-    /// Partitions that wait to take part.
+    /// Partitions that wait to be added.
     pub(super) verifications: Vec<PendingVerification>,
 }
 
@@ -61,34 +58,33 @@ impl Entry {
     }
 }
 
-/// What a record changes.
+/// The change that an append makes.
 #[derive(Debug)]
 enum Change {
-    /// An id stands so.
+    /// An id gets this state.
     To(KafkaString, Box<Transaction>, OnAppend),
-    /// Ids are forgotten.
+    /// These ids are deleted.
     Forget(Vec<KafkaString>),
 }
 
-/// What happens when a change counts.
+/// The action to take when a change is acknowledged.
 #[derive(Debug)]
 pub(super) enum OnAppend {
-    /// Who asked for a producer is told who it is.
+    /// Answer InitProducerId with the new id and epoch.
     Initialized(RequestId),
-    /// Who asked is told that its partitions take part.
+    /// Confirm that the partitions were added.
     Added(RequestId),
-    /// The owners of partitions that were waiting are told that these take part.
+    /// Confirm the pending verifications whose partitions were added.
     AddedImplicitly(Vec<RequestId>),
-    /// Who ended the transaction is told who it is from now on, and the partitions are told the end.
+    /// Answer EndTxn with the next id and epoch, and send the markers.
     Ended(RequestId),
-    /// The partitions are told, and the successor of the fenced producer, if one has come, that it is to ask again.
+    /// Send the abort markers. If a new producer caused the abort, tell it to retry.
     Fenced(Option<RequestId>),
-    /// Nothing more.
     Completed,
 }
 
 impl OnAppend {
-    /// The answers that say that it has failed, to who waits.
+    /// Returns the error answers for the requests that wait for this change.
     fn error_answers(self, code: ErrorCode) -> Vec<(RequestId, Answer)> {
         match self {
             Self::Initialized(id) | Self::Fenced(Some(id)) => vec![(id, Answer::InitProducerId(Err(code)))],
@@ -106,20 +102,20 @@ impl OnAppend {
 #[derive(Debug)]
 pub struct TransactionCoordinator {
     settings: TransactionSettings,
-    /// Leader epoch of the partition: what markers are written with.
+    /// The leader epoch of the partition, which markers carry as the coordinator epoch.
     epoch: i32,
     pub(super) entries: BTreeMap<KafkaString, Entry>,
-    /// Estimate of what they take in memory.
+    /// Estimated memory of the entries.
     bytes: usize,
 
     appends: Appends<Change>,
-    /// The claims of all ids, by when they give up.
+    /// The pending verifications of all ids, by deadline.
     pub(super) verifications: BTreeMap<(Monotonic, RequestId), KafkaString>,
 
-    /// When to look for transactions that take too long, and for ids that nobody uses.
+    /// When to scan for timed-out transactions, and for expired ids.
     timeout_check_at: Monotonic,
     expiration_check_at: Monotonic,
-    /// When to try again what was put off, if anything was.
+    /// When to retry failed markers and completions, if there are any.
     retry_at: Option<Monotonic>,
 
     effects: Vec<Effect>,
@@ -148,7 +144,6 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Takes over changed settings.
     pub fn set_settings(&mut self, settings: TransactionSettings) {
         self.settings = settings;
     }
@@ -162,7 +157,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// The log is read: ends that were decided are told.
+    /// Starts the timers after a load, and sends the markers of decided transactions.
     pub(super) fn resume(&mut self, now: Now) -> Vec<Effect> {
         self.timeout_check_at = now.monotonic.plus_ms(self.settings.timeout_check_ms);
         self.expiration_check_at = now.monotonic.plus_ms(self.settings.expiration_check_ms);
@@ -212,9 +207,9 @@ impl TransactionCoordinator {
         std::mem::take(&mut self.effects)
     }
 
-    /// Says what became of an append: whether the high watermark has passed it, or the error of the log.
+    /// Reports an append's result: success once the high watermark has passed it, or the log's error.
     ///
-    /// Each append is told of once. What comes ahead of an earlier append waits for it here.
+    /// Each append is reported once. Results may arrive out of order, but they apply in log order.
     pub fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Effect> {
         self.appends.record_result(id, result);
         while let Some((change, result)) = self.appends.pop_settled() {
@@ -223,7 +218,7 @@ impl TransactionCoordinator {
         std::mem::take(&mut self.effects)
     }
 
-    /// Says what became of a marker that [`Effect::Mark`] asked for.
+    /// Reports the result of one marker of an [`Effect::Mark`].
     pub fn on_marked(
         &mut self,
         now: Now,
@@ -242,7 +237,7 @@ impl TransactionCoordinator {
                     entry.to_retry.insert(partition.clone());
                     self.retry_later(now);
                 }
-                // Somebody else coordinates this id, and this partition is about to be taken away here.
+                // Another broker coordinates this id now, and this coordinator is about to resign.
                 Marked::Fenced => {}
             }
         }
@@ -257,8 +252,7 @@ impl TransactionCoordinator {
         [self.retry_at, verifications].into_iter().flatten().chain([checks]).min()
     }
 
-    /// Does what is due: transactions that took too long, ids that nobody uses, what could not be done before, claims that
-    /// have waited long enough.
+    /// Handles expired verifications, retries, transaction timeouts and expired ids.
     pub fn on_time(&mut self, now: Now, ids: FreshIds<'_>) -> Vec<Effect> {
         while let Some(first) = self.verifications.first_entry().filter(|first| first.key().0 <= now.monotonic) {
             let ((_, request), id) = first.remove_entry();
@@ -282,7 +276,7 @@ impl TransactionCoordinator {
         std::mem::take(&mut self.effects)
     }
 
-    /// Ends all open requests, with NOT_COORDINATOR: somebody else answers them from now on.
+    /// Gives up the partition and fails all open requests with NOT_COORDINATOR.
     #[must_use]
     pub fn resign(self) -> Vec<Effect> {
         let code = ErrorCode::NOT_COORDINATOR;
@@ -296,13 +290,12 @@ impl TransactionCoordinator {
         self.effects.into_iter().chain(answers).collect()
     }
 
-    /// Bytes that the transactional ids take, by estimate.
+    /// Estimated memory of the transactional ids.
     #[must_use]
     pub fn state_bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Transactional ids that there are.
     #[must_use]
     pub fn transactional_id_count(&self) -> usize {
         self.entries.len()
@@ -359,7 +352,7 @@ impl TransactionCoordinator {
         }
         let (next, on_append) = match current.state {
             TransactionState::Ongoing => {
-                // It learns its epoch when it asks again: this one belongs to the transaction that is being aborted.
+                // The new producer gets its epoch when it retries. This epoch belongs to the aborted transaction.
                 let fenced = with_fresh(ids, |fresh| current.fenced(self.settings.version, fresh, now.wall))?;
                 (fenced, OnAppend::Fenced(Some(id)))
             }
@@ -411,7 +404,7 @@ impl TransactionCoordinator {
         if key.is_empty() {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        // A change that is on its way does not matter: the partition judges once more when the batch is appended.
+        // An in-flight change does not matter, because the partition checks again when it appends the batch.
         let (_, current) = self.settled(key).ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
         current.check(producer)?;
         if current.state.decided().is_some() {
@@ -428,7 +421,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Who the producer is, if the transaction has ended so already.
+    /// Starts to end a transaction. Returns the producer id and epoch at once if the request is a retry.
     fn begin_end(
         &mut self,
         now: Now,
@@ -442,7 +435,7 @@ impl TransactionCoordinator {
         }
         let (entry, current) = self.settled(key).ok_or(ErrorCode::INVALID_PRODUCER_ID_MAPPING)?;
         if entry.is_changing {
-            // With version 2 the producer may have an identity already that is only on its way to the log.
+            // In version 2 the producer may already use an id and epoch whose record is still in flight.
             if !request.version.raises_epoch() {
                 current.check(request.producer)?;
             }
@@ -506,7 +499,7 @@ impl TransactionCoordinator {
             && (self.entries.len() >= TRANSACTIONAL_IDS_MAX || self.bytes >= TRANSACTION_STATE_BYTES_MAX)
     }
 
-    /// Begins a change of an id that is not changing.
+    /// Appends the next state of an id, which must have no change in flight.
     pub(super) fn change(
         &mut self,
         now: Now,
@@ -530,7 +523,7 @@ impl TransactionCoordinator {
         Ok(())
     }
 
-    /// The records, if they fit a batch.
+    /// Returns the records if they fit into one batch.
     fn fitting(&self, records: Result<Vec<LogRecord>, EncodeError>) -> Result<Vec<LogRecord>, ErrorCode> {
         let records = records.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
         let bytes = records.iter().map(LogRecord::size_bytes_max).sum::<usize>() + HEADER_BYTES;
@@ -542,7 +535,7 @@ impl TransactionCoordinator {
         self.effects.push(Effect::Append(Append { id, at: now.wall, records, producer: None }));
     }
 
-    /// The fate of a change is known, and of all before it.
+    /// Applies the result of an append. All earlier appends have settled.
     fn settle(&mut self, now: Now, change: Change, result: Result<(), ErrorCode>) {
         match change {
             Change::To(id, next, on_append) => {
@@ -587,7 +580,7 @@ impl TransactionCoordinator {
         }
         let before = entry.bytes(id);
         let identity = next.identity();
-        // Who is told an end is told its identity after it, which counts when the partitions have been told.
+        // EndTxn returns the producer id and epoch for the next transaction. They apply once all markers are written.
         let identity_after =
             if next.state.decided().is_some() { next.completed(now.wall).identity() } else { identity };
         entry.settled = Some(next);
@@ -612,7 +605,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// An end is decided: every partition that took part gets a marker.
+    /// Sends a marker to every partition of a decided transaction.
     fn send_markers(&mut self, now: Now, id: &KafkaString) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         let Some(partitions) = entry.settled.as_ref().map(|settled| settled.partitions.clone()) else { return };
@@ -676,7 +669,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// Aborts transactions that have been open for longer than their producers said.
+    /// Aborts the transactions that have exceeded their timeout.
     fn abort_overdue(&mut self, now: Now, ids: FreshIds<'_>) {
         let is_overdue = |settled: &Transaction| {
             settled.state == TransactionState::Ongoing
@@ -693,12 +686,12 @@ impl TransactionCoordinator {
             .collect();
         for (id, settled) in overdue {
             let fenced = with_fresh(&mut *ids, |fresh| settled.fenced(settled.version, fresh, now.wall));
-            // What cannot be begun now is at the next look.
+            // The next scan retries an abort that cannot start now.
             let _ = fenced.and_then(|next| self.change(now, &id, next, OnAppend::Fenced(None)));
         }
     }
 
-    /// Forgets ids that nobody has used for long.
+    /// Deletes the ids that have been idle for longer than the expiration time.
     fn expire(&mut self, now: Now) {
         let oldest = Timestamp(now.wall.0.saturating_sub(self.settings.expiration_ms));
         let is_expired = |entry: &&Entry| {
@@ -747,7 +740,7 @@ impl TransactionCoordinator {
     }
 }
 
-/// What a change comes to, with a fresh producer id if it needs one.
+/// Computes a state change, and allocates a producer id only if the change needs one.
 fn with_fresh<T>(ids: FreshIds<'_>, change: impl Fn(Option<ProducerId>) -> Result<T, Refused>) -> Result<T, ErrorCode> {
     let changed = match change(None) {
         Err(Refused::NeedsProducerId) => change(Some(ids().ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?)),
@@ -761,7 +754,7 @@ fn with_fresh<T>(ids: FreshIds<'_>, change: impl Fn(Option<ProducerId>) -> Resul
 
 #[cfg(test)]
 impl TransactionCoordinator {
-    /// That all parts of the coordinator say the same.
+    /// Checks the invariants of the coordinator.
     pub(super) fn assert_consistent(&self) {
         assert_eq!(self.bytes, self.entries.iter().map(|(id, entry)| entry.bytes(id)).sum::<usize>());
         let changing = self.entries.values().filter(|entry| entry.is_changing).count();
@@ -795,7 +788,7 @@ impl TransactionCoordinator {
         }
     }
 
-    /// What the log says of an id.
+    /// Returns the state of an id as the log has it.
     pub(super) fn transaction(&self, id: &str) -> Option<&Transaction> {
         self.entries.iter().find(|(key, _)| ***key == *id).and_then(|(_, entry)| entry.settled.as_ref())
     }

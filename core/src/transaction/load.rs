@@ -1,4 +1,4 @@
-//! From the log to a transaction coordinator.
+//! Loads a transaction coordinator from its log.
 
 use super::coordinator::TransactionCoordinator;
 use super::log_record::{DecodedRecord, TransactionRecordError, decode};
@@ -8,23 +8,21 @@ use crate::coordinator::{self, Now};
 use crate::limits::{TRANSACTION_LOAD_FACTOR, TRANSACTION_STATE_BYTES_MAX};
 use crate::record::Batch;
 
-/// Why a partition of `__transaction_state` cannot be loaded. Nothing of it is served then: an end that was decided and is
-/// passed over would never be told.
+/// Why a partition of `__transaction_state` cannot be loaded. It is not served at all then, because a skipped record
+/// could leave a decided transaction without its markers.
 pub type TransactionLoadError = coordinator::LoadError<TransactionRecordError>;
 
-/// How too much is mended.
+/// The remedy that the error suggests when the state is too large.
 const TOO_MUCH: &str = "let ids that nobody uses expire on the broker that wrote them (transactional.id.expiration.ms)";
 
-/// What was loaded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TransactionLoadReport {
     /// Records read.
     pub records: u64,
-    /// Records of types that nobody knows, which were passed over.
+    /// Records of unknown types, which were skipped.
     pub unknown_records: u64,
-    /// Transactional ids that there are.
     pub transactional_ids: usize,
-    /// Of these, those whose end was decided and is told now.
+    /// How many of the ids have a decided transaction, which the coordinator now completes.
     pub decided: usize,
 }
 
@@ -36,18 +34,17 @@ pub struct TransactionLoader {
 }
 
 impl TransactionLoader {
-    /// Nothing read yet. `coordinator_epoch` is the leader epoch of the partition.
+    /// `coordinator_epoch` is the leader epoch of the partition.
     #[must_use]
     pub fn new(settings: TransactionSettings, coordinator_epoch: i32) -> Self {
         let coordinator = TransactionCoordinator::new(settings, coordinator_epoch);
         Self { coordinator, report: TransactionLoadReport::default() }
     }
 
-    /// Takes the next batch of the partition, in the order of the log, up to the high watermark. Nothing of its bytes is
-    /// kept.
+    /// Replays the next batch of the partition, in log order up to the high watermark. Keeps no reference to its bytes.
     ///
     /// # Errors
-    /// The batch cannot be understood, or there is too much; the loader is of no use any more.
+    /// The batch cannot be decoded, or the state is too large. The loader is unusable afterwards.
     pub fn batch(&mut self, batch: &Batch) -> Result<(), TransactionLoadError> {
         let header = batch.header();
         if header.attributes().is_control() {
@@ -69,8 +66,7 @@ impl TransactionLoader {
         })
     }
 
-    /// The log is read: from now on its transactions are coordinated here. The effects are markers of what was decided
-    /// before.
+    /// Returns the coordinator after the last batch. The effects complete the transactions that were already decided.
     #[must_use]
     pub fn finish(self, now: Now) -> (TransactionCoordinator, TransactionLoadReport, Vec<Effect>) {
         let Self { mut coordinator, mut report } = self;

@@ -1,4 +1,4 @@
-//! The records of `__transaction_state`, in Kafka's schemas: what is known of one transactional id.
+//! The records of `__transaction_state`, in Kafka's schemas. Each holds the state of one transactional id.
 
 use bytes::Bytes;
 
@@ -11,22 +11,19 @@ use crate::protocol::records::{TransactionLogKey, TransactionLogValue};
 use crate::protocol::wire::{DecodeError, EncodeError, Reader};
 use crate::protocol::{KafkaString, Message, Record};
 
-/// What a record says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DecodedRecord {
-    /// A transactional id stands so, or is no more.
+    /// The state of a transactional id, or its tombstone.
     Transaction(KafkaString, Option<Box<Transaction>>),
-    /// A type that no release we know writes; Kafka's loader passes over such records, too.
+    /// A type that no known release writes. Kafka's loader skips such records too.
     Unknown(i16),
 }
 
-/// Why bytes are no record that can be understood.
+/// Why a record of `__transaction_state` cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionRecordError {
-    /// The record has no key.
     #[error("the record has no key")]
     NoKey,
-    /// The key is malformed.
     #[error("malformed key: {0}")]
     Key(#[source] DecodeError),
     /// The value is malformed, or has a version that this broker does not know.
@@ -37,7 +34,6 @@ pub enum TransactionRecordError {
     State(i8),
 }
 
-/// Reads one record.
 pub(super) fn decode(key: Option<Bytes>, value: Option<Bytes>) -> Result<DecodedRecord, TransactionRecordError> {
     let mut reader = Reader::new(key.ok_or(TransactionRecordError::NoKey)?);
     let kind = reader.field("type").i16().map_err(TransactionRecordError::Key)?;

@@ -1,4 +1,4 @@
-//! What goes into a transaction coordinator and what comes out of it.
+//! The requests, answers and effects of a transaction coordinator.
 
 use std::collections::BTreeSet;
 
@@ -9,38 +9,33 @@ use crate::protocol::messages::describe_transactions_response;
 use crate::protocol::messages::list_transactions_response;
 use crate::protocol::{ErrorCode, KafkaString};
 
-/// A partition, by the name of its topic: so the log has it.
+/// A partition, identified by topic name as in the transaction log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TopicPartition {
-    /// The topic.
     pub topic: KafkaString,
-    /// The partition.
     pub index: PartitionIndex,
 }
 
-/// A producer and its generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdAndEpoch {
-    /// The producer.
     pub id: ProducerId,
-    /// Its generation.
     pub epoch: ProducerEpoch,
 }
 
-/// How a client does transactions; the levels of the feature `transaction.version`.
+/// The transaction protocol that a client uses: a level of the feature `transaction.version`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionVersion {
-    /// It says which partitions it writes to, and keeps its epoch.
+    /// The client adds partitions explicitly and keeps its epoch across transactions.
     #[default]
     V0,
-    /// The same; records of the coordinator have a version that can be extended.
+    /// Like `V0`, but the coordinator's records use a flexible version.
     V1,
     /// Partitions are added as they are written to, and each end raises the epoch (KIP-890).
     V2,
 }
 
 impl TransactionVersion {
-    /// Its level as a feature and in the log; one that nobody knows is the newest.
+    /// Converts a feature level. An unknown higher level maps to the newest version.
     #[must_use]
     pub const fn of_level(level: i16) -> Self {
         match level {
@@ -70,37 +65,32 @@ impl TransactionVersion {
 /// InitProducerId (key 22) with a transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitProducerId {
-    /// The transactional id.
     pub transactional_id: KafkaString,
     /// Milliseconds after which an open transaction is aborted.
     pub timeout_ms: i32,
-    /// The transaction is a part of one that somebody else coordinates (KIP-939).
+    /// An external coordinator runs a two-phase commit that includes this transaction (KIP-939).
     pub two_phase: bool,
     /// A prepared transaction is to be kept (KIP-939).
     pub keep_prepared: bool,
-    /// What the producer believes to be, if it goes on after an error (KIP-360).
+    /// The producer's current id and epoch, if it is recovering from an error (KIP-360).
     pub expected: Option<ProducerIdAndEpoch>,
 }
 
 /// EndTxn (key 26).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EndTxn {
-    /// The transactional id.
     pub transactional_id: KafkaString,
-    /// Who asks.
     pub producer: ProducerIdAndEpoch,
     /// Commit, or else abort.
     pub commit: bool,
-    /// How the client does transactions.
     pub version: TransactionVersion,
 }
 
-/// Which transactional ids a list has (key 66). What is empty lets everything through.
+/// The filters of ListTransactions (key 66). An empty filter matches all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ListFilter {
     /// Names of states.
     pub states: Vec<KafkaString>,
-    /// Producers.
     pub producers: BTreeSet<ProducerId>,
     /// Only transactions that have been open for more milliseconds than this.
     pub open_for_ms: Option<i64>,
@@ -108,84 +98,65 @@ pub struct ListFilter {
 
 /// A request to the coordinator of its transactional id.
 ///
-/// Before it comes here the caller has checked what the client may do, and that partitions exist.
+/// The caller has already checked authorization and that the partitions exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// Key 22.
     InitProducerId(InitProducerId),
-    /// Keys 24 and 25: partitions take part in the transaction from now on.
+    /// Keys 24 and 25: adds partitions to the transaction.
     AddPartitions {
-        /// The transactional id.
         transactional_id: KafkaString,
-        /// Who asks.
         producer: ProducerIdAndEpoch,
-        /// Which.
         partitions: BTreeSet<TopicPartition>,
-        /// How the client does transactions.
         version: TransactionVersion,
     },
-    /// What a partition's leader asks for a producer of version 2: it takes part in the transaction from now on. Waits
-    /// while the id is changing or the transaction before is being ended, as clients begin the next one at once.
+    /// Sent by a partition's leader to add the partition for a producer of version 2. It waits while the id has a
+    /// change in flight or the previous transaction is ending, because clients begin the next one at once.
     AddPartitionImplicitly {
-        /// The transactional id.
         transactional_id: KafkaString,
-        /// Who writes.
         producer: ProducerIdAndEpoch,
-        /// Which.
         partition: TopicPartition,
-        /// For how long it may wait.
+        /// The longest time that the request may wait.
         patience_ms: u64,
     },
-    /// Key 24, from a partition's leader: does it take part?
-    VerifyPartition {
-        /// The transactional id.
-        transactional_id: KafkaString,
-        /// Who writes.
-        producer: ProducerIdAndEpoch,
-        /// Which.
-        partition: TopicPartition,
-    },
+    /// Key 24, sent by a partition's leader to check that the partition is in the transaction.
+    VerifyPartition { transactional_id: KafkaString, producer: ProducerIdAndEpoch, partition: TopicPartition },
     /// Key 26.
     EndTxn(EndTxn),
     /// Key 65, one transactional id of it.
     Describe(KafkaString),
-    /// Key 66, asked of every coordinator.
+    /// Key 66, sent to every coordinator.
     List(ListFilter),
 }
 
 /// The answer to the [`Request`] of the same name.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {
-    /// Who the producer is from now on.
+    /// The producer id and epoch to use from now on.
     InitProducerId(Result<ProducerIdAndEpoch, ErrorCode>),
-    /// Whether they take part.
     AddPartitions(Result<(), ErrorCode>),
-    /// Whether it takes part; CONCURRENT_TRANSACTIONS if its patience is over.
+    /// CONCURRENT_TRANSACTIONS if the request waited for longer than `patience_ms`.
     AddPartitionImplicitly(Result<(), ErrorCode>),
-    /// Whether it does; TRANSACTION_ABORTABLE if not.
+    /// TRANSACTION_ABORTABLE if the partition is not in the transaction.
     VerifyPartition(Result<(), ErrorCode>),
-    /// Who the producer is from now on.
+    /// The producer id and epoch for the next transaction.
     EndTxn(Result<ProducerIdAndEpoch, ErrorCode>),
     /// One transactional id, with its error.
     Describe(describe_transactions_response::TransactionState),
-    /// What this coordinator has.
+    /// The matching ids of this coordinator.
     List(Result<Vec<list_transactions_response::TransactionState>, ErrorCode>),
 }
 
-/// Has partitions take part in a transaction, as [`Request::AddPartitions`] does.
+/// The typed form of [`Request::AddPartitions`].
 #[derive(Clone, Debug)]
 pub struct AddPartitions {
-    /// The transactional id.
     pub transactional_id: KafkaString,
-    /// Who asks.
     pub producer: ProducerIdAndEpoch,
-    /// Which.
     pub partitions: BTreeSet<TopicPartition>,
-    /// How the client does transactions.
     pub version: TransactionVersion,
 }
 
-/// Asks for one transactional id of a DescribeTransactions request.
+/// One transactional id of a DescribeTransactions request.
 #[derive(Clone, Debug)]
 pub struct DescribeTransaction(pub KafkaString);
 
@@ -201,7 +172,7 @@ crate::typed_requests! { Request => Answer;
 }
 
 impl Request {
-    /// The answer that refuses it.
+    /// Builds the answer that refuses the request with `code`.
     #[must_use]
     pub fn refuse(&self, code: ErrorCode) -> Answer {
         match self {
@@ -220,53 +191,50 @@ impl Request {
     }
 }
 
-/// A transaction has ended: its partitions are to be told.
+/// The end markers to write for a decided transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// The transactional id.
     pub transactional_id: KafkaString,
-    /// Whose, and with which generation the markers are written.
+    /// The producer id and epoch that the markers carry.
     pub producer: ProducerIdAndEpoch,
     /// Committed, or else aborted.
     pub committed: bool,
     /// Epoch of this coordinator: the leader epoch of its partition.
     pub coordinator_epoch: i32,
-    /// How the client does transactions.
     pub version: TransactionVersion,
-    /// Which partitions.
     pub partitions: BTreeSet<TopicPartition>,
 }
 
-/// What became of one marker.
+/// The result of writing one marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marked {
     /// It is written, and the high watermark has passed it.
     Written,
-    /// The partition is no more.
+    /// The partition no longer exists.
     Gone,
-    /// Not now: it is tried again.
+    /// The write failed, and the coordinator will retry it.
     NotYet,
-    /// A newer coordinator has written there: this one is none any more.
+    /// A newer coordinator has written to the partition, so this one is fenced.
     Fenced,
 }
 
-/// Producer ids that nobody has; `None` if there are none at hand, and what needs one is put off.
+/// Allocates an unused producer id. `None` means that none is available now, and the operation must be retried.
 pub type FreshIds<'a> = &'a mut dyn FnMut() -> Option<ProducerId>;
 
-/// What the caller has to do, in this order.
+/// An action for the caller, which must perform effects in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
-    /// Append this to the partition, in the order of these effects, and tell
-    /// [`on_append`](super::TransactionCoordinator::on_append) what became of it.
+    /// Append this to the partition, in order, and report the result to
+    /// [`on_append`](super::TransactionCoordinator::on_append).
     Append(Append),
-    /// Write these markers, and tell [`on_marked`](super::TransactionCoordinator::on_marked) of each.
+    /// Write these markers, and report each result to [`on_marked`](super::TransactionCoordinator::on_marked).
     Mark(Mark),
-    /// Give this answer.
+    /// Send this answer.
     Answer(RequestId, Answer),
 }
 
 impl TransactionState {
-    /// How a list tells it.
+    /// Builds the entry of a ListTransactions response.
     pub(super) fn listed(self, id: &KafkaString, producer: ProducerId) -> list_transactions_response::TransactionState {
         list_transactions_response::TransactionState {
             transactional_id: id.clone(),

@@ -1,13 +1,14 @@
-//! Transaction coordinators: which producer may write for a transactional id, what its transaction has touched, and how it
-//! ended (KIP-98, KIP-360, KIP-890).
+//! Transaction coordinators (KIP-98, KIP-360, KIP-890). For each transactional id they track the current producer, the
+//! partitions of its transaction and the outcome.
 //!
 //! The shard that leads a partition of `__transaction_state` coordinates the transactional ids that map to it
-//! ([`coordinator_partition`](crate::coordinator::coordinator_partition)). One [`TransactionCoordinator`] is one such
-//! partition: what it must remember of an id is one record there, in Kafka's own format.
+//! ([`coordinator_partition`](crate::coordinator::coordinator_partition)). One [`TransactionCoordinator`] serves one
+//! such partition. It keeps the durable state of each id there as one record, in Kafka's format.
 //!
-//! The machine does no I/O. Requests, instants, the fate of appends and of markers go in; answers, appends and markers come
-//! out, as [`Effect`]s in order. Nothing counts before its record is acknowledged: while one is on its way the id answers
-//! CONCURRENT_TRANSACTIONS, as Kafka does, and what was decided is answered and told to partitions only afterwards.
+//! The coordinator does no I/O. Its inputs are requests, the time and the results of appends and markers. Its outputs
+//! are answers, appends and markers, as [`Effect`]s in order. A change takes effect, and its answers and markers are
+//! sent, only once its record is acknowledged. Until then, requests for the id get CONCURRENT_TRANSACTIONS, as in
+//! Kafka.
 //!
 //! | in | when |
 //! | --- | --- |
@@ -18,14 +19,14 @@
 //! | [`on_time`](TransactionCoordinator::on_time) | [`next_deadline`](TransactionCoordinator::next_deadline) is over |
 //! | [`resign`](TransactionCoordinator::resign) | the partition is led elsewhere, or its log is fenced |
 //!
-//! What a crash does to a transaction:
+//! After a crash, the state in the log decides how a transaction continues:
 //!
-//! | the log says | after a restart |
+//! | state in the log | after a restart |
 //! | --- | --- |
-//! | nothing yet | the producer asks again, and gets an id |
-//! | Ongoing | it goes on, or is aborted when its time is up |
-//! | PrepareCommit, PrepareAbort | it is decided: markers are written, again where they were, and the end is recorded |
-//! | CompleteCommit, CompleteAbort | it is over; the producer may begin another |
+//! | none | the producer retries and gets an id |
+//! | Ongoing | the transaction continues, or is aborted at its timeout |
+//! | PrepareCommit, PrepareAbort | all markers are written, some perhaps a second time, and the completion is recorded |
+//! | CompleteCommit, CompleteAbort | the producer may begin another transaction |
 
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
 #![cfg_attr(test, allow(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation))]
@@ -49,5 +50,5 @@ pub use message::{
 pub use settings::TransactionSettings;
 pub use state::TransactionState;
 
-/// Name of the topic that holds what transaction coordinators must remember.
+/// The internal topic that holds the state of transaction coordinators.
 pub const TRANSACTION_TOPIC_NAME: &str = "__transaction_state";

@@ -1,22 +1,22 @@
-//! What the broker's configuration says about transactions.
+//! The broker settings for transactions.
 
 use super::message::TransactionVersion;
 use crate::config::BrokerConfig;
 use crate::limits::{TRANSACTION_BATCH_BYTES_MAX, TRANSACTION_STATE_BYTES_MAX};
 
-/// Settings of a transaction coordinator; the default has Kafka's.
+/// The settings of a transaction coordinator. The defaults are Kafka's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionSettings {
     /// Longest time that a producer may let a transaction be open (`transaction.max.timeout.ms`).
     pub timeout_ms_max: i32,
-    /// Time between two looks for transactions that are open for too long
+    /// Time between two scans for timed-out transactions
     /// (`transaction.abort.timed.out.transaction.cleanup.interval.ms`).
     pub timeout_check_ms: u64,
-    /// Time after which a transactional id that nobody uses is forgotten (`transactional.id.expiration.ms`).
+    /// Time after which an idle transactional id is deleted (`transactional.id.expiration.ms`).
     pub expiration_ms: i64,
-    /// Time between two looks for those (`transaction.remove.expired.transaction.cleanup.interval.ms`).
+    /// Time between two scans for expired ids (`transaction.remove.expired.transaction.cleanup.interval.ms`).
     pub expiration_check_ms: u64,
-    /// Transactions that somebody else coordinates are allowed (`transaction.two.phase.commit.enable`).
+    /// Whether producers may take part in an external two-phase commit (`transaction.two.phase.commit.enable`).
     pub two_phase: bool,
     /// The finalized level of `transaction.version`.
     pub version: TransactionVersion,

@@ -1,16 +1,16 @@
-//! One transactional id: where it stands, and where a request takes it.
+//! The state machine of one transactional id.
 //!
-//! Every function here looks at what the log says and gives what it is to say next; nothing is changed in place.
+//! Each transition takes the state in the log and returns the next state to write. Nothing is changed in place.
 //!
 //! | state | is reached by |
 //! | --- | --- |
 //! | Empty | InitProducerId |
-//! | Ongoing | the first partition that takes part |
-//! | PrepareCommit, PrepareAbort | EndTxn, a timeout, or InitProducerId of a successor; in version 2 an abort also when nothing is open |
-//! | CompleteCommit, CompleteAbort | all partitions have their markers |
+//! | Ongoing | adding the first partition |
+//! | PrepareCommit, PrepareAbort | EndTxn, a timeout, or InitProducerId of a successor; in version 2 also an abort without an open transaction |
+//! | CompleteCommit, CompleteAbort | writing the markers of all partitions |
 //!
-//! Epochs end at [`EPOCH_LAST`], so that there is always one more to fence a producer with. Who has used them up gets
-//! another producer id.
+//! Epochs end at [`EPOCH_LAST`], which leaves one more for fencing the producer. A producer that has used them up gets
+//! a new producer id.
 
 use std::collections::BTreeSet;
 
@@ -20,29 +20,26 @@ use crate::protocol::ErrorCode;
 
 /// The last epoch that a client is given.
 pub(super) const EPOCH_LAST: ProducerEpoch = ProducerEpoch(i16::MAX - 1);
-/// No producer.
 pub(super) const NO_PRODUCER: ProducerId = ProducerId(-1);
-/// No epoch.
 pub(super) const NO_EPOCH: ProducerEpoch = ProducerEpoch(-1);
 
-/// Where a transactional id stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionState {
-    /// It has a producer, which has begun nothing since.
+    /// The producer is initialised and has not begun a transaction yet.
     Empty,
     /// A transaction is open.
     Ongoing,
-    /// It will be committed whatever happens; partitions are being told.
+    /// The commit is final, and the markers are being written.
     PrepareCommit,
-    /// It will be aborted whatever happens; partitions are being told.
+    /// The abort is final, and the markers are being written.
     PrepareAbort,
-    /// The last one was committed.
+    /// The last transaction was committed.
     CompleteCommit,
-    /// The last one was aborted.
+    /// The last transaction was aborted.
     CompleteAbort,
-    /// It is being forgotten. Nothing in the log has it.
+    /// The id is being deleted. This state is never written to the log.
     Dead,
-    /// Its producer is being fenced. Nothing in the log has it.
+    /// The producer is being fenced. This state is never written to the log.
     PrepareEpochFence,
 }
 
@@ -76,18 +73,18 @@ impl TransactionState {
         Self::ALL.into_iter().find_map(|(state, _, name)| (state == self).then_some(name)).unwrap_or_default()
     }
 
-    /// The state of that name, as it is written.
+    /// Parses a state name, which is case-sensitive.
     #[must_use]
     pub fn of_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find_map(|(state, _, its)| (its == name).then_some(state))
     }
 
-    /// Whether nothing is open or being ended.
+    /// Whether no transaction is open or ending.
     pub(super) fn is_idle(self) -> bool {
         matches!(self, Self::Empty | Self::CompleteCommit | Self::CompleteAbort)
     }
 
-    /// Whether an end is decided that partitions are being told; if so, which.
+    /// `Some(true)` in PrepareCommit, `Some(false)` in PrepareAbort, and `None` otherwise.
     pub(super) fn decided(self) -> Option<bool> {
         match self {
             Self::PrepareCommit => Some(true),
@@ -97,48 +94,46 @@ impl TransactionState {
     }
 }
 
-/// What the log says of one transactional id.
+/// The state of one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Transaction {
     pub(super) producer: ProducerId,
     /// The producer before the last change of state.
     pub(super) previous_producer: ProducerId,
-    /// The producer that follows when the transaction is over, where epochs have run out.
+    /// The producer id that takes effect after this transaction, if the epochs have run out.
     pub(super) next_producer: ProducerId,
     pub(super) epoch: ProducerEpoch,
-    /// The epoch before, of a producer that raised it itself. The log does not have it.
+    /// The previous epoch, if the producer bumped its own epoch. It is not stored in the log.
     pub(super) last_epoch: ProducerEpoch,
     pub(super) timeout_ms: i32,
     pub(super) state: TransactionState,
-    /// Partitions that take part and have not been told the end.
+    /// The partitions of the transaction. The set is cleared when it completes.
     pub(super) partitions: BTreeSet<TopicPartition>,
     /// When the transaction was begun, or −1.
     pub(super) started: Timestamp,
     pub(super) updated: Timestamp,
-    /// How the client does transactions, as far as it has shown.
+    /// The transaction protocol that the client last used.
     pub(super) version: TransactionVersion,
 }
 
-/// What EndTxn comes to.
+/// The result of an EndTxn request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
-    /// It has ended so already: the client had not heard.
+    /// The request is a retry: the transaction has already ended this way.
     Known,
-    /// It ends now.
     Decided(Transaction),
 }
 
-/// A request cannot be met.
+/// Why a transition is not possible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refused {
-    /// For this reason.
     Code(ErrorCode),
-    /// Not without a new producer id.
+    /// The transition must be repeated with a new producer id.
     NeedsProducerId,
 }
 
 impl Transaction {
-    /// A transactional id that nobody has used, with no epoch yet.
+    /// Creates the state of a new transactional id, which has no epoch yet.
     pub(super) fn new(producer: ProducerId, timeout_ms: i32, wall: Timestamp) -> Self {
         Self {
             producer,
@@ -155,7 +150,7 @@ impl Transaction {
         }
     }
 
-    /// Who the producer is now.
+    /// The current producer id and epoch.
     pub(super) fn identity(&self) -> ProducerIdAndEpoch {
         ProducerIdAndEpoch { id: self.producer, epoch: self.epoch }
     }
@@ -164,12 +159,12 @@ impl Transaction {
         self.epoch >= EPOCH_LAST
     }
 
-    /// The next state, of which the rest is as it is.
+    /// Returns a copy that has moved to `state`.
     fn moved(&self, state: TransactionState, wall: Timestamp) -> Self {
         Self { previous_producer: self.producer, state, updated: wall.max(self.updated), ..self.clone() }
     }
 
-    /// What InitProducerId makes of an id of which nothing is open. `expected` is what the producer believes to be.
+    /// Applies InitProducerId to an idle id. `expected` is the id and epoch that the producer sent.
     pub(super) fn initialized(
         &self,
         timeout_ms: i32,
@@ -195,21 +190,21 @@ impl Transaction {
             Some(epoch) if self.epoch == NO_EPOCH || epoch == self.epoch => {
                 (next.epoch, next.last_epoch) = (raised(self.epoch), self.epoch);
             }
-            // It asks again, and its first question was answered: it has not heard.
+            // The producer missed the response and is retrying.
             Some(epoch) if epoch == self.last_epoch => {}
             Some(_) => return Err(Refused::Code(ErrorCode::PRODUCER_FENCED)),
         }
         Ok(next)
     }
 
-    /// Whether a producer that believes to be `expected` may ask for an epoch.
+    /// Whether a producer that sends `expected` may request a new epoch.
     pub(super) fn knows(&self, expected: ProducerIdAndEpoch) -> bool {
         self.epoch == NO_EPOCH
             || expected.id == self.producer
             || (expected.id == self.previous_producer && expected.epoch >= EPOCH_LAST)
     }
 
-    /// Whether a producer is this one.
+    /// Checks that `producer` has the current id and epoch.
     pub(super) fn check(&self, producer: ProducerIdAndEpoch) -> Result<(), ErrorCode> {
         if self.producer != producer.id {
             return Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING);
@@ -217,7 +212,7 @@ impl Transaction {
         if self.epoch != producer.epoch { Err(ErrorCode::PRODUCER_FENCED) } else { Ok(()) }
     }
 
-    /// More partitions take part.
+    /// Adds partitions, and begins a transaction if none is open.
     pub(super) fn with_partitions(
         &self,
         partitions: &BTreeSet<TopicPartition>,
@@ -233,7 +228,7 @@ impl Transaction {
         next
     }
 
-    /// What a client's EndTxn makes of it.
+    /// Applies an EndTxn request.
     pub(super) fn ended(
         &self,
         request: &EndTxn,
@@ -247,7 +242,7 @@ impl Transaction {
         self.decided(request.commit, request.version, fresh, wall).map(Ending::Decided)
     }
 
-    /// Versions 0 and 1: whether it has ended so already.
+    /// Validates EndTxn in versions 0 and 1. Returns whether it is a retry for a completed transaction.
     fn judge(&self, request: &EndTxn) -> Result<bool, Refused> {
         self.check(request.producer).map_err(Refused::Code)?;
         match (self.state, request.commit) {
@@ -260,7 +255,7 @@ impl Transaction {
         }
     }
 
-    /// Version 2: whether it has ended so already. The epoch tells a repetition from the end of the next transaction.
+    /// The same for version 2, where the epoch distinguishes a retry from the end of the next transaction.
     fn judge_raising(&self, request: &EndTxn) -> Result<bool, Refused> {
         let ProducerIdAndEpoch { id, epoch } = request.producer;
         let repeats_overflow = self.previous_producer == id && epoch == EPOCH_LAST && self.epoch == ProducerEpoch(0);
@@ -285,7 +280,7 @@ impl Transaction {
             (TransactionState::CompleteCommit, true) | (TransactionState::CompleteAbort, false) if is_repetition => {
                 Ok(true)
             }
-            // The client does not know whether its transaction has begun, and wants to be sure that it has not.
+            // The client does not know whether its transaction has begun, so it aborts to be safe.
             (TransactionState::CompleteCommit | TransactionState::CompleteAbort | TransactionState::Empty, false)
                 if !is_repetition =>
             {
@@ -298,7 +293,7 @@ impl Transaction {
         }
     }
 
-    /// The end is decided.
+    /// Moves to PrepareCommit or PrepareAbort.
     fn decided(
         &self,
         commit: bool,
@@ -323,7 +318,7 @@ impl Transaction {
         Ok(next)
     }
 
-    /// The open transaction is aborted, and its producer can write nothing more: it took too long, or a successor has come.
+    /// Aborts the open transaction and fences its producer, after a timeout or when a successor starts.
     pub(super) fn fenced(
         &self,
         version: TransactionVersion,
@@ -338,7 +333,7 @@ impl Transaction {
         Ok(next)
     }
 
-    /// All partitions have been told.
+    /// Returns the state after all markers are written.
     pub(super) fn completed(&self, wall: Timestamp) -> Self {
         let state = match self.state {
             TransactionState::PrepareCommit => TransactionState::CompleteCommit,
@@ -353,13 +348,13 @@ impl Transaction {
         next
     }
 
-    /// Estimate of the memory that it takes, in bytes.
+    /// Estimated memory, in bytes.
     pub(super) fn bytes(&self) -> usize {
         256 + self.partitions.iter().map(|partition| 96 + partition.topic.len()).sum::<usize>()
     }
 }
 
-/// One more, as far as there are any.
+/// Adds one to an epoch, saturating at the maximum.
 fn raised(epoch: ProducerEpoch) -> ProducerEpoch {
     ProducerEpoch(epoch.0.saturating_add(1))
 }

@@ -1,4 +1,4 @@
-//! Each rule by rows, and random lives of producers, partitions and crashes against what exactly-once means.
+//! Each rule of the coordinator, and random histories of producers and crashes that check exactly-once semantics.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,7 +12,7 @@ use crate::test_support::{Random, seeds};
 
 const TIMEOUT_MS: i32 = 60_000;
 
-/// What a partition knows of a producer.
+/// A partition's state for one producer.
 #[derive(Clone, Debug, Default)]
 struct Writer {
     epoch: i16,
@@ -24,7 +24,7 @@ struct Writer {
 #[derive(Default)]
 struct Partitions {
     writers: BTreeMap<(TopicPartition, ProducerId), Writer>,
-    /// What became of the records of a transaction, in every partition in which it has some.
+    /// The outcomes of each transaction in the partitions that it wrote to; true is a commit.
     fates: BTreeMap<u64, BTreeSet<bool>>,
 }
 
@@ -51,7 +51,7 @@ impl Partitions {
     }
 }
 
-/// A coordinator with its log, and everything that is on its way.
+/// A coordinator with its log and its in-flight appends and markers.
 struct World {
     coordinator: TransactionCoordinator,
     settings: TransactionSettings,
@@ -145,7 +145,7 @@ impl World {
         }
     }
 
-    /// Everything that is on its way arrives.
+    /// Completes all in-flight appends and markers.
     fn drain(&mut self) {
         while !self.appends.is_empty() || !self.markers.is_empty() {
             if self.appends.is_empty() {
@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    /// A crash: of the appends on their way a few got into the log, of the markers none is heard of again.
+    /// Crashes and reloads. The first `written` in-flight appends reach the log, and all in-flight markers are lost.
     fn crash(&mut self, written: usize) {
         for append in std::mem::take(&mut self.appends).into_iter().take(written) {
             self.log.extend(append.records);
@@ -342,12 +342,12 @@ fn one_change_at_a_time() {
     }
     world.drain();
     assert_eq!(world.answers.remove(&adding), Some(Answer::AddPartitions(Ok(()))));
-    // What the log refuses has not happened.
+    // A failed append changes nothing.
     let ending = world.send(&end("a", producer, true, V0));
     world.acknowledge(Err(ErrorCode::KAFKA_STORAGE_ERROR));
     assert_eq!(world.answers.remove(&ending), Some(Answer::EndTxn(Err(ErrorCode::NOT_COORDINATOR))));
     assert_eq!(world.coordinator.transaction("a").unwrap().state, TransactionState::Ongoing);
-    // An end that is decided is recorded as told in the end, though its record fails once.
+    // A decided transaction completes eventually, although the record of its completion fails once.
     let ending = world.send(&end("a", producer, true, V0));
     world.acknowledge(Ok(()));
     assert_eq!(world.answers.remove(&ending), Some(Answer::EndTxn(Ok(producer))));
@@ -368,7 +368,7 @@ fn one_change_at_a_time() {
     assert_eq!(world.answers.remove(&ending), Some(Answer::EndTxn(Ok(producer))));
 }
 
-/// The answers to claims, which there must be.
+/// Takes the answers to these implicit adds, and panics if one is missing.
 fn implicit_results(world: &mut World, requests: &[RequestId]) -> Vec<Result<(), ErrorCode>> {
     let answers = requests.iter().map(|id| match world.answers.remove(id) {
         Some(Answer::AddPartitionImplicitly(result)) => result,
@@ -408,7 +408,7 @@ fn implicit_adds_wait_for_the_previous_transaction_and_become_one_change() {
     let known = world.coordinator.transaction("a").unwrap();
     assert_eq!(known.partitions, BTreeSet::from([partition(0), partition(2)]));
 
-    // Patience has an end, and so has a coordinator.
+    // A waiting request fails at its deadline, or when the coordinator resigns.
     world.send(&end("a", second, true, V2));
     let impatient = world.send(&add_implicitly("a", second, 0));
     world.pass(99);
@@ -451,7 +451,7 @@ fn a_transaction_that_takes_too_long_is_aborted() {
     world.drain();
     assert_eq!(world.coordinator.transaction("a").unwrap().state, TransactionState::CompleteAbort);
     assert_eq!(world.end("a", producer, true, V2), Err(ErrorCode::INVALID_TXN_STATE));
-    // Nothing is left to be told, so nothing happens again.
+    // All markers are written, so nothing more happens.
     world.pass(1_000_000);
     assert!(world.appends.is_empty() && world.markers.is_empty());
 }
@@ -466,7 +466,7 @@ fn an_id_that_nobody_uses_is_forgotten() {
     let open = world.init("open", None).unwrap();
     world.add("open", open, V2).unwrap();
     let week_ms = 7 * 24 * 3_600_000;
-    // Its transaction is aborted on the way, which is a use.
+    // The open transaction is aborted meanwhile, which counts as a use of its id.
     world.pass(week_ms - 3_600_000);
     world.drain();
     assert_eq!(world.coordinator.transactional_id_count(), 5);
@@ -524,9 +524,9 @@ struct Client {
     producer: Option<ProducerIdAndEpoch>,
     /// Number of the transaction that it writes, if it does.
     transaction: Option<u64>,
-    /// What it has asked for and not heard of.
+    /// Its open request.
     waits: Option<(RequestId, Request)>,
-    /// How it has decided to end it.
+    /// Whether it has decided to commit or to abort.
     ending: Option<bool>,
 }
 
@@ -536,7 +536,7 @@ impl Client {
     }
 }
 
-/// What was promised to clients: the number of a transaction, and how it ended.
+/// The outcomes that clients were promised, by transaction number.
 type Promises = BTreeMap<u64, bool>;
 
 fn hear(client: &mut Client, answer: Answer, promises: &mut Promises) {
@@ -559,14 +559,14 @@ fn hear(client: &mut Client, answer: Answer, promises: &mut Promises) {
             | Answer::AddPartitionImplicitly(Ok(()) | Err(ErrorCode::CONCURRENT_TRANSACTIONS)),
             _,
         ) => {}
-        // Fenced, or it does not know how it stands: it begins anew.
+        // The client is fenced or does not know its state, so it starts over.
         _ => *client = Client::new(client.id, client.version),
     }
 }
 
 fn act(client: &mut Client, world: &mut World, random: &mut Random, next_transaction: &mut u64) {
     if let Some((id, request)) = client.waits.clone() {
-        // It has not heard, and asks again. The first question may still be on its way.
+        // The client retries without a response. Its first request may still be in flight.
         if random.once_in(4) {
             world.answers.remove(&id);
             client.waits = Some((world.send(&request), request));
@@ -615,7 +615,7 @@ fn every_transaction_ends_as_it_was_promised_and_everywhere_alike() {
         let version = *random.pick(&[V0, V2]);
         let mut world = World::new(TransactionSettings { version, ..TransactionSettings::default() });
         let mut clients: Vec<Client> = ["a", "a", "b", "c"].map(|id| Client::new(id, *random.pick(&[V0, V2]))).into();
-        // Two clients of one id know the same ways.
+        // The two clients of one id use the same transaction version.
         clients[1].version = clients[0].version;
         let (mut promises, mut next_transaction) = (Promises::new(), 0);
         for _ in 0..300 {
@@ -648,7 +648,7 @@ fn every_transaction_ends_as_it_was_promised_and_everywhere_alike() {
                 }
             }
         }
-        // Everybody goes away; what is open is aborted when its time is up.
+        // All clients stop, and their open transactions time out.
         for _ in 0..20 {
             world.pass(20_000);
             world.drain();
@@ -687,7 +687,7 @@ fn records_are_kafkas() {
         decoded,
         super::log_record::DecodedRecord::Transaction("id".into(), Some(Box::new(transaction.clone())))
     );
-    // Version 0 says nothing of other producers, nor of how the client does it.
+    // Version 0 stores neither the next producer id nor the client's transaction version.
     let record = super::log_record::encode(&"id".into(), &transaction, V0).unwrap();
     let decoded = super::log_record::decode(Some(record.key), record.value).unwrap();
     let plain = Transaction { next_producer: ProducerId(-1), version: V0, ..transaction };

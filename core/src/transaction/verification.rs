@@ -1,4 +1,5 @@
-//! Partitions that are written to for the first time: they wait here while their id changes, and then become one change.
+//! Partitions that a first write adds to a transaction (KIP-890). They wait while the transactional id has a change in
+//! flight, and are then added in one change.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use crate::coordinator::{Now, RequestId};
 use crate::limits::TRANSACTION_VERIFICATIONS_MAX;
 use crate::protocol::{ErrorCode, KafkaString};
 
-/// A partition that somebody writes to, which waits until it can take part.
+/// A partition that waits to be added to a transaction.
 #[derive(Debug)]
 pub(super) struct PendingVerification {
     pub(super) request: RequestId,
@@ -35,7 +36,7 @@ impl TransactionCoordinator {
         self.answer(verification.request, Answer::AddPartitionImplicitly(Err(refused)));
     }
 
-    /// Unless an id is changing or its transaction is being ended, the partitions that wait take part: all in one change.
+    /// Adds all waiting partitions in one change, unless the id has a change in flight or its transaction is ending.
     pub(super) fn process_verifications(&mut self, now: Now, key: &KafkaString) {
         let Some(entry) = self.entries.get_mut(key).filter(|entry| !entry.is_changing) else { return };
         let Some(current) = entry.settled.as_ref().filter(|settled| settled.state.decided().is_none()) else { return };

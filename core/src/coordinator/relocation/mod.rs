@@ -1,13 +1,13 @@
-//! Finds records of coordinators that are in another partition than their id maps to, and decides which of them go where.
+//! Finds coordinator records that are in another partition than their id maps to, and decides where to move them.
 //!
-//! The first data format mapped groups and transactional ids with a negative hash to other partitions than Kafka does. A
-//! directory of that time therefore has their state where no coordinator looks for it. The same holds for an internal
-//! topic that is given more partitions. The server reads a partition into a [`Survey`], asks it for [`copies`] for each
-//! partition that the ids belong to, and deletes the originals with [`tombstones`].
+//! The first data format mapped groups and transactional ids with a negative hash to other partitions than Kafka does.
+//! A directory in that format therefore has their state where no coordinator looks for it. The same holds for an
+//! internal topic that is given more partitions. The server reads a partition into a [`Survey`], appends its [`copies`]
+//! to each partition that the ids belong to, and deletes the originals with [`tombstones`].
 //!
-//! An id can have state in both places, for example if Kafka used the directory in between. The newer one wins, by the
-//! timestamps of the records: per offset for committed offsets, as a whole for the other records of a group, because
-//! they only make sense together.
+//! An id can have state in both partitions, for example if Kafka used the directory in between. The state with the
+//! newer record timestamp wins. Committed offsets are compared one by one. The other records of a group are compared as
+//! a whole, because they only make sense together.
 //!
 //! The tombstones of the originals have a header. Without it, a second attempt after a crash would take them for the
 //! newest state of their keys, and would delete the copies.
@@ -25,7 +25,7 @@ use crate::protocol::wire::{DecodeError, EncodeError, Reader};
 use crate::protocol::{KafkaString, Message, Record};
 use crate::record::{Batch, BatchBuilder, BatchOptions, CodecError, EndMarker, Header};
 
-/// The header of a tombstone whose key lives on in another partition. Coordinators ignore headers, also Kafka's.
+/// Marks a tombstone whose key has moved to another partition. Coordinators ignore headers, and so do Kafka's.
 const LEFT: Header<'static> = Header { key: b"corelane.moved", value: None };
 
 /// Which internal topic a partition belongs to.
@@ -37,10 +37,9 @@ pub enum Coordinated {
     Transactions,
 }
 
-/// A producer and its generation.
 pub type Producer = (ProducerId, ProducerEpoch);
 
-/// The type of a record and the id that it is about: every key of both topics begins with these two.
+/// Returns the record type and the group or transactional id. Every key of both topics begins with these two.
 fn subject(key: &[u8]) -> Option<(i16, &str)> {
     let (kind, rest) = key.split_first_chunk()?;
     let (len, rest) = rest.split_first_chunk()?;
@@ -74,27 +73,27 @@ struct Pending {
     records: BTreeMap<Bytes, Latest>,
 }
 
-/// The latest records of one partition, of those ids that were asked for.
+/// The latest record of each key in one partition, for a selection of ids.
 pub struct Survey<'a> {
     wanted: &'a dyn Fn(&str) -> bool,
     settled: BTreeMap<Bytes, Latest>,
     pending: BTreeMap<ProducerId, Pending>,
-    /// Producers whose pending records include ids that were not asked for.
+    /// Producers whose pending records include ids outside the selection.
     shared: BTreeSet<ProducerId>,
     bytes: usize,
 }
 
 impl<'a> Survey<'a> {
-    /// Nothing read yet. `wanted` says which ids count.
+    /// Creates an empty survey of the ids that `wanted` selects.
     #[must_use]
     pub fn new(wanted: &'a dyn Fn(&str) -> bool) -> Self {
         Self { wanted, settled: BTreeMap::new(), pending: BTreeMap::new(), shared: BTreeSet::new(), bytes: 0 }
     }
 
-    /// Takes the next batch of the partition, in the order of the log.
+    /// Reads the next batch of the partition, in log order.
     ///
     /// # Errors
-    /// The batch cannot be read, or there is more than a coordinator would load.
+    /// The batch cannot be read, or the state is larger than a coordinator would load.
     pub fn batch(&mut self, batch: &Batch) -> Result<(), LoadError<DecodeError>> {
         let header = batch.header();
         let payload = open(batch)?;
@@ -118,7 +117,7 @@ impl<'a> Survey<'a> {
                 self.bytes -= self.settled.remove(key).map_or(0, |old| old.bytes() + key.len());
                 continue;
             }
-            // Copies: a slice would keep the whole batch in memory.
+            // The value is copied, because a slice would keep the whole batch in memory.
             let latest = Latest {
                 offset: base.plus(i64::from(record.offset_delta)),
                 at: Timestamp(header.base_timestamp().0.saturating_add(record.timestamp_delta_ms)),
@@ -142,7 +141,7 @@ impl<'a> Survey<'a> {
         Ok(())
     }
 
-    /// A transaction has ended: its offsets count unless a later record replaced them, or never did.
+    /// Ends a transaction. If it committed, its offsets take effect, except those that a later record has replaced.
     fn end(&mut self, producer: ProducerId, committed: bool) {
         self.shared.remove(&producer);
         let Some(pending) = self.pending.remove(&producer).filter(|_| committed) else { return };
@@ -154,12 +153,12 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Leaves out the ids that `unwanted` names.
+    /// Drops the settled records of the ids that `unwanted` selects.
     pub fn forget(&mut self, unwanted: &dyn Fn(&str) -> bool) {
         self.settled.retain(|key, _| subject(key).is_some_and(|(_, id)| !unwanted(id)));
     }
 
-    /// Whether there is nothing of the ids that were asked for.
+    /// Whether the selected ids have no live or pending records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.pending.is_empty() && self.settled.values().all(|latest| latest.value.is_none())
@@ -172,14 +171,14 @@ impl<'a> Survey<'a> {
         keys.filter_map(|key| Some(coordinator_partition(subject(key)?.1, partitions))).collect()
     }
 
-    /// Producers with open transactions here that have committed offsets of the ids asked for. The flag says whether all of
-    /// their open records belong to such ids.
+    /// Returns the producers with open transactions that hold offsets of the selected ids. The flag says whether all of
+    /// a producer's pending records belong to those ids.
     pub fn open_producers(&self) -> impl Iterator<Item = (Producer, bool)> {
         let all = self.pending.iter();
         all.map(|(producer, pending)| ((*producer, pending.epoch), !self.shared.contains(producer)))
     }
 
-    /// Time of the newest record of a group that is no offset.
+    /// Returns the timestamp of each group's newest record, ignoring committed offsets.
     fn group_changed(&self) -> BTreeMap<&str, Timestamp> {
         let mut changed: BTreeMap<&str, Timestamp> = BTreeMap::new();
         for (key, latest) in &self.settled {
@@ -192,18 +191,17 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// A record on its way to another place.
+/// A record that a relocation writes: a copy or a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Moved {
-    /// The transaction that it is pending in.
+    /// The producer of the open transaction that the record belongs to.
     pub producer: Option<Producer>,
-    /// Its own time, so that a later look still knows which state is newer.
+    /// A copy keeps the original timestamp, so that a later survey can still tell which state is newer.
     pub at: Timestamp,
-    /// Key.
     pub key: Bytes,
-    /// Value; `None` deletes.
+    /// `None` is a tombstone.
     pub value: Option<Bytes>,
-    /// It deletes an original that was copied, and says nothing about the key's state.
+    /// The record deletes an original that was copied. It says nothing about the state of the key.
     pub has_left: bool,
 }
 
@@ -213,7 +211,8 @@ impl Moved {
     }
 }
 
-/// What `target` lacks of the ids in `source` that belong there, in the order of the log. Copying twice changes nothing.
+/// Returns the records that bring `target` up to date with the ids of `source` that belong there, in log order. Copying
+/// twice changes nothing.
 #[must_use]
 pub fn copies(
     topic: Coordinated,
@@ -230,7 +229,7 @@ pub fn copies(
         let is_newer = if topic == Coordinated::Transactions || is_offset(kind) {
             there.is_none_or(|there| there.at < latest.at)
         } else {
-            // As new counts too: a crash may have left a part of them there.
+            // An equal timestamp counts as newer, because a crash may have left only part of the copies in the target.
             changed_there.get(id) <= changed.get(id)
         };
         if is_newer && (latest.value.is_some() || there.is_some_and(|there| there.value.is_some())) {
@@ -238,7 +237,7 @@ pub fn copies(
             copies.push((latest.offset, moved));
         }
     }
-    // What the older state of a group has besides goes.
+    // Delete the records that only the older state of a group has.
     for (key, _) in target.settled.iter().filter(|(_, latest)| latest.value.is_some()) {
         let Some((kind, id)) = subject(key) else { continue };
         let is_part = topic == Coordinated::Groups && !is_offset(kind) && !source.settled.contains_key(key);
@@ -260,8 +259,8 @@ pub fn copies(
     copies.into_iter().map(|(_, moved)| moved).collect()
 }
 
-/// Deletes what a survey found, except records of open transactions. Offsets go first and a group's own record last:
-/// otherwise a reader would take the rest for a group of its own.
+/// Returns tombstones for all records of a survey, except those of open transactions. Offsets go first and a group's
+/// own record last. Otherwise a reader would take the remaining offsets for a new group.
 #[must_use]
 pub fn tombstones(topic: Coordinated, survey: &Survey<'_>, at: Timestamp) -> Vec<Moved> {
     let alive = survey.settled.iter().filter(|(_, latest)| latest.value.is_some());
@@ -273,8 +272,8 @@ pub fn tombstones(topic: Coordinated, survey: &Survey<'_>, at: Timestamp) -> Vec
     keys.into_iter().map(|key| Moved { producer: None, at, key, value: None, has_left: true }).collect()
 }
 
-/// The keys of the groups that have offsets but no record of their own. Kafka makes a group for an offset, and lists it
-/// until it reads the group's tombstone.
+/// Returns the keys of the groups that have offsets but no record of their own. Kafka creates a group for an offset,
+/// and lists it until it reads the group's tombstone.
 fn implied_groups(keys: &[Bytes]) -> Vec<Bytes> {
     let ids = |of_offsets: bool| -> BTreeSet<&str> {
         let subjects = keys.iter().filter_map(|key| subject(key));
@@ -288,7 +287,7 @@ fn implied_groups(keys: &[Bytes]) -> Vec<Bytes> {
     ids(true).difference(&ids(false)).filter_map(key).collect()
 }
 
-/// Records as batches. Neighbours of the same transaction share one.
+/// Packs records into batches. Adjacent records of the same transaction share a batch.
 ///
 /// # Errors
 /// None in practice: a batch is closed long before it is too long.
@@ -312,7 +311,8 @@ pub fn batches(records: &[Moved]) -> Result<Vec<Batch>, CodecError> {
     Ok(batches)
 }
 
-/// Where the offsets of open transactions went: for each producer from which partition of `__consumer_offsets` to which.
+/// The moves of offsets of open transactions: for each producer, the source and target partitions of
+/// `__consumer_offsets`.
 pub type MovedOffsets = BTreeMap<ProducerId, BTreeSet<(PartitionIndex, PartitionIndex)>>;
 
 /// Why [`follow_offsets`] cannot update the record of a transactional id.
@@ -324,8 +324,8 @@ pub enum FollowOffsetsError {
     Encode(#[from] EncodeError),
 }
 
-/// Has transactions end in the partitions that their offsets went to as well. Gives the records that change this way, by
-/// key, and puts them into the survey.
+/// Adds the partitions that a transaction's offsets moved to, so that they get its end marker too. Updates the records
+/// in the survey and returns their keys.
 ///
 /// # Errors
 /// The record of a transactional id cannot be read or written.
@@ -360,7 +360,7 @@ pub fn follow_offsets(survey: &mut Survey<'_>, moved: &MovedOffsets) -> Result<B
     Ok(changed)
 }
 
-/// The records of these keys whose ids `wanted` names, as they stand in the survey.
+/// Returns the survey's records of `keys`, for the ids that `wanted` selects.
 #[must_use]
 pub fn records(survey: &Survey<'_>, keys: &BTreeSet<Bytes>, wanted: &dyn Fn(&str) -> bool) -> Vec<Moved> {
     let named = survey.settled.iter().filter(|(key, _)| keys.contains(*key));

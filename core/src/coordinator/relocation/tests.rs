@@ -1,4 +1,4 @@
-//! Surveys of partitions written by hand, and what is moved between them.
+//! Surveys of hand-written partitions, and the records that move between them.
 
 use super::*;
 use crate::base::{LeaderEpoch, Sequence};
@@ -59,7 +59,7 @@ impl Log {
         survey
     }
 
-    /// What counts, by key.
+    /// Returns the live records by key.
     fn live(&self) -> Vec<(Bytes, String)> {
         let survey = self.survey(&|_| true);
         let live = survey.settled.into_iter().filter_map(|(key, latest)| Some((key, latest.value?)));

@@ -11,13 +11,13 @@ use crate::protocol::messages::join_group_response::JoinGroupResponseMember;
 use crate::protocol::messages::{JoinGroupRequest, JoinGroupResponse};
 use crate::protocol::{ErrorCode, KafkaString};
 
-/// First version in which a member must come with an id; without one it gets one and comes again (KIP-394).
+/// From this version on, a new member first gets an id and must join again with it (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
-/// First version whose leader understands that it need not assign (KIP-814).
+/// From this version on, the response can tell the leader to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
-/// A JoinGroup request on its way through the group.
+/// A JoinGroup request that is being handled.
 pub(in super::super) struct Join<'a> {
     pub(in super::super) request_id: RequestId,
     pub(in super::super) origin: &'a RequestContext,
@@ -56,8 +56,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether there is room for this member. While members join again it is those who came that are counted, so that
-    /// a group which is too large sheds the last ones.
+    /// Whether the group has capacity for this member. During a rebalance only the members that have rejoined count, so
+    /// an oversized group sheds the last ones to arrive.
     fn accepts(&self, context: &GroupContext<'_>, member_id: &str) -> bool {
         let size_max = context.settings.group_size_max.min(GROUP_MEMBERS_MAX);
         let member = self.members.get(member_id);
@@ -99,7 +99,7 @@ impl ClassicGroup {
         let instance_id = join.request.group_instance_id.as_deref();
         if self.pending.contains_key(&id) {
             if instance_id.is_some() {
-                // Only dynamic members are made to come twice.
+                // Only dynamic members are asked to join twice.
                 return join.refuse(context, &id, ErrorCode::INVALID_REQUEST);
             }
             return self.add(context, join, detached_text(&id));
@@ -111,9 +111,10 @@ impl ClassicGroup {
             self.members.get(&id).is_some_and(|member| member.parameters.protocols != join.parameters.protocols);
         match self.state {
             State::PreparingRebalance => self.join_again(context, join),
-            // The answer was lost: here is the same one again.
+            // The member missed the response, so it gets the same one again.
             State::CompletingRebalance if !is_changed => self.answer_current(context, &join),
-            // The leader joins again when topics changed, which members do not tell in their metadata.
+            // A leader rejoins when topics have changed. Member metadata does not show that, so its join always
+            // rebalances.
             State::Stable if !is_changed && !self.is_leader(&id) => self.answer_current(context, &join),
             State::CompletingRebalance | State::Stable => self.join_again(context, join),
             State::Empty | State::Dead => join.refuse(context, &id, ErrorCode::UNKNOWN_MEMBER_ID),
@@ -122,12 +123,12 @@ impl ClassicGroup {
 
     fn answer_current(&self, context: &mut GroupContext<'_>, join: &Join<'_>) {
         let id = &join.request.member_id;
-        // Only the leader of a generation that is not assigned yet needs to know the members.
+        // Only the leader needs the member list, and only until it has assigned.
         let with_members = self.state == State::CompletingRebalance && self.is_leader(id);
         context.answer(join.request_id, Answer::JoinGroup(self.joined(id, join.origin.version, with_members)));
     }
 
-    /// What a member is told that belongs to the current generation.
+    /// Builds the JoinGroup response for a member of the current generation.
     pub(super) fn joined(&self, member_id: &KafkaString, version: i16, with_members: bool) -> JoinGroupResponse {
         let protocol_name = self.protocol_name.clone();
         let members = if with_members { self.joined_members() } else { Vec::new() };
@@ -180,7 +181,7 @@ impl ClassicGroup {
         let id = join.request.member_id.clone();
         let before = self.update_member(&id, join.parameters, parked);
         if let Some(before) = before {
-            // The client gave up waiting and asks again on another connection; the first request must end, too.
+            // The client timed out and retried on another connection. Its first request still needs a response.
             self.refuse_parked_join(context, before, &id, ErrorCode::REBALANCE_IN_PROGRESS);
         }
         self.rebalance_or_complete(context);
@@ -200,8 +201,7 @@ impl ClassicGroup {
         );
     }
 
-    /// A static member came back without knowing its id: it gets a new one, and whoever still has the old one is
-    /// fenced.
+    /// Gives a new id to a static member that rejoined without its id, and fences the old id.
     fn replace(
         &mut self,
         context: &mut GroupContext<'_>,
@@ -233,13 +233,13 @@ impl ClassicGroup {
                     })),
                 );
             }
-            // The leader may assign to the old id at this very moment.
+            // The leader may be assigning to the old id at this very moment.
             State::Stable | State::CompletingRebalance => self.rebalance_or_complete(context),
             State::PreparingRebalance | State::Empty | State::Dead => self.maybe_complete_join(context),
         }
     }
 
-    /// Gives the place of `old_id` to `new_id` and tells open requests of the old one.
+    /// Replaces `old_id` by `new_id` and fails the open requests of the old id.
     fn fence(&mut self, context: &mut GroupContext<'_>, old_id: &KafkaString, new_id: &KafkaString) {
         let Some((join, sync)) = self.replace_static_member(old_id, new_id) else { return };
         if let Some(join) = join {
@@ -250,7 +250,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The new id of a static member is in the log, or could not be written there.
+    /// Handles the result of the append that records a static member's new id.
     pub(in super::super) fn replaced(
         &mut self,
         context: &mut GroupContext<'_>,
@@ -277,7 +277,7 @@ impl ClassicGroup {
             return self.maybe_complete_join(context);
         }
         if !waits(self) || self.state != State::Stable {
-            // A rebalance began meanwhile: its join counts for that one, and is answered with the next generation.
+            // A rebalance has begun meanwhile. The join takes part in it and is answered with the next generation.
             return;
         }
         self.change_member(&new_id, |member| member.join = None);
@@ -286,7 +286,7 @@ impl ClassicGroup {
         let skips = version >= SKIP_ASSIGNMENT_FROM && self.is_leader(&new_id);
         let mut answer = self.joined(&new_id, version, skips);
         if version < SKIP_ASSIGNMENT_FROM {
-            // A leader that does not understand must not think that it leads: it would assign again.
+            // An old client cannot skip the assignment. It must not learn that it leads, or it would assign again.
             answer.leader = old_leader.unwrap_or_default();
         }
         answer.skip_assignment = skips;
@@ -294,7 +294,7 @@ impl ClassicGroup {
     }
 }
 
-/// The id of a new member: what the client calls itself, and a random UUID.
+/// Builds the id of a new member from its client id or instance id and a random UUID.
 pub(in super::super) fn member_id(prefix: &str, random: u128) -> KafkaString {
     let prefix = beginning(prefix, CLIENT_NAME_BYTES_MAX);
     // Version 4 and variant 1 of RFC 9562.

@@ -1,4 +1,4 @@
-//! LeaveGroup, and members that go without it.
+//! LeaveGroup, and the removal of members for other reasons.
 
 use super::super::context::{GroupContext, OnAppend, Step};
 use super::super::message::{Answer, Request, RequestContext};
@@ -9,7 +9,7 @@ use crate::protocol::messages::leave_group_response::MemberResponse;
 use crate::protocol::messages::{LeaveGroupRequest, LeaveGroupResponse};
 use crate::protocol::{ErrorCode, KafkaString};
 
-/// First version in which several members can leave at once, each with an answer of its own (KIP-345).
+/// From this version on, several members can leave in one request, each with its own error code (KIP-345).
 const MEMBERS_FROM: i16 = 3;
 
 impl ClassicGroup {
@@ -46,7 +46,7 @@ impl ClassicGroup {
             }
         }
         let answer = Answer::LeaveGroup(answer);
-        // If the group is empty now, that is written first.
+        // If the group is now empty, the response waits until that is in the log.
         let written = context.steps.iter_mut().skip(mark).find_map(|step| match step {
             Step::Append(draft) if matches!(draft.on_append, OnAppend::Emptied) => Some(&mut draft.on_append),
             _ => None,
@@ -90,7 +90,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes a member out and ends what it waits for: if it still lives, it joins anew.
+    /// Removes a member and fails its open requests. If the client is alive, it joins again as a new member.
     pub(super) fn drop_member(&mut self, context: &mut GroupContext<'_>, id: &str) {
         let Some(member) = self.take_member(id) else { return };
         if let Some(parked) = member.join {
@@ -101,7 +101,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends all that members wait for, and has them go.
+    /// Removes all members and fails their open requests with `code`.
     pub(in super::super) fn disband(&mut self, context: &mut GroupContext<'_>, code: ErrorCode) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {

@@ -9,11 +9,11 @@ use crate::coordinator::RequestId;
 use crate::protocol::KafkaString;
 use crate::protocol::messages::join_group_request::JoinGroupRequestProtocol;
 
-/// Estimates of what a member and a protocol take besides their texts and bytes.
+/// Estimated memory of a member and of a protocol, without their strings and bytes.
 const MEMBER_BYTES: usize = 768;
 const PROTOCOL_BYTES: usize = 128;
 
-/// A way to assign that a member knows, and what it wants the leader to know under it.
+/// An assignment protocol that a member supports, with the member's metadata for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in super::super) struct Protocol {
     pub(in super::super) name: KafkaString,
@@ -21,7 +21,7 @@ pub(in super::super) struct Protocol {
 }
 
 impl Protocol {
-    /// A request's protocols, copied, each name once.
+    /// Copies the protocols of a request and drops repeated names.
     pub(in super::super) fn copied(protocols: &[JoinGroupRequestProtocol]) -> Vec<Self> {
         let mut seen = std::collections::BTreeSet::new();
         let first = protocols.iter().filter(|protocol| seen.insert(protocol.name.as_str()));
@@ -37,18 +37,17 @@ impl Protocol {
     }
 }
 
-/// A request that waits for others.
+/// A request that waits for other members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) struct Parked {
     pub(in super::super) request_id: RequestId,
     pub(in super::super) version: i16,
 }
 
-/// A member.
 #[derive(Debug)]
 pub(in super::super) struct Member {
     pub(in super::super) id: KafkaString,
-    /// The name that a static member keeps when it comes back (KIP-345).
+    /// The id that a static member keeps across restarts (KIP-345).
     pub(in super::super) instance_id: Option<KafkaString>,
     pub(in super::super) client_id: KafkaString,
     pub(in super::super) client_host: KafkaString,
@@ -59,14 +58,14 @@ pub(in super::super) struct Member {
     pub(in super::super) join: Option<Parked>,
     /// Its open SyncGroup.
     pub(in super::super) sync: Option<Parked>,
-    /// It joined for the first time and does not know its generation yet, so that it cannot send heartbeats.
+    /// The member is joining for the first time. It does not know its generation yet, so it cannot send heartbeats.
     pub(in super::super) is_new: bool,
-    /// When its session is over; `None` if it ran out while a request of it was open, which counts as a sign of life.
+    /// The end of its session; `None` if that passed while it had an open request, which keeps it alive.
     pub(in super::super) deadline: Option<Monotonic>,
 }
 
 impl Member {
-    /// What it tells the leader under `protocol`.
+    /// Returns the metadata that it sent for `protocol`.
     pub(in super::super) fn metadata(&self, protocol: &str) -> Option<&Bytes> {
         self.parameters.protocols.iter().find(|known| *known.name == *protocol).map(|known| &known.metadata)
     }
@@ -80,7 +79,7 @@ impl Member {
             + self.assignment.len()
     }
 
-    /// Whether it need not send heartbeats now.
+    /// Whether it has an open request that excuses it from heartbeats.
     pub(in super::super) fn is_waiting(&self) -> bool {
         !self.is_new && (self.join.is_some() || self.sync.is_some())
     }

@@ -1,7 +1,8 @@
-//! A group of the classic protocol: its members choose a leader, who shares out the partitions among them.
+//! A group of the classic protocol, in which a leader among the members assigns the partitions.
 //!
-//! Empty → PreparingRebalance (members join) → CompletingRebalance (the leader assigns) → Stable, and again from there
-//! whenever somebody comes, goes or changes what it wants. Each round is a generation.
+//! A rebalance goes from Empty or Stable through PreparingRebalance (members join) and CompletingRebalance (the leader
+//! assigns) to Stable. One starts whenever a member joins, leaves or changes its metadata, and it yields a new
+//! generation.
 
 mod join;
 mod leave;
@@ -21,16 +22,15 @@ use super::context::{GroupContext, JoinParameters};
 use crate::base::{Monotonic, Timestamp};
 use crate::protocol::{ErrorCode, KafkaString};
 
-/// Protocol type of consumers; groups of it can be asked which topics they read.
+/// The protocol type of consumers. The coordinator can decode their subscriptions.
 pub(super) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// Estimate of what a group takes besides its members, in bytes.
+/// Estimated memory of a group without its members, in bytes.
 const GROUP_BYTES: usize = 512;
 
-/// Estimate of what a pending member takes besides its id, in bytes.
+/// Estimated memory of a pending member without its id, in bytes.
 const PENDING_BYTES: usize = 96;
 
-/// Where a group is in its round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     /// No members; it may still have offsets.
@@ -39,9 +39,9 @@ pub(super) enum State {
     PreparingRebalance,
     /// Waits for the leader's assignment.
     CompletingRebalance,
-    /// Every member can have its assignment.
+    /// Every member can fetch its assignment.
     Stable,
-    /// Being deleted: its tombstones are on their way.
+    /// The group is being deleted, and its tombstones are in flight.
     Dead,
 }
 
@@ -58,54 +58,53 @@ impl State {
     }
 }
 
-/// A classic group.
 #[derive(Debug)]
 pub(super) struct ClassicGroup {
     pub(super) id: KafkaString,
     pub(super) state: State,
-    /// Since when; −1 if an old record does not say.
+    /// When the group entered its state; −1 if an old record does not say.
     pub(super) since: Timestamp,
-    /// Round that the group is in; 0 before the first.
+    /// 0 before the first rebalance.
     pub(super) generation: i32,
-    /// What kind of clients these are; `None` for a group that only has offsets.
+    /// The kind of clients, such as `consumer`; `None` for a group that only has offsets.
     pub(super) protocol_type: Option<KafkaString>,
-    /// How the leader assigns, chosen by votes.
+    /// The assignment protocol that the members voted for.
     pub(super) protocol_name: Option<KafkaString>,
 
-    // Who belongs to it.
+    // Membership.
     pub(super) leader: Option<KafkaString>,
     pub(super) members: BTreeMap<KafkaString, Member>,
     /// Ids of the static members by instance id (KIP-345).
     static_members: BTreeMap<KafkaString, KafkaString>,
-    /// Members that were given an id and have not joined with it yet, with the time until which they may (KIP-394).
-    /// A rebalance waits for them.
+    /// Members that got an id and have not joined with it yet, each with its deadline (KIP-394). A rebalance waits for
+    /// them.
     pub(super) pending: BTreeMap<KafkaString, Monotonic>,
     /// How many members support each protocol.
     supported: BTreeMap<KafkaString, usize>,
 
-    // How far the round is.
+    // Progress of the rebalance.
     /// Members whose JoinGroup is open.
     awaiting_join: usize,
-    /// Members of this generation that have not asked for their assignment.
+    /// Members of this generation that have not sent SyncGroup yet.
     unsynced: BTreeSet<KafkaString>,
-    /// The round began from Empty, so that it lasts for a while even if everybody is there.
+    /// The rebalance began from Empty, so it waits for the initial delay even if all members have joined.
     initial: bool,
-    /// Somebody joined since the initial round began or was prolonged.
+    /// A member has joined since the initial delay began or was extended.
     more_joined: bool,
     join_timer: Option<JoinTimer>,
     sync_deadline: Option<Monotonic>,
-    /// The leader's assignment is on its way to the log. A second one, after a lost answer, must not replace it there
-    /// while the members act on the first.
+    /// The leader's assignment is being appended. If the leader retries, its second assignment must not replace the
+    /// first in the log while the members act on the first.
     is_assigning: bool,
 
     /// No timer of the group is due before this; it may be earlier than the first one.
     wake: Option<Monotonic>,
-    /// Estimate of the memory that it takes, in bytes.
+    /// Estimated memory of the group, in bytes.
     bytes: usize,
 }
 
 impl ClassicGroup {
-    /// A group without members, which only has offsets until somebody joins.
+    /// Creates a group without members. It only holds offsets until a member joins.
     pub(super) fn new(id: KafkaString, since: Timestamp) -> Self {
         let bytes = GROUP_BYTES + id.len();
         Self {
@@ -144,7 +143,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
-    /// Whether a rebalance may begin from here.
+    /// Whether a rebalance may begin in this state.
     fn can_rebalance(&self) -> bool {
         matches!(self.state, State::Empty | State::CompletingRebalance | State::Stable)
     }
@@ -154,19 +153,19 @@ impl ClassicGroup {
         self.since = context.now.wall;
     }
 
-    /// Refuses everything from now on, until the tombstones are written.
+    /// Refuses all requests until the tombstones are written.
     pub(super) fn begin_deletion(&mut self) {
         assert_eq!(self.state, State::Empty, "only an empty group is deleted");
         self.state = State::Dead;
     }
 
-    /// Goes on as the empty group that it was: the deletion failed.
+    /// Restores the empty group after a failed deletion.
     pub(super) fn end_deletion(&mut self) {
         assert_eq!(self.state, State::Dead, "a deletion ends once");
         self.state = State::Empty;
     }
 
-    /// That the member exists and is the one which its instance id stands for.
+    /// Checks that the member exists and that it owns the instance id.
     pub(super) fn check_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance_id) = instance_id {
             match self.static_members.get(instance_id) {
@@ -182,7 +181,7 @@ impl ClassicGroup {
         self.static_members.get(instance_id)
     }
 
-    /// Whether who speaks `protocol_type` and these protocols can take part.
+    /// Whether a client with this protocol type and these protocols is compatible with all members.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.state == State::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -208,7 +207,7 @@ impl ClassicGroup {
         assert!(before.is_none(), "a member is added once");
     }
 
-    /// Takes a member out. What it waits for is the caller's to answer.
+    /// Removes a member. The caller must answer its open requests.
     fn take_member(&mut self, member_id: &str) -> Option<Member> {
         let member = self.members.remove(member_id)?;
         self.count_out(&member);
@@ -243,7 +242,7 @@ impl ClassicGroup {
         self.bytes -= member.bytes();
     }
 
-    /// Changes a member and keeps what is counted about members right.
+    /// Changes a member and updates the group's counters.
     fn change_member<R>(&mut self, member_id: &str, change: impl FnOnce(&mut Member) -> R) -> Option<R> {
         let (id, mut member) = self.members.remove_entry(member_id)?;
         self.count_out(&member);
@@ -267,8 +266,8 @@ impl ClassicGroup {
         was_there
     }
 
-    /// Puts the new id of a static member in the place of the old one, with everything that the old one had. Its open
-    /// requests are returned, to be fenced.
+    /// Gives a static member a new id and keeps the rest of its state. Returns its open requests, which the caller
+    /// fences.
     fn replace_static_member(
         &mut self,
         old_id: &str,
@@ -289,7 +288,7 @@ impl ClassicGroup {
         Some(parked)
     }
 
-    /// The longest time that a member wants to have for a rebalance.
+    /// The longest rebalance timeout of any member.
     fn rebalance_timeout_ms(&self) -> u64 {
         self.members.values().map(|member| millis(member.parameters.rebalance_timeout_ms)).max().unwrap_or(0)
     }
@@ -298,7 +297,7 @@ impl ClassicGroup {
         self.awaiting_join == self.members.len() && self.pending.is_empty()
     }
 
-    /// The protocol with the most votes among those that all members support; each votes for the first it has.
+    /// Returns the protocol with the most votes. Each member votes for its first protocol that all members support.
     fn select_protocol(&self) -> Option<KafkaString> {
         let all = self.members.len();
         let is_candidate = |name: &KafkaString| self.supported.get(name).copied().unwrap_or(0) == all;
@@ -308,7 +307,7 @@ impl ClassicGroup {
                 member.parameters.protocols.iter().map(|protocol| &protocol.name).find(|name| is_candidate(name));
             *votes.entry(choice?).or_default() += 1;
         }
-        // Among equals the first by name, so that the choice depends on nothing else.
+        // A tie goes to the first name, so that the choice is deterministic.
         votes.into_iter().rev().max_by_key(|(_, count)| *count).map(|(name, _)| name.clone())
     }
 
@@ -320,14 +319,14 @@ impl ClassicGroup {
     }
 }
 
-/// A client's timeout; negative ones are over at once.
+/// Converts a client's timeout. A negative one expires at once.
 fn millis(timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).unwrap_or(0)
 }
 
 #[cfg(test)]
 impl ClassicGroup {
-    /// That all parts of the group say the same.
+    /// Checks the invariants of the group.
     pub(super) fn assert_consistent(&self) {
         let mut plain = Self::new(self.id.clone(), self.since);
         for member in self.members.values() {

@@ -1,4 +1,4 @@
-//! From one generation to the next.
+//! The join phase of a rebalance, which leads from one generation to the next.
 
 use super::super::context::{GroupContext, OnAppend};
 use super::super::message::Answer;
@@ -6,11 +6,11 @@ use super::timers::{Initial, JoinTimer};
 use super::{ClassicGroup, State};
 use crate::protocol::ErrorCode;
 
-/// Least time between two attempts to complete a join that nobody takes part in.
+/// The least time between two attempts to complete a join phase in which no member has joined.
 const RETRY_MS_MIN: u64 = 100;
 
 impl ClassicGroup {
-    /// Begins a rebalance, or sees whether the running one can go on.
+    /// Begins a rebalance, or tries to complete the join phase of the current one.
     pub(super) fn rebalance_or_complete(&mut self, context: &mut GroupContext<'_>) {
         if self.can_rebalance() {
             self.prepare_rebalance(context);
@@ -19,7 +19,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Has all members join again.
+    /// Begins a rebalance, in which all members must rejoin.
     pub(in super::super) fn prepare_rebalance(&mut self, context: &mut GroupContext<'_>) {
         if self.state == State::CompletingRebalance {
             self.reset_assignments(context, ErrorCode::REBALANCE_IN_PROGRESS);
@@ -30,7 +30,8 @@ impl ClassicGroup {
         self.initial = self.state == State::Empty;
         self.enter(context, State::PreparingRebalance);
         if self.initial {
-            // Members of a new application start at about the same time: one rebalance for all of them.
+            // The members of a new application start at about the same time. The delay lets one rebalance serve them
+            // all.
             self.more_joined = false;
             let delay_ms = context.settings.initial_rebalance_delay_ms;
             let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms);
@@ -48,21 +49,21 @@ impl ClassicGroup {
         self.wake_at(at);
     }
 
-    /// Goes on if everybody is there, unless an initial round waits for more.
+    /// Completes the join phase if all members have joined, except during the initial delay.
     pub(super) fn maybe_complete_join(&mut self, context: &mut GroupContext<'_>) {
         if self.state == State::PreparingRebalance && !self.initial && self.have_all_joined() {
             self.complete_join(context);
         }
     }
 
-    /// Goes on if everybody who was waited for is there or gone, even in an initial round.
+    /// Completes the join phase if all members have joined, even during the initial delay.
     pub(super) fn complete_join_if_all_are_here(&mut self, context: &mut GroupContext<'_>) {
         if self.state == State::PreparingRebalance && self.have_all_joined() {
             self.complete_join(context);
         }
     }
 
-    /// The time of an initial round is over, or is prolonged because somebody joined meanwhile.
+    /// Completes the join phase, or extends the initial delay if a member joined during it.
     pub(super) fn initial_delay_is_over(&mut self, context: &mut GroupContext<'_>, initial: Initial) {
         if !self.more_joined || initial.remaining_ms == 0 {
             return self.complete_join(context);
@@ -73,7 +74,7 @@ impl ClassicGroup {
         self.arm_join(context, delay_ms, Some(Initial { delay_ms, remaining_ms }));
     }
 
-    /// Ends the joining: who did not come is out, unless it is static; the others are the next generation.
+    /// Ends the join phase. Dynamic members that did not rejoin are removed; the others form the next generation.
     pub(super) fn complete_join(&mut self, context: &mut GroupContext<'_>) {
         self.join_timer = None;
         let missing: Vec<_> = self
@@ -86,7 +87,7 @@ impl ClassicGroup {
             self.drop_member(context, &id);
         }
         if !self.elect_leader() && !self.members.is_empty() {
-            // Only static members are left and none came: wait until one comes or their sessions are over.
+            // Only static members are left and none has rejoined. Wait until one does or their sessions expire.
             let retry_ms = self.rebalance_timeout_ms().max(RETRY_MS_MIN);
             return self.arm_join(context, retry_ms, None);
         }
@@ -96,7 +97,7 @@ impl ClassicGroup {
         if self.members.is_empty() {
             self.protocol_name = None;
             self.enter(context, State::Empty);
-            // If this is lost, a restart finds the last generation instead, and its members' sessions run out there.
+            // If this append is lost, a restart loads the previous generation, and its members' sessions expire.
             context.append(self.record(&[]), OnAppend::Emptied);
         } else {
             self.protocol_name = self.select_protocol();
@@ -105,7 +106,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A leader that did not come is replaced by a member that did. False if nobody came.
+    /// Replaces a leader that did not rejoin by a member that did. Returns false if no member has rejoined.
     fn elect_leader(&mut self) -> bool {
         let Some(leader) = &self.leader else { return false };
         if self.members.get(leader).is_some_and(|member| member.join.is_some()) {

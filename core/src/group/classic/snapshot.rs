@@ -1,4 +1,4 @@
-//! A group as it stands in the log, and what it shows of itself.
+//! A classic group's log record, its descriptions for admin clients, and its subscription.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::protocol::records::group_metadata_value::MemberMetadata;
 use crate::protocol::wire::{EncodeError, Reader};
 
 impl ClassicGroup {
-    /// The group as a record, with these assignments instead of those that are in force.
+    /// Encodes the group's record with `assignments`, sorted by member id, in place of the current ones.
     pub(in super::super) fn record(&self, assignments: &[(KafkaString, Bytes)]) -> Result<LogRecord, EncodeError> {
         let protocol = self.protocol_name.as_deref().unwrap_or_default();
         let assignment = |id: &KafkaString| {
@@ -47,7 +47,7 @@ impl ClassicGroup {
         group_record(&self.id, &value)
     }
 
-    /// The record of a group that was just made and has nothing yet.
+    /// Encodes the record of a new, empty group.
     pub(in super::super) fn first_record(&self) -> Result<LogRecord, EncodeError> {
         let value = GroupMetadataValue { current_state_timestamp: self.since.0, ..Default::default() };
         group_record(&self.id, &GroupMetadataValue { protocol: None, leader: None, ..value })
@@ -57,7 +57,7 @@ impl ClassicGroup {
         self.members.values().map(|member| (member.id.clone(), member.assignment.clone())).collect()
     }
 
-    /// The group that a record tells of. What is kept is copied.
+    /// Restores a group from its record, copying the bytes that it keeps.
     ///
     /// Its members have no deadlines yet, see [`resume`](Self::resume).
     pub(in super::super) fn loaded(id: KafkaString, value: &GroupMetadataValue) -> Self {
@@ -71,7 +71,7 @@ impl ClassicGroup {
             let protocol =
                 Protocol { name: protocol_name.clone().unwrap_or_default(), metadata: detached(&member.subscription) };
             let id = detached_text(&member.member_id);
-            // No broker writes a member twice; of bytes that say so the last ones count.
+            // No broker writes a member twice. If a record does repeat one, the last entry wins.
             let same_instance =
                 member.group_instance_id.as_deref().and_then(|instance| group.static_member(instance).cloned());
             same_instance.iter().chain([&id]).for_each(|id| drop(group.take_member(id)));
@@ -103,7 +103,7 @@ impl ClassicGroup {
         group
     }
 
-    /// A stable group of consumers.
+    /// Creates a stable group from the members of a downgraded consumer group.
     pub(in super::super) fn stable(
         context: &GroupContext<'_>,
         id: KafkaString,
@@ -136,7 +136,7 @@ impl ClassicGroup {
             group_instance_id: member.instance_id.clone(),
             client_id: member.client_id.clone(),
             client_host: member.client_host.clone(),
-            // What members told is known to fit together only while the group is stable.
+            // Member metadata is only known to match the chosen protocol while the group is stable.
             member_metadata: member.metadata(&protocol).filter(|_| is_stable).cloned().unwrap_or_default(),
             member_assignment: member.assignment.clone(),
         };
@@ -159,9 +159,10 @@ impl ClassicGroup {
         }
     }
 
-    /// The topics that the members of a consumer group read; `None` if that is not known, or if it is no such group.
+    /// Returns the topics that the members subscribe to; `None` if they are unknown or the members are not consumers.
     ///
-    /// Made when it is asked for: kept, it could take many times the memory of the metadata that it is read from.
+    /// The set is built on each call, because it could take many times the memory of the metadata that it is decoded
+    /// from.
     pub(in super::super) fn subscribed_topics(&self) -> Option<BTreeSet<KafkaString>> {
         if !self.is_consumer_group() {
             return None;
@@ -172,7 +173,7 @@ impl ClassicGroup {
         }
         let protocol = self.protocol_name.as_deref()?;
         for member in self.members.values() {
-            // Every version begins as version 0: its number, then the topics.
+            // Every version begins like version 0, with the version number and the topics.
             let mut reader = Reader::new(member.metadata(protocol)?.clone());
             reader.field("version").i16().ok().filter(|version| *version >= 0)?;
             topics.extend(reader.field("topics").array(false, 2, |reader| reader.string(false)).ok()?);
@@ -181,7 +182,7 @@ impl ClassicGroup {
     }
 }
 
-/// Which topics a group reads, as far as it can be known.
+/// The topics that a group subscribes to, as far as the coordinator can tell.
 #[derive(Debug)]
 pub(in super::super) struct Subscription {
     topics: Option<BTreeSet<KafkaString>>,
@@ -190,7 +191,7 @@ pub(in super::super) struct Subscription {
 
 impl ClassicGroup {
     pub(in super::super) fn subscription(&self) -> Subscription {
-        // A consumer group that cannot be understood may read anything.
+        // Consumers whose metadata cannot be decoded may read any topic.
         Subscription { topics: self.subscribed_topics(), otherwise: self.is_consumer_group() }
     }
 }

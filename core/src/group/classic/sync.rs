@@ -37,7 +37,7 @@ impl ClassicGroup {
                 let parked = Parked { request_id, version: origin.version };
                 let before = self.members.get_mut(id).and_then(|member| member.sync.replace(parked));
                 if let Some(before) = before {
-                    // The client gave up waiting and asks again on another connection.
+                    // The client timed out and retried on another connection.
                     self.refuse_parked_sync(context, before, ErrorCode::REBALANCE_IN_PROGRESS);
                 }
                 self.has_synced(id);
@@ -76,8 +76,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader brought the assignment: it is written before anybody learns it, so that a member which acts on it
-    /// finds it again after a crash.
+    /// Appends the leader's assignment. Members get it only once it is in the log, so that it survives a crash.
     fn assign(&mut self, context: &mut GroupContext<'_>, request: &SyncGroupRequest) {
         let brought: BTreeMap<&str, &Bytes> =
             request.assignments.iter().map(|one| (one.member_id.as_str(), &one.assignment)).collect();
@@ -87,7 +86,7 @@ impl ClassicGroup {
         context.append(self.record(&assignments), OnAppend::Assigned { generation: self.generation, assignments });
     }
 
-    /// The assignment of `generation` is in the log, or could not be written there.
+    /// Handles the result of the append that records the assignment of `generation`.
     pub(in super::super) fn on_assignment_written(
         &mut self,
         context: &mut GroupContext<'_>,
@@ -119,7 +118,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes all assignments back and tells who waits for one.
+    /// Clears all assignments and fails the open SyncGroup requests with `code`.
     pub(super) fn reset_assignments(&mut self, context: &mut GroupContext<'_>, code: ErrorCode) {
         let ids: Vec<_> = self.members.keys().cloned().collect();
         for id in ids {

@@ -1,19 +1,19 @@
-//! What a group does when time passes: sessions, joins and assignments that take too long.
+//! The timeouts of a classic group: member sessions, the join phase and the sync phase.
 
 use super::super::context::GroupContext;
 use super::{ClassicGroup, State, millis};
 use crate::base::Monotonic;
 use crate::protocol::KafkaString;
 
-/// When joining ends.
+/// The end of the join phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct JoinTimer {
     pub(super) at: Monotonic,
-    /// Set in the first round of a group that was empty.
+    /// Set during the first rebalance of a group that was empty.
     pub(super) initial: Option<Initial>,
 }
 
-/// How long an initial round waits now, and how much longer it may.
+/// The current initial delay, and the time left for extending it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Initial {
     pub(super) delay_ms: u64,
@@ -28,7 +28,7 @@ enum Timer {
 }
 
 impl ClassicGroup {
-    /// An instant before which nothing of the group is due.
+    /// No timer of the group is due before this instant.
     pub(in super::super) fn wake(&self) -> Option<Monotonic> {
         self.wake
     }
@@ -37,7 +37,7 @@ impl ClassicGroup {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }
 
-    /// A member showed that it lives.
+    /// Restarts a member's session timeout.
     pub(in super::super) fn touch(&mut self, context: &GroupContext<'_>, member_id: &str) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         let deadline = context.now.monotonic.plus_ms(millis(member.parameters.session_timeout_ms));
@@ -45,10 +45,10 @@ impl ClassicGroup {
         self.wake_at(deadline);
     }
 
-    /// Does everything that is due.
+    /// Runs the timers that are due.
     pub(in super::super) fn on_time(&mut self, context: &mut GroupContext<'_>) {
         for (at, timer) in self.due(context.now.monotonic) {
-            // What was due may be settled by what came before it.
+            // An earlier timer may have cancelled or moved this one.
             match timer {
                 Timer::Session(id) => self.session_is_over(context, &id),
                 Timer::Join => {
@@ -80,7 +80,7 @@ impl ClassicGroup {
         due
     }
 
-    /// Until when members, also pending ones, have to give a sign of life.
+    /// Returns the session deadlines of all members, including pending ones.
     pub(super) fn sessions(&self) -> impl Iterator<Item = (Monotonic, &KafkaString)> {
         let members = self.members.values().filter_map(|member| Some((member.deadline?, &member.id)));
         members.chain(self.pending.iter().map(|(id, at)| (*at, id)))
@@ -97,7 +97,7 @@ impl ClassicGroup {
             return;
         }
         if member.is_waiting() {
-            // It is we who let it wait; its session begins anew when it is answered.
+            // The member is waiting for the coordinator. Its session restarts when it gets the response.
             member.deadline = None;
             return;
         }
@@ -109,7 +109,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Members that did not ask for their assignment in time are gone.
+    /// Removes the members that did not send SyncGroup in time.
     fn sync_is_over(&mut self, context: &mut GroupContext<'_>) {
         self.sync_deadline = None;
         let missing = std::mem::take(&mut self.unsynced);

@@ -1,12 +1,11 @@
-//! Assignors of the broker: who reads what of the topics that its group has subscribed to (KIP-848).
+//! The server-side assignors (KIP-848), which distribute the subscribed partitions among the members of a group.
 //!
-//! | assignor | gives |
+//! | assignor | gives each member |
 //! | --- | --- |
-//! | `uniform` | each member as many partitions as the others, as far as subscriptions allow, and as few moves as that takes |
-//! | `range` | each member a run of partitions of each topic, the same of topics that are as large and have the same readers |
+//! | `uniform` | as many partitions as the others, as far as subscriptions allow, with as few moves as possible |
+//! | `range` | a range of partitions of each topic; the same range of topics with equal size and subscribers |
 //!
-//! Both give each partition of a topic to exactly one of the members that have subscribed to it, and depend on nothing but
-//! their arguments.
+//! Both give each partition to exactly one subscriber of its topic, and depend only on their arguments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,27 +15,26 @@ use crate::protocol::KafkaString;
 /// Partitions by topic.
 pub(in crate::group) type Partitions = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
-/// What each member is to read, by member id.
+/// The target assignment of each member, by member id.
 pub(in crate::group) type Assignments = BTreeMap<KafkaString, Partitions>;
 
 /// A member, as an assignor sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::group) struct Subscriber {
-    /// Name of a static member.
+    /// Set for a static member.
     pub(in crate::group) instance_id: Option<KafkaString>,
-    /// The topics that there are of its subscription.
+    /// The subscribed topics that exist.
     pub(in crate::group) topics: BTreeSet<TopicId>,
-    /// What it was given last.
+    /// Its previous target assignment.
     pub(in crate::group) given: Partitions,
 }
 
-/// How partitions are given out.
+/// A strategy for assigning partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Assignor {
     /// Kafka's default.
     #[default]
     Uniform,
-    /// By runs.
     Range,
 }
 
@@ -49,13 +47,12 @@ impl Assignor {
         Self::ALL.into_iter().find_map(|(assignor, name)| (assignor == self).then_some(name)).unwrap_or_default()
     }
 
-    /// The assignor of that name.
     #[must_use]
     pub fn of_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find_map(|(assignor, its)| (its == name).then_some(assignor))
     }
 
-    /// Gives the partitions of the topics, of which there are so many of each, to the members.
+    /// Assigns partitions to the members. `counts` has the partition count of each topic.
     pub(in crate::group) fn assign(
         self,
         members: &BTreeMap<KafkaString, Subscriber>,
@@ -73,7 +70,7 @@ fn indexes(count: i32) -> impl Iterator<Item = PartitionIndex> {
 }
 
 fn range(members: &BTreeMap<KafkaString, Subscriber>, counts: &BTreeMap<TopicId, i32>) -> Assignments {
-    // Static members keep their place by their names, whatever id they come back with.
+    // Sorting by instance id keeps a static member's ranges when it returns under a new member id.
     let mut order: Vec<(&KafkaString, &Subscriber)> = members.iter().collect();
     order.sort_by_key(|(id, member)| (member.instance_id.as_ref().unwrap_or(id), *id));
     let mut assignments: Assignments = members.keys().map(|id| (id.clone(), Partitions::new())).collect();
@@ -100,16 +97,17 @@ fn uniform(members: &BTreeMap<KafkaString, Subscriber>, counts: &BTreeMap<TopicI
     shares.assignments(members)
 }
 
-/// Who has what while it is given out. Members are known by their places in the order of their ids.
+/// The working state of the uniform assignor. A member is identified by its position in the order of member ids.
 struct Shares {
-    /// By topic, who may read it, and who has each of its partitions.
+    /// For each topic, its subscribers and the owner of each partition.
     topics: BTreeMap<TopicId, (Vec<usize>, Vec<Option<usize>>)>,
     /// How many partitions each member has.
     loads: Vec<usize>,
 }
 
 impl Shares {
-    /// What everybody keeps: what is there still, and was given to nobody before.
+    /// Starts from the previous assignment. A member keeps each partition that still exists and that it still
+    /// subscribes to, unless an earlier member has kept it.
     fn kept(members: &BTreeMap<KafkaString, Subscriber>, counts: &BTreeMap<TopicId, i32>) -> Self {
         let mut topics: BTreeMap<TopicId, (Vec<usize>, Vec<Option<usize>>)> = counts
             .iter()
@@ -148,7 +146,8 @@ impl Shares {
         }
     }
 
-    /// Gives what nobody has to who has the least, topics with few readers first: those have little choice.
+    /// Gives each unowned partition to the least loaded subscriber. Topics with few subscribers go first, because they
+    /// leave the least choice.
     fn give_out(&mut self, members: &BTreeMap<KafkaString, Subscriber>, counts: &BTreeMap<TopicId, i32>) {
         let mut order: Vec<TopicId> = counts.keys().copied().collect();
         order.sort_by_key(|topic| (self.topics.get(topic).map_or(0, |(readers, _)| readers.len()), *topic));
@@ -167,10 +166,10 @@ impl Shares {
         debug_assert_eq!(self.loads.len(), members.len());
     }
 
-    /// Moves partitions from who has more to who has less, by one or the other topic, until nothing is to be gained.
+    /// Moves partitions from more loaded to less loaded members until no move improves the balance.
     fn level(&mut self) {
         let topics: Vec<TopicId> = self.topics.keys().copied().collect();
-        // Each move brings two loads nearer to each other, so this ends.
+        // Each move brings two loads closer together, so the loop ends.
         loop {
             let mut has_moved = false;
             for topic in &topics {
@@ -184,7 +183,7 @@ impl Shares {
 
     fn level_topic(&mut self, topic: TopicId) -> bool {
         let Some((readers, mut owners)) = self.topics.remove(&topic) else { return false };
-        // Partitions by owner, the last one goes first.
+        // Partitions by owner. An owner gives up its last partition first.
         let mut held: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
         for (index, owner) in owners.iter().enumerate() {
             if let Some(owner) = owner {
@@ -264,7 +263,7 @@ mod tests {
         partitions.values().map(BTreeSet::len).sum()
     }
 
-    /// That each partition which somebody has subscribed to has one reader, who has subscribed to it.
+    /// Checks that each partition of a subscribed topic has exactly one owner, and that the owner subscribes to it.
     fn check(members: &BTreeMap<KafkaString, Subscriber>, counts: &BTreeMap<TopicId, i32>, assigned: &Assignments) {
         assert_eq!(assigned.keys().collect::<Vec<_>>(), members.keys().collect::<Vec<_>>());
         for (topic, count) in counts {
@@ -304,7 +303,7 @@ mod tests {
             assert_eq!(assigned[&named(1)][&topic(number)], run(3, 5));
         }
         assert!(assigned[&named(2)].is_empty(), "the first of three has the only partition");
-        // A static member that comes back under another id has what it had.
+        // A static member that returns under another id keeps its range.
         let first = members.remove(&named(0)).unwrap();
         members.insert("zzz".into(), Subscriber { instance_id: Some("a".into()), ..first });
         assert_eq!(Assignor::Range.assign(&members, &counts)[&KafkaString::from("zzz")][&topic(1)], run(0, 3));
@@ -319,7 +318,7 @@ mod tests {
         assert_eq!(first.values().map(load).collect::<Vec<_>>(), [5, 4, 4]);
         keep(&mut members, &first);
         assert_eq!(Assignor::Uniform.assign(&members, &counts), first, "nothing has changed");
-        // One comes: it gets its share, and nobody else gets anything.
+        // A member joins. It gets its share, and no other member gains a partition.
         members.insert(named(3), member(&[1, 2]));
         let second = Assignor::Uniform.assign(&members, &counts);
         check(&members, &counts, &second);
@@ -328,7 +327,7 @@ mod tests {
             let (before, after) = (&first[&named(number)], &second[&named(number)]);
             assert!(after.iter().all(|(topic, its)| its.is_subset(&before[topic])));
         }
-        // One goes: its share is given to the others, who keep what they have.
+        // A member leaves. The others split its share and keep their own.
         keep(&mut members, &second);
         members.remove(&named(0));
         let third = Assignor::Uniform.assign(&members, &counts);
@@ -355,7 +354,7 @@ mod tests {
             for _ in 0..3 {
                 let assigned = Assignor::Uniform.assign(&members, &counts);
                 check(&members, &counts, &assigned);
-                // Nobody has two more than somebody who could read what it has.
+                // No member has two partitions more than another member that could take one of them.
                 for (id, partitions) in &assigned {
                     for (other, theirs) in &assigned {
                         let could = partitions.keys().any(|topic| members[other].topics.contains(topic));
@@ -364,7 +363,7 @@ mod tests {
                 }
                 keep(&mut members, &assigned);
                 assert_eq!(Assignor::Uniform.assign(&members, &counts), assigned, "nothing has changed");
-                // Somebody claims what another one has, one goes, one comes.
+                // Two members report the same partitions, one member leaves, and one joins.
                 if let Some(given) = members.values().next().map(|member| member.given.clone()) {
                     members.values_mut().last().unwrap().given.extend(given);
                 }

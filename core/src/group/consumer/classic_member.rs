@@ -1,14 +1,14 @@
-//! Members that speak the classic protocol in a group of the consumer protocol, so that a group can change over while it is
-//! at work: to them the coordinator is the leader, and a rebalance is told by heartbeats.
+//! Classic members in a group of the consumer protocol, which allow a group to migrate online. The coordinator acts as
+//! their leader and announces rebalances in heartbeat responses.
 //!
-//! | they ask | they get |
+//! | request | response |
 //! | --- | --- |
-//! | JoinGroup | at once: their epoch as the generation, and no leader |
-//! | SyncGroup | what they have, in the bytes that a leader would have sent |
-//! | Heartbeat | REBALANCE_IN_PROGRESS while they are behind the group, have to give back, or could get more |
+//! | JoinGroup | immediate, with the member epoch as the generation and without a leader |
+//! | SyncGroup | the current assignment, encoded as a leader would send it |
+//! | Heartbeat | REBALANCE_IN_PROGRESS while the member is behind the group epoch, must revoke partitions or can get more |
 //!
-//! A classic group of consumers becomes one of these when the first member of the consumer protocol joins, and a classic
-//! one again when the last of those has gone, as far as `group.consumer.migration.policy` lets it.
+//! A classic group of consumers is upgraded when the first member of the consumer protocol joins. It is downgraded when
+//! the last one leaves. `group.consumer.migration.policy` can forbid either direction.
 
 use std::collections::BTreeMap;
 
@@ -38,12 +38,12 @@ use crate::protocol::records::{
 use crate::protocol::wire::{DecodeError, EncodeError, Reader, Writer};
 use crate::protocol::{ErrorCode, KafkaString, Message};
 
-/// First version of JoinGroup in which a member must come with an id (KIP-394).
+/// From this version of JoinGroup on, a new member first gets an id and must join again with it (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 /// First version of LeaveGroup in which several members can leave at once (KIP-345).
 const MEMBERS_FROM: i16 = 3;
 
-/// What a member of the consumer protocol lacks.
+/// The state that only a classic member has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ClassicSide {
     pub(super) session_timeout_ms: i32,
@@ -55,7 +55,7 @@ impl ClassicSide {
         self.protocols.iter().map(Protocol::bytes).sum()
     }
 
-    /// What it wants and has, as it says under the first of its protocols, and the version in which it says so.
+    /// Decodes the subscription of the member's first protocol, with its version.
     fn subscription(&self) -> Result<(ConsumerProtocolSubscription, i16), DecodeError> {
         let bytes = self.protocols.first().map(|protocol| protocol.metadata.clone()).unwrap_or_default();
         let mut reader = Reader::new(bytes);
@@ -64,7 +64,7 @@ impl ClassicSide {
     }
 }
 
-/// Partitions of topics that there are.
+/// Maps topic names to ids, and drops topics that do not exist.
 fn by_id<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>, metadata: &MetadataImage) -> Partitions {
     let mut all = Partitions::new();
     for (name, indexes) in topics.filter(|(_, indexes)| !indexes.is_empty()) {
@@ -82,8 +82,8 @@ fn owned(subscription: &ConsumerProtocolSubscription, metadata: &MetadataImage) 
     by_id(topics.iter().map(|(name, indexes)| (name.as_str(), &indexes[..])), metadata)
 }
 
-/// What a leader has assigned; `None` if that cannot be understood, or if there is more in it that only an assignor of the
-/// application's own can have meant.
+/// Decodes a leader's assignment. Returns `None` if it is malformed or has user data, which only a custom assignor
+/// understands.
 fn assigned(bytes: &Bytes, metadata: &MetadataImage) -> Option<Partitions> {
     if bytes.is_empty() {
         return Some(Partitions::new());
@@ -98,7 +98,7 @@ fn assigned(bytes: &Bytes, metadata: &MetadataImage) -> Option<Partitions> {
     Some(by_id(topics.map(|its| (its.topic.as_str(), &its.partitions[..])), metadata))
 }
 
-/// The same as a leader would send it.
+/// Encodes an assignment as a leader would send it.
 fn encoded(partitions: &Partitions, version: i16, metadata: &MetadataImage) -> Result<Bytes, EncodeError> {
     let topics = partitions.iter().filter_map(|(id, indexes)| {
         let topic = metadata.topic_by_id(*id)?;
@@ -115,7 +115,7 @@ fn encoded(partitions: &Partitions, version: i16, metadata: &MetadataImage) -> R
 }
 
 impl Member {
-    /// What it is assigned, as it understands it.
+    /// Encodes the member's assignment in the version of its subscription.
     fn assignment_bytes(&self, metadata: &MetadataImage) -> Bytes {
         let version =
             self.metadata.classic.as_ref().and_then(|side| side.subscription().ok()).map_or(0, |(_, version)| version);
@@ -123,7 +123,7 @@ impl Member {
     }
 }
 
-/// What a member of a classic group becomes; `None` if what it says cannot be understood.
+/// Converts a member of a classic group. Returns `None` if its subscription or assignment cannot be converted.
 fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage) -> Option<Member> {
     let side = ClassicSide {
         session_timeout_ms: member.parameters.session_timeout_ms,
@@ -153,8 +153,8 @@ fn converted(member: &classic::Member, generation: i32, metadata: &MetadataImage
 }
 
 impl ConsumerGroup {
-    /// The group that a classic group of consumers becomes; `None` if it cannot. Its records are written with the next
-    /// change.
+    /// Upgrades a classic group of consumers; `None` if that is not possible. The next write appends the new group's
+    /// records.
     pub(in super::super) fn of_classic(context: &GroupContext<'_>, group: &ClassicGroup) -> Option<Self> {
         let settings = &context.settings.consumer;
         let size_max = settings.group_size_max.min(GROUP_MEMBERS_MAX);
@@ -166,7 +166,7 @@ impl ConsumerGroup {
         next.assigned_at = context.now.wall;
         for member in group.members.values() {
             let mut member = converted(member, group.generation, context.metadata)?;
-            // What a leader has given to two is given to the first.
+            // If the leader assigned a partition twice, the first member keeps it.
             let taken: Vec<_> =
                 member.owned_partitions().filter(|partition| next.owners.contains_key(partition)).collect();
             taken.into_iter().for_each(|partition| member.lose(partition));
@@ -181,7 +181,7 @@ impl ConsumerGroup {
         Some(next)
     }
 
-    /// Whether nobody is left who speaks the consumer protocol, so that it becomes a classic group again.
+    /// Whether the group must be downgraded: only classic members are left, and the settings allow it.
     pub(in super::super) fn is_to_be_classic(&self, context: &GroupContext<'_>) -> bool {
         context.settings.consumer.migration.downgrades
             && !self.is_dead
@@ -190,8 +190,8 @@ impl ConsumerGroup {
             && self.members.values().all(|member| member.metadata.classic.is_some())
     }
 
-    /// The classic group that it becomes, whose members join again. Its records are taken out of the log, and those of the
-    /// classic group written.
+    /// Downgrades to a classic group and starts a rebalance. Appends tombstones for this group's records, and the
+    /// classic group's record.
     pub(in super::super) fn into_classic(mut self, context: &mut GroupContext<'_>) -> ClassicGroup {
         let metadata = context.metadata;
         let members = std::mem::take(&mut self.members);
@@ -240,7 +240,7 @@ impl ConsumerGroup {
         ClassicGroup::of_consumer(context, self.id.clone(), self.epoch, members.collect())
     }
 
-    /// How long a member of the classic protocol may be silent.
+    /// The session timeout of a classic member; `None` for any other member.
     pub(super) fn classic_session_ms(member: &Member) -> Option<u64> {
         member.metadata.classic.as_ref().map(|side| u64::try_from(side.session_timeout_ms).unwrap_or(0))
     }
@@ -262,7 +262,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A refusal may give the member an id to come again with.
+    /// With MEMBER_ID_REQUIRED, the error includes the id that the member must join with.
     fn join_classic(
         &mut self,
         context: &mut GroupContext<'_>,
@@ -331,7 +331,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Whether the members of the classic protocol have one of these protocols in common. Whoever asks again may change its own.
+    /// Whether all other classic members support one of these protocols. A rejoining member may change its own.
     fn supports(&self, member_id: &str, protocols: &[Protocol]) -> bool {
         let others = self.members.values().filter(|member| *member.id != *member_id);
         let sides: Vec<&ClassicSide> = others.filter_map(|member| member.metadata.classic.as_ref()).collect();
@@ -339,7 +339,7 @@ impl ConsumerGroup {
         protocols.iter().any(|protocol| sides.iter().all(|side| has(side, &protocol.name)))
     }
 
-    /// A member of the classic protocol in the epoch that it says.
+    /// Returns the classic member if `generation` is its epoch.
     fn check_classic(&self, member_id: &str, instance_id: Option<&str>, generation: i32) -> Result<&Member, ErrorCode> {
         if self.is_dead {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -352,7 +352,7 @@ impl ConsumerGroup {
         if member.epoch() == generation { Ok(member) } else { Err(ErrorCode::ILLEGAL_GENERATION) }
     }
 
-    /// Has a member join again, within its rebalance timeout.
+    /// Starts the rebalance timeout within which a member must rejoin, unless it is running already.
     fn request_rejoin(&mut self, context: &GroupContext<'_>, id: &str) {
         if let Some(member) = self.members.get_mut(id) {
             let timeout_ms = u64::try_from(member.metadata.rebalance_timeout_ms).unwrap_or(0);
@@ -433,7 +433,7 @@ impl ConsumerGroup {
         context.answer(request_id, Answer::Heartbeat(HeartbeatResponse { error_code: code, ..Default::default() }));
     }
 
-    /// Whether nobody has any more what a member waits for.
+    /// Whether the other members have released all partitions of this member's target.
     fn may_have_more(&self, member: &Member) -> bool {
         let all = member.target.iter().flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)));
         let mut owners = all.filter_map(|partition| self.owners.get(&partition));
@@ -490,8 +490,7 @@ impl ConsumerGroup {
 }
 
 impl ClassicGroup {
-    /// The group that one of the consumer protocol becomes when only members of the classic protocol are left: they are to
-    /// join again. It is written as it stands.
+    /// Creates the classic group of a downgrade, appends its record and starts a rebalance.
     fn of_consumer(
         context: &mut GroupContext<'_>,
         id: KafkaString,

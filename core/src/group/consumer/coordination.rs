@@ -1,4 +1,4 @@
-//! What the coordinator of a partition does for groups of the consumer protocol.
+//! The methods of the coordinator that serve groups of the consumer protocol.
 
 use std::sync::Arc;
 
@@ -35,10 +35,11 @@ impl GroupCoordinator {
         PatternSearch::new(Arc::clone(&self.metadata), searches, has_new_pattern)
     }
 
-    /// Takes over the result of a search whose heartbeat may not have waited for it. The group's next heartbeat acts on it.
+    /// Applies the result of a search that its heartbeat may not have waited for. The group's next heartbeat acts on
+    /// it.
     pub fn take_matches(&mut self, now: Now, group_id: &KafkaString, matches: &PatternMatches) -> Vec<Effect> {
         self.with_consumer(now, group_id, |group, context| {
-            // Nobody has checked that the client of that heartbeat is a member.
+            // The sender of that heartbeat has not been checked for membership.
             let counts =
                 |found: &&Match| found.basis.viewer.as_ref().is_none_or(|it| group.subscribes(it, &found.text));
             let matches = PatternMatches(matches.0.iter().filter(counts).cloned().collect());
@@ -60,7 +61,8 @@ impl GroupCoordinator {
         self.with_consumer(now, &request.group_id, |group, context| group.heartbeat(context, id, origin, request));
     }
 
-    /// That there is a group of the consumer protocol for this heartbeat; one that joins may bring it into being.
+    /// Validates a heartbeat and ensures that its group uses the consumer protocol. A join may create or convert the
+    /// group.
     fn check_consumer_heartbeat(
         &mut self,
         now: Now,
@@ -78,7 +80,7 @@ impl GroupCoordinator {
             |what: &str| Err(ApiError::new(ErrorCode::GROUP_ID_NOT_FOUND, format!("Group {group_id} {what}")));
         match self.groups.get(group_id).map(|group| (&group.kind, group.is_recorded || group.in_flight > 0)) {
             Some((Kind::Consumer(_), _)) => Ok(()),
-            // Who was given an id and has not come with it is no member yet.
+            // Pending members do not count, so the group is empty.
             Some((Kind::Classic(group), may_be_recorded)) if joins && group.state == State::Empty => {
                 let tombstone = may_be_recorded.then(|| group_tombstone(group_id));
                 self.convert(now, group_id, tombstone.into_iter().collect(), |id, _| {
@@ -110,7 +112,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// A classic group becomes one of the consumer protocol. Who waits for its rebalance joins again.
+    /// Replaces a classic group by its upgraded form. Members that wait for a rebalance are told to rejoin.
     fn upgrade(&mut self, now: Now, id: &KafkaString, may_be_recorded: bool, next: ConsumerGroup) {
         let metadata = Arc::clone(&self.metadata);
         let mut context = GroupContext::new(now, &self.settings, &metadata, &self.history);
@@ -142,20 +144,20 @@ impl GroupCoordinator {
         self.answer(id, Answer::DescribeConsumerGroup(answer));
     }
 
-    /// Gives an answer when everything of the group that is on its way is in the log.
+    /// Sends an answer once all in-flight appends of the group are in the log.
     pub(in super::super) fn answer_when_written(&mut self, id: &KafkaString, waiting: Waiting) {
         let group = self.groups.get(id);
         let last = group.filter(|group| group.in_flight > 0).map(|group| group.last_append);
         let is_written = group.is_none_or(|group| !matches!(&group.kind, Kind::Consumer(group) if !group.is_written()));
         match last.and_then(|last| self.appends.get_mut(last)) {
-            // Tried just now, and refused before it came to the log.
+            // The write that was just attempted failed before it reached the log.
             _ if !is_written => self.answer(waiting.request_id, waiting.error_answer(ErrorCode::UNKNOWN_SERVER_ERROR)),
             Some(pending) => pending.waiting.push(waiting),
             None => self.answer(waiting.request_id, *waiting.answer),
         }
     }
 
-    /// Refuses what of a group waits for what is on its way: a part of that is lost.
+    /// Fails all answers that wait for the group's appends, because one of those appends has failed.
     pub(in super::super) fn refuse_waiting(&mut self, id: &KafkaString, code: ErrorCode) {
         let of_group = self.appends.changes_mut().filter(|pending| pending.group == *id);
         let refused: Vec<_> = of_group.flat_map(|pending| pending.waiting.drain(..)).collect();

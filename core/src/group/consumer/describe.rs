@@ -1,4 +1,4 @@
-//! What a group shows of itself.
+//! The descriptions of a group for ConsumerGroupDescribe and ListGroups.
 
 use super::ConsumerGroup;
 use super::assignor::Partitions;
@@ -9,7 +9,7 @@ use crate::protocol::KafkaString;
 use crate::protocol::messages::consumer_group_describe_response::{self as response, DescribedGroup};
 use crate::protocol::messages::list_groups_response::ListedGroup;
 
-/// Kafka's numbers of members that speak the classic protocol, and the consumer protocol.
+/// Kafka's member types for the classic and the consumer protocol.
 const MEMBER_TYPE_CLASSIC: i8 = 0;
 const MEMBER_TYPE_CONSUMER: i8 = 1;
 
@@ -57,7 +57,7 @@ impl Member {
     }
 }
 
-/// Partitions of topics that are still there, with their names.
+/// Adds topic names to an assignment, and drops topics that no longer exist.
 fn named(partitions: &Partitions, metadata: &MetadataImage) -> response::Assignment {
     let topics = partitions.iter().filter_map(|(id, indexes)| {
         let topic = metadata.topic_by_id(*id)?;

@@ -1,4 +1,5 @@
-//! ConsumerGroupHeartbeat: a member joins, tells what it reads and has, is told what it is to have, leaves.
+//! ConsumerGroupHeartbeat, with which a member joins, reports its subscription and partitions, gets its assignment and
+//! leaves.
 
 use std::collections::BTreeSet;
 
@@ -17,16 +18,16 @@ use crate::protocol::messages::consumer_group_heartbeat_response::{Assignment, T
 use crate::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use crate::protocol::{ApiError, ErrorCode, KafkaString};
 
-/// First version in which clients make their member ids themselves.
+/// From this version on, clients generate their own member ids.
 const CLIENT_MAKES_ID_FROM: i16 = 1;
 
-/// What a name takes in a record besides its text.
+/// The bytes that a record needs for a topic name, besides its text.
 const NAME_OVERHEAD_BYTES: usize = 4;
 
-/// Bytes of a pattern that its refusal repeats.
+/// The most bytes of a pattern that an error message quotes.
 const QUOTED_PATTERN_BYTES_MAX: usize = 256;
 
-/// The answer to a heartbeat that is refused.
+/// Builds the error response to a heartbeat.
 pub(in super::super) fn refused_heartbeat(error: ApiError) -> ConsumerGroupHeartbeatResponse {
     ConsumerGroupHeartbeatResponse {
         error_code: error.code,
@@ -35,7 +36,7 @@ pub(in super::super) fn refused_heartbeat(error: ApiError) -> ConsumerGroupHeart
     }
 }
 
-/// That a request says what one of its kind has to say, whatever the group.
+/// Validates the fields of a request without looking at the group.
 pub(in super::super) fn check(
     settings: &GroupSettings,
     version: i16,
@@ -82,7 +83,7 @@ pub(in super::super) fn check(
             if request.topic_partitions.as_ref().is_none_or(|topics| !topics.is_empty()) {
                 return invalid("TopicPartitions must be empty when (re-)joining.");
             }
-            // They may be empty: a client whose own pattern matches nothing yet joins so.
+            // The subscription may be empty: a client joins with one if its client-side pattern matches no topic yet.
             if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
                 return invalid(
                     "Either SubscribedTopicNames or SubscribedTopicRegex must be non-null when (re-)joining.",
@@ -177,7 +178,7 @@ impl ConsumerGroup {
         let member = self.members.get(&id);
         let assigned = member.map(|member| &member.holding.assigned);
         let sends_assignment = request.member_epoch == 0 || is_full_request || is_changed;
-        // Whoever waits for the next assignment comes again when that may be made.
+        // A member that waits for the next assignment should send its next heartbeat when that is due.
         let interval_ms = context.settings.consumer.of_group(context.metadata, &self.id).heartbeat_interval_ms;
         let interval_ms =
             wait_ms.map_or(interval_ms, |wait_ms| interval_ms.min(i32::try_from(wait_ms).unwrap_or(i32::MAX)));
@@ -205,7 +206,7 @@ impl ConsumerGroup {
         self.searches(context, subscriber.as_ref().map(|(text, viewer)| (text, viewer)))
     }
 
-    /// Checks the pattern that a request brings, if nobody has subscribed to it yet.
+    /// Checks the pattern of a request if it is new to the group.
     fn check_new_pattern(
         &self,
         origin: &RequestContext,
@@ -234,7 +235,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The id of a member that there is, which keeps no request alive.
+    /// Checks that the member exists. Returns its stored id, which does not keep the request frame alive.
     fn check_known(&self, member_id: &str, instance_id: Option<&str>) -> Result<KafkaString, ApiError> {
         if let Some(instance_id) = instance_id {
             self.check_instance(member_id, instance_id).map_err(|code| {
@@ -255,7 +256,8 @@ impl ConsumerGroup {
         })
     }
 
-    /// The member may be behind by one answer that was lost, if it has nothing that it should not have.
+    /// Checks the member epoch. The previous epoch is accepted after a lost response, if the member owns only
+    /// partitions of its current assignment.
     fn check_epoch(&self, request: &ConsumerGroupHeartbeatRequest, owned: Option<&Partitions>) -> Result<(), ApiError> {
         let Some(holding) = self.members.get(&request.member_id).map(|member| &member.holding) else { return Ok(()) };
         let (received, known) = (request.member_epoch, holding.epoch);
@@ -273,7 +275,7 @@ impl ConsumerGroup {
         Err(ApiError::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
     }
 
-    /// A member joins, or joins again. Its id.
+    /// Adds a joining member or finds a rejoining one, and returns its id.
     fn admit(
         &mut self,
         context: &GroupContext<'_>,
@@ -282,9 +284,9 @@ impl ConsumerGroup {
     ) -> Result<KafkaString, ApiError> {
         let id = member_id(origin, request);
         let same_instance = request.instance_id.as_ref().and_then(|it| self.static_members.get(it)).cloned();
-        // One that asks again under its own id has lost an answer.
+        // A static member that rejoins under its current id has only missed a response.
         if let Some(before) = same_instance.filter(|before| *before != id) {
-            // Of two kinds of clients the later one counts, as when a group changes over.
+            // A new client replaces a classic one with the same instance id, as happens during a migration.
             let is_released = |member: &Member| member.holding.epoch == STATIC_LEAVE_EPOCH || member.is_classic();
             if !self.members.get(&before).is_some_and(is_released) {
                 let message = format!(
@@ -309,7 +311,7 @@ impl ConsumerGroup {
         Ok(id)
     }
 
-    /// Takes over what a member tells of itself.
+    /// Applies the fields that the heartbeat sets to the member's metadata.
     fn update(
         &mut self,
         context: &GroupContext<'_>,
@@ -344,8 +346,7 @@ impl ConsumerGroup {
         self.update_metadata(context, id, updated);
     }
 
-    /// A member is as it tells from now on. The group is another one if it reads something else, or if what there is to be
-    /// read is something else.
+    /// Updates the member. Bumps the group epoch if its subscription or the matching topics changed.
     pub(super) fn update_metadata(&mut self, context: &GroupContext<'_>, id: &KafkaString, updated: MemberMetadata) {
         let Some(member) = self.members.get(id) else { return };
         let before = &member.metadata;
@@ -366,7 +367,7 @@ impl ConsumerGroup {
     }
 }
 
-/// The id of the member that sends a heartbeat. The broker makes one for old clients that join.
+/// Returns the sender's member id. The broker generates one when an old client joins.
 fn member_id(origin: &RequestContext, request: &ConsumerGroupHeartbeatRequest) -> KafkaString {
     match request.member_id.as_str() {
         "" => crate::base::Uuid::from_random(origin.random).to_string().into(),

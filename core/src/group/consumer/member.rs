@@ -9,29 +9,29 @@ use crate::base::{Monotonic, PartitionIndex, TopicId};
 use crate::coordinator::Now;
 use crate::protocol::KafkaString;
 
-/// Estimates of what a member, a text and a partition take, in bytes.
+/// Estimated memory of a member, a string, a topic and a partition, in bytes.
 const MEMBER_BYTES: usize = 1_024;
 const TEXT_BYTES: usize = 48;
 const TOPIC_BYTES: usize = 128;
 const PARTITION_BYTES: usize = 8;
 
-/// What a member tells of itself.
+/// The subscription and settings that a member reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct MemberMetadata {
-    /// Name of a static member.
+    /// Set for a static member.
     pub(super) instance_id: Option<KafkaString>,
     pub(super) rack_id: Option<KafkaString>,
     pub(super) client_id: KafkaString,
     pub(super) client_host: KafkaString,
-    /// Topics that it has named.
+    /// The topics that it subscribes to by name.
     pub(super) names: BTreeSet<KafkaString>,
-    /// A pattern of names of topics.
+    /// The regular expression that it subscribes to.
     pub(super) pattern: Option<KafkaString>,
-    /// Milliseconds in which it gives back what others are to get.
+    /// The time that it has to revoke partitions.
     pub(super) rebalance_timeout_ms: i32,
-    /// How it wants partitions to be assigned.
+    /// Its preferred assignor.
     pub(super) assignor: Option<Assignor>,
-    /// What it is in the classic protocol, if it still speaks that.
+    /// Set if it uses the classic protocol.
     pub(super) classic: Option<ClassicSide>,
 }
 
@@ -51,27 +51,25 @@ impl Default for MemberMetadata {
     }
 }
 
-/// A member.
 #[derive(Clone, Debug)]
 pub(in super::super) struct Member {
     pub(super) id: KafkaString,
     pub(super) metadata: MemberMetadata,
-    /// What it is to have.
+    /// Its target assignment.
     pub(super) target: Partitions,
-    /// What it has.
+    /// Its current assignment.
     pub(super) holding: Holding,
-    /// In which epoch it got each partition that it has, or may still have.
+    /// The epoch in which it got each partition that it owns.
     pub(super) since: BTreeMap<(TopicId, PartitionIndex), i32>,
 
     pub(super) session_deadline: Option<Monotonic>,
-    /// Until when it has to give back.
+    /// The deadline for revoking partitions or, for a classic member, for rejoining.
     pub(super) rebalance_deadline: Option<Monotonic>,
-    /// Its own record was read, or is written: parts of a member may come before it when a log is loaded.
+    /// Its metadata is set. During a load, its assignment records may come before its metadata record.
     pub(super) is_known: bool,
 }
 
 impl Member {
-    /// One that has said nothing yet.
     pub(super) fn new(id: KafkaString) -> Self {
         Self {
             id,
@@ -101,13 +99,13 @@ impl Member {
             + partitions(&self.holding.revoking)
     }
 
-    /// Every partition that it has, or may still have.
+    /// Returns its assigned partitions and those that it has yet to revoke.
     pub(super) fn owned_partitions(&self) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
         let all = self.holding.assigned.iter().chain(&self.holding.revoking);
         all.flat_map(|(topic, indexes)| indexes.iter().map(|index| (*topic, *index)))
     }
 
-    /// It has something else from now on.
+    /// Replaces its current assignment.
     pub(super) fn hold(&mut self, next: Holding, now: Now) {
         let is_revoking = next.state == MemberState::UnrevokedPartitions;
         self.holding = next;
@@ -118,7 +116,7 @@ impl Member {
             .collect();
         self.since = since;
         self.rebalance_deadline = if is_revoking {
-            // Each time it is asked for something it has that long.
+            // Each revocation gets the full timeout.
             let timeout_ms = u64::try_from(self.metadata.rebalance_timeout_ms).unwrap_or(0);
             Some(now.monotonic.plus_ms(timeout_ms))
         } else {
@@ -126,18 +124,16 @@ impl Member {
         };
     }
 
-    /// Whether it may commit an offset that it read in `epoch`: it has the partition since then, or longer.
+    /// Whether it may commit an offset that it read in `epoch`. It must have owned the partition at least since then.
     pub(in super::super) fn may_commit(&self, epoch: i32, topic: TopicId, index: PartitionIndex) -> bool {
         epoch == self.holding.epoch
             || epoch < self.holding.epoch && self.since.get(&(topic, index)).is_some_and(|since| *since <= epoch)
     }
 
-    /// Whether it still speaks the classic protocol.
     pub(in super::super) fn is_classic(&self) -> bool {
         self.metadata.classic.is_some()
     }
 
-    /// The epoch that it works in.
     pub(in super::super) fn epoch(&self) -> i32 {
         self.holding.epoch
     }

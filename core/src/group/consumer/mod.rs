@@ -1,18 +1,20 @@
-//! A group of the consumer protocol (KIP-848): the coordinator assigns, and each member gets there on its own.
+//! A group of the consumer protocol (KIP-848). The coordinator computes a target assignment, and each member converges
+//! on it independently.
 //!
-//! Three epochs say how far it is. The group's goes up whenever somebody comes, goes or reads other topics; the target's
-//! follows when partitions are assigned anew; a member's, when it has given back what others are to get.
+//! Three epochs track the progress. The group epoch rises when a member joins or leaves, or the subscribed topics
+//! change. The target epoch catches up when a new assignment is computed. A member's epoch catches up when the member
+//! has revoked the partitions that it loses.
 //!
-//! | state | while |
+//! | state | condition |
 //! | --- | --- |
-//! | Empty | nobody is there |
-//! | Assigning | the target is behind the group |
+//! | Empty | the group has no members |
+//! | Assigning | the target epoch is behind the group epoch |
 //! | Reconciling | a member is behind the target |
-//! | Stable | else |
+//! | Stable | otherwise |
 //!
-//! In memory the group is ahead of the log: whatever changes leaves a [`RecordKey`], and what these stand for is written at
-//! the end of the turn. An answer leaves when everything of the group that was on its way then is in the log. What could not
-//! be written is written with what comes next, as it stands then: to the member it is a lost answer.
+//! The group in memory is ahead of the log. Each change notes a [`RecordKey`], and the noted records are appended once
+//! the event is handled. A response waits for all appends of the group that were in flight when it was built. If an
+//! append fails, the next write repeats its records with their latest values. To the member, that is a lost response.
 
 pub(super) mod assignor;
 mod classic_member;
@@ -47,28 +49,27 @@ use crate::protocol::{ErrorCode, KafkaString};
 /// Epoch of a member that leaves for good.
 pub(super) const LEAVE_EPOCH: i32 = -1;
 
-/// Epoch of a static member that leaves and is to keep its place for a while.
+/// Epoch of a static member that leaves temporarily and keeps its assignment.
 pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// The first epoch of a group.
 const FIRST_EPOCH: i32 = 2;
 
-/// Estimates of what a group, and one of its partitions, take besides members, in bytes.
+/// Estimated memory of a group without its members, and of an entry of `owners`, in bytes.
 const GROUP_BYTES: usize = 512;
 const OWNED_BYTES: usize = 96;
 
-/// A group of the consumer protocol.
 #[derive(Debug)]
 pub(super) struct ConsumerGroup {
     pub(super) id: KafkaString,
-    /// Of its members and what they subscribe to.
+    /// The group epoch, which versions the membership and the subscriptions.
     epoch: i32,
-    /// Of the target assignment, and when that was made.
+    /// The epoch of the target assignment, which was computed at `assigned_at`.
     target_epoch: i32,
     assigned_at: Timestamp,
-    /// Of the topics that it subscribes to.
+    /// A hash of the subscribed topics.
     metadata_hash: i64,
-    /// How far the metadata was when it was looked at last.
+    /// The metadata offset at which the subscribed topics were last checked.
     seen: Option<Offset>,
 
     members: BTreeMap<KafkaString, Member>,
@@ -76,12 +77,12 @@ pub(super) struct ConsumerGroup {
     static_members: BTreeMap<KafkaString, KafkaString>,
     /// Patterns that members subscribe to.
     patterns: BTreeMap<KafkaString, Pattern>,
-    /// Who has each partition, or may still have it.
+    /// The member that owns each partition, including partitions that are being revoked.
     owners: BTreeMap<(TopicId, PartitionIndex), KafkaString>,
 
-    /// Records that are to be written.
+    /// Records that have changed since the last write.
     unwritten: BTreeSet<RecordKey>,
-    /// Being deleted: its tombstones are on their way.
+    /// The group is being deleted, and its tombstones are in flight.
     pub(super) is_dead: bool,
     /// No timer of the group is due before this.
     wake: Option<Monotonic>,
@@ -89,7 +90,6 @@ pub(super) struct ConsumerGroup {
 }
 
 impl ConsumerGroup {
-    /// A group without members.
     pub(super) fn new(id: KafkaString) -> Self {
         let bytes = GROUP_BYTES + id.len();
         Self {
@@ -139,7 +139,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// That a member is the one which its instance id stands for.
+    /// Checks that the member owns the instance id.
     pub(super) fn check_instance(&self, member_id: &str, instance_id: &str) -> Result<(), ErrorCode> {
         match self.static_members.get(instance_id) {
             None => Err(ErrorCode::UNKNOWN_MEMBER_ID),
@@ -148,7 +148,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether some member reads a topic.
+    /// Whether any member subscribes to the topic.
     pub(super) fn reads(&self, topic: &str) -> bool {
         let matches = |pattern: &KafkaString| self.patterns.get(pattern).is_some_and(|known| known.has(topic));
         self.members.values().any(|member| {
@@ -156,7 +156,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Changes a member, and keeps what is known about members right.
+    /// Changes a member and updates the memory estimate.
     fn change_member<R>(&mut self, id: &str, change: impl FnOnce(&mut Member) -> R) -> Option<R> {
         let member = self.members.get_mut(id)?;
         let before = member.bytes();
@@ -176,14 +176,14 @@ impl ConsumerGroup {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Takes a member out, with everything that it has. Its records go with the next write.
+    /// Removes a member and frees its partitions. The next write deletes its records.
     fn take_member(&mut self, id: &KafkaString) -> Option<Member> {
         let member = self.take_out(id)?;
         self.drop_unused_pattern(member.metadata.pattern.as_ref());
         Some(member)
     }
 
-    /// The same, but a pattern that only it has read is kept.
+    /// Like [`take_member`](Self::take_member), but keeps a pattern that only this member used.
     fn take_out(&mut self, id: &KafkaString) -> Option<Member> {
         let member = self.members.remove(id)?;
         self.bytes -= member.bytes();
@@ -200,14 +200,14 @@ impl ConsumerGroup {
         Some(member)
     }
 
-    /// A member is gone: what it had is for others.
+    /// Removes a member and bumps the group epoch, so that its partitions are reassigned.
     fn remove_member(&mut self, metadata: &MetadataImage, id: &KafkaString) {
         if self.take_member(id).is_some() {
             self.bump(metadata);
         }
     }
 
-    /// A member gets the place of another, with all that this one had.
+    /// Gives a static member a new id and keeps its assignment.
     fn replace(&mut self, before: &KafkaString, id: &KafkaString) {
         let Some(mut member) = self.take_out(before) else { return };
         member.id = id.clone();
@@ -217,27 +217,28 @@ impl ConsumerGroup {
         self.unwritten.extend(parts);
     }
 
-    /// The group is another one: who belongs to it, or what it reads.
+    /// Bumps the group epoch after a change of membership or subscriptions.
     fn bump(&mut self, metadata: &MetadataImage) {
-        // As in Kafka a group begins with its second epoch.
+        // As in Kafka, a new group starts at epoch 2.
         self.epoch = (self.epoch + 1).max(FIRST_EPOCH);
         self.metadata_hash = self.hash(metadata);
         self.unwritten.insert(RecordKey::Group);
     }
 
-    /// Assigns anew if the group has changed, but not more often than its settings say. Milliseconds after which it is to be
-    /// tried again, if it is too early.
+    /// Computes a new target if the group epoch has advanced, at most once per assignment interval. If it is too early,
+    /// returns the milliseconds left.
     fn assign(&mut self, context: &GroupContext<'_>) -> Option<i64> {
         if self.epoch <= self.target_epoch {
             return None;
         }
         let interval_ms = context.settings.consumer.of_group(context.metadata, &self.id).assignment_interval_ms;
         let passed_ms = context.now.wall.0.saturating_sub(self.assigned_at.0);
-        // A clock that was set back does not hold anything up.
+        // A clock that was set back does not delay the assignment.
         if self.target_epoch > 0 && (0..interval_ms).contains(&passed_ms) {
             return Some(interval_ms - passed_ms);
         }
-        // Only a classic member can come before the search. The others would lose the topics that a record has left out.
+        // Only a classic member can get here before the search. Assigning now would take from the other members the
+        // topics that the pattern's record omits.
         if self.target_epoch > 0 && self.awaits_search() {
             return None;
         }
@@ -267,7 +268,7 @@ impl ConsumerGroup {
         None
     }
 
-    /// The assignor that most members ask for; without any wish, the first of the settings.
+    /// Returns the assignor that most members prefer, or the configured default if none has a preference.
     fn assignor(&self, context: &GroupContext<'_>) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
         for assignor in self.members.values().filter_map(|member| member.metadata.assignor) {
@@ -277,7 +278,7 @@ impl ConsumerGroup {
         chosen.unwrap_or_else(|| context.settings.consumer.default_assignor())
     }
 
-    /// Brings a member as near to its target as is possible now. Whether what it is assigned has changed.
+    /// Moves a member as close to its target as is possible now. Returns whether its assigned partitions changed.
     fn reconcile(&mut self, context: &GroupContext<'_>, id: &KafkaString, owned: Option<&Partitions>) -> bool {
         let Some(member) = self.members.get(id) else { return false };
         let target = Target { epoch: self.target_epoch, partitions: &member.target };
@@ -291,8 +292,8 @@ impl ConsumerGroup {
         is_changed
     }
 
-    /// A static member goes for a while: it keeps what it is assigned until its session is over, but reads nothing any more,
-    /// so that what it was to give back is free.
+    /// Handles the temporary leave of a static member. It keeps its assignment until its session expires. It has
+    /// stopped reading, so the partitions that it had to revoke are free.
     fn release(&mut self, context: &GroupContext<'_>, id: &KafkaString) {
         let Some(member) = self.members.get(id) else { return };
         let mut next = Holding { epoch: STATIC_LEAVE_EPOCH, revoking: Partitions::new(), ..member.holding.clone() };
@@ -314,7 +315,7 @@ impl ConsumerGroup {
         self.unwritten.insert(RecordKey::Current(id.clone()));
     }
 
-    /// A member showed that it lives.
+    /// Restarts a member's session timeout.
     pub(super) fn touch(&mut self, context: &GroupContext<'_>, id: &str) {
         if let Some(member) = self.members.get_mut(id) {
             let of_group = || context.settings.consumer.of_group(context.metadata, &self.id).session_timeout_ms;
@@ -325,12 +326,12 @@ impl ConsumerGroup {
         }
     }
 
-    /// An instant before which nothing of the group is due.
+    /// No timer of the group is due before this instant.
     pub(super) fn wake(&self) -> Option<Monotonic> {
         self.wake
     }
 
-    /// Members whose session is over, or that did not give back in time, are out.
+    /// Removes the members whose session or rebalance timeout has expired.
     pub(super) fn on_time(&mut self, context: &mut GroupContext<'_>) {
         let now = context.now.monotonic;
         let is_over = |member: &&Member| member.deadlines().any(|at| at <= now);
@@ -342,7 +343,7 @@ impl ConsumerGroup {
         self.write(context);
     }
 
-    /// Writes what has changed.
+    /// Appends the records that have changed.
     pub(super) fn write(&mut self, context: &mut GroupContext<'_>) {
         if self.unwritten.is_empty() {
             return;
@@ -352,7 +353,7 @@ impl ConsumerGroup {
             let record = self.record(&key);
             (key, record)
         });
-        // What is gone goes first, and of that the last parts.
+        // Tombstones go first, in reverse order, so that dependent records are deleted before their parents.
         let is_gone = |record: &Result<LogRecord, EncodeError>| matches!(record, Ok(record) if record.value.is_none());
         let (mut gone, there): (Vec<_>, Vec<_>) = parts.partition(|(_, record)| is_gone(record));
         gone.reverse();
@@ -360,17 +361,17 @@ impl ConsumerGroup {
         context.append_parts(gone);
     }
 
-    /// Whether everything is in the log or on its way there.
+    /// Whether every change is in the log or in flight.
     pub(super) fn is_written(&self) -> bool {
         self.unwritten.is_empty()
     }
 
-    /// What these stand for could not be written.
+    /// Notes the records of a failed append for the next write.
     pub(super) fn was_not_written(&mut self, keys: BTreeSet<RecordKey>) {
         self.unwritten.extend(keys);
     }
 
-    /// Starts the sessions of a loaded group, and drops what is no member's.
+    /// Starts the sessions of a loaded group, and drops assignments whose member has no metadata record.
     pub(super) fn resume(&mut self, context: &mut GroupContext<'_>) {
         let partial: Vec<_> = self.members.values().filter(|member| !member.is_known).map(|it| it.id.clone()).collect();
         partial.iter().for_each(|id| drop(self.take_out(id)));
@@ -378,7 +379,8 @@ impl ConsumerGroup {
         self.resume_patterns(context);
         let newest = self.members.values().map(Member::epoch).max().unwrap_or(0);
         if newest > self.target_epoch || self.target_epoch > self.epoch {
-            // Of appends on their way when the broker stopped an earlier one had failed. Nobody was told of either.
+            // The log has a later append but lacks an earlier one that failed. No member got a response that relies on
+            // either.
             self.epoch = self.epoch.max(self.target_epoch).max(newest) + 1;
             self.target_epoch = 0;
             self.unwritten.insert(RecordKey::Group);
@@ -391,7 +393,7 @@ impl ConsumerGroup {
         self.wake = self.members.values().flat_map(Member::deadlines).min();
     }
 
-    /// Patterns that nobody reads any more go, and such as have no record are added.
+    /// Drops the patterns without a subscriber, and adds the subscribed ones that have no record.
     fn resume_patterns(&mut self, context: &GroupContext<'_>) {
         let read: BTreeSet<_> = self.members.values().filter_map(|member| member.metadata.pattern.clone()).collect();
         let unread: Vec<_> = self.patterns.keys().filter(|text| !read.contains(*text)).cloned().collect();
@@ -403,20 +405,19 @@ impl ConsumerGroup {
         }
     }
 
-    /// Refuses everything from now on, until the tombstones are written.
+    /// Refuses all requests until the tombstones are written.
     pub(super) fn begin_deletion(&mut self) {
         assert!(self.members.is_empty(), "only an empty group is deleted");
         self.is_dead = true;
     }
 
-    /// Goes on as the empty group that it was: the deletion failed.
+    /// Restores the empty group after a failed deletion.
     pub(super) fn end_deletion(&mut self) {
         self.is_dead = false;
     }
 }
 
 impl Member {
-    /// Until when it has to give a sign of life, and until when it has to give back.
     fn deadlines(&self) -> impl Iterator<Item = Monotonic> {
         [self.session_deadline, self.rebalance_deadline].into_iter().flatten()
     }
@@ -429,7 +430,7 @@ impl Member {
 
 #[cfg(test)]
 impl ConsumerGroup {
-    /// That all parts of the group say the same.
+    /// Checks the invariants of the group.
     pub(super) fn assert_consistent(&self) {
         let members: usize = self.members.values().map(Member::bytes).sum();
         let patterns: usize = self.patterns.iter().map(|(text, pattern)| pattern.bytes(text)).sum();

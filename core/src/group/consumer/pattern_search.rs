@@ -1,7 +1,8 @@
 //! The search for the topics that the patterns of a group match.
 //!
-//! A pattern comes from a client, and may take seconds for all topics. So the coordinator never compiles or matches one. It
-//! describes a search before a heartbeat, the caller runs that on another thread, and the heartbeat brings the result.
+//! A pattern comes from a client, and matching it against all topics may take seconds. So the coordinator never
+//! compiles or matches one. It describes a search before a heartbeat, the caller runs that on another thread, and the
+//! heartbeat brings the result.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -16,13 +17,13 @@ use crate::pattern::{PatternError, of_request};
 use crate::protocol::KafkaString;
 use crate::security::acl::Acls;
 
-/// The state of the metadata, and the rights, for which the topics of a pattern are known.
+/// The metadata offset, ACLs and viewer with which a pattern was matched.
 #[derive(Clone, Debug)]
 pub(super) struct Basis {
     pub(super) position: Offset,
     /// Images share their ACLs until one changes.
     pub(super) acls: Weak<Acls>,
-    /// Not known after a load.
+    /// `None` after a load.
     pub(super) viewer: Option<Viewer>,
 }
 
@@ -30,7 +31,7 @@ pub(super) struct Basis {
 #[derive(Clone, Debug)]
 pub(super) enum Scope {
     All,
-    /// Those that came since the metadata was at this position. The names are those of the pattern's topics that went.
+    /// The topics created since this metadata offset. The names are the pattern's topics that were deleted since then.
     Since(Offset, Vec<KafkaString>),
 }
 
@@ -81,25 +82,25 @@ impl PatternSearch {
         }
     }
 
-    /// Whether the heartbeat brings a pattern that its group lacks. Any other one can be answered without the result.
+    /// Whether the heartbeat brings a pattern that is new to its group. Other heartbeats need not wait for the result.
     #[must_use]
     pub fn has_new_pattern(&self) -> bool {
         self.has_new_pattern
     }
 
-    /// Whether no step is left. That is so from the beginning unless a pattern, a topic or a right is new.
+    /// Whether no step is left. A search has no steps unless a pattern, a topic or a permission has changed.
     #[must_use]
     pub fn is_done(&self) -> bool {
         self.pending.is_empty()
     }
 
-    /// Compiles one pattern, or matches it against some topics. This is too long for a shard.
+    /// Compiles one pattern, or matches it against some topics. A step takes too long to run on a shard.
     pub fn step(&mut self) {
         let Some(Pending { result, visibility, candidates }) = self.pending.last_mut() else { return };
         match (&self.compiled, &mut result.topics) {
             (Some(regex), Ok(topics)) => {
                 let some = candidates.drain(candidates.len().saturating_sub(PATTERN_MATCHES_AT_ONCE_MAX)..);
-                // Rights come first, so a client without any has nothing matched.
+                // ACLs are checked first, so a client without permissions causes no matching.
                 let matching =
                     some.filter(|topic| visibility.shows(&self.metadata.acls, topic) && regex.is_match(&topic.name));
                 topics.extend(matching.map(|topic| KafkaString::copied(&topic.name)));
@@ -120,7 +121,7 @@ impl PatternSearch {
         }
     }
 
-    /// Runs the steps that are left, and gives the result for the context of the heartbeat.
+    /// Runs the remaining steps and returns the result for the heartbeat's context.
     #[must_use]
     pub fn finish(mut self) -> PatternMatches {
         while !self.is_done() {

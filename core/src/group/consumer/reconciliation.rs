@@ -1,12 +1,13 @@
-//! How a member of a group of KIP-848 gets from what it has to what it is to have.
+//! Reconciliation (KIP-848): how a member gets from its current assignment to its target.
 //!
-//! First it gives back what others are to get; only when it has told so it comes to the new epoch, and with it to what is free.
-//! What others still have it gets when they have let go. So a partition has one reader at every moment.
+//! The member first revokes the partitions that it loses. Once it confirms that, it moves to the new epoch and gets the
+//! target partitions that are free. It gets the rest when their owners have released them. So a partition never has two
+//! owners.
 //!
-//! | state | what it waits for | epoch |
+//! | state | waits for | epoch |
 //! | --- | --- | --- |
-//! | unrevoked | its own word that it no longer has what it gives back | the old one |
-//! | unreleased | others, who have what it is to get | the new one |
+//! | unrevoked | the member to confirm the revocation | the old one |
+//! | unreleased | other members to release partitions | the new one |
 //! | stable | the next target | that of the target |
 
 use std::collections::BTreeSet;
@@ -14,15 +15,14 @@ use std::collections::BTreeSet;
 use super::assignor::Partitions;
 use crate::base::{PartitionIndex, TopicId};
 
-/// How far a member has got.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::group) enum MemberState {
     /// It has its target.
     #[default]
     Stable,
-    /// It is to give partitions back.
+    /// It must revoke partitions.
     UnrevokedPartitions,
-    /// It has given back, and waits for others.
+    /// It waits for other members to release partitions.
     UnreleasedPartitions,
 }
 
@@ -40,33 +40,28 @@ impl MemberState {
     }
 }
 
-/// What a member has.
+/// A member's current assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::group) struct Holding {
-    /// Epoch that it works in.
     pub(in crate::group) epoch: i32,
-    /// The one before: an answer that was lost leaves the member there.
+    /// The member stays in this epoch if it misses a response.
     pub(in crate::group) previous_epoch: i32,
-    /// How far it has got.
     pub(in crate::group) state: MemberState,
-    /// What it reads.
     pub(in crate::group) assigned: Partitions,
-    /// What it is to give back and may still read.
+    /// Partitions that it must revoke and may still be reading.
     pub(in crate::group) revoking: Partitions,
 }
 
-/// What a member is to have.
+/// A member's target assignment.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::group) struct Target<'a> {
-    /// Epoch of the assignment.
     pub(in crate::group) epoch: i32,
-    /// Its partitions.
     pub(in crate::group) partitions: &'a Partitions,
 }
 
 impl Holding {
-    /// Its next holding; the same one if there is nothing to do. `owned` is what the member says that it reads, if it says;
-    /// `is_free` whether no other member has a partition.
+    /// Returns the next assignment, or the same one if there is nothing to do. `owned` has the partitions that the
+    /// member reports, if it does. `is_free` says whether no other member owns a partition.
     pub(in crate::group) fn reconciled(
         &self,
         target: Target<'_>,
@@ -163,26 +158,26 @@ mod tests {
         let revoking = before.reconciled(target, None, nobody);
         assert_eq!((revoking.state, revoking.epoch), (MemberState::UnrevokedPartitions, 4));
         assert_eq!((&revoking.assigned, &revoking.revoking), (&partitions(&[2]), &partitions(&[0, 1])));
-        // It has not said, or has not finished.
+        // The member has not reported its partitions, or has not finished revoking.
         for owned in [None, Some(partitions(&[1, 2]))] {
             assert_eq!(revoking.reconciled(target, owned.as_ref(), nobody), revoking);
         }
         let stable = revoking.reconciled(target, Some(&partitions(&[2])), nobody);
         assert_eq!((stable.state, stable.epoch, stable.previous_epoch), (MemberState::Stable, 5, 4));
         assert_eq!((&stable.assigned, stable.revoking.len()), (&wanted, 0));
-        // Somebody has what it is to get.
+        // Another member still owns the new partition.
         let waiting = revoking.reconciled(target, Some(&partitions(&[2])), |_, _| false);
         assert_eq!((waiting.state, waiting.epoch), (MemberState::UnreleasedPartitions, 5));
         assert_eq!(waiting.assigned, partitions(&[2]));
         assert_eq!(waiting.reconciled(target, None, |_, _| false), waiting);
         assert_eq!(waiting.reconciled(target, None, nobody), stable);
-        // What it never had need not be given back.
+        // The member need not revoke partitions that it never owned.
         let never = before.reconciled(target, Some(&Partitions::new()), nobody);
         assert_eq!((never.state, never.assigned), (MemberState::Stable, wanted.clone()));
     }
 
-    /// Members that come, go and heed what they are told, in any order: no partition ever has two readers, and all come to
-    /// their targets.
+    /// Members join, leave and apply their assignments in random order. No partition ever has two readers, and all
+    /// members reach their targets.
     #[test]
     fn a_partition_has_one_reader_at_every_moment() {
         let mut random = Random::new(5);
@@ -191,7 +186,7 @@ mod tests {
                 (1..4).map(|number| (Uuid([number; 16]), i32::try_from(random.below(9)).unwrap())).collect();
             let mut subscribers: BTreeMap<KafkaString, Subscriber> = BTreeMap::new();
             let mut holdings: BTreeMap<KafkaString, Holding> = BTreeMap::new();
-            // What each member really reads.
+            // The partitions that each member really reads.
             let mut reading: BTreeMap<KafkaString, Partitions> = BTreeMap::new();
             let mut targets = Assignments::new();
             let mut epoch = 0;
@@ -219,7 +214,7 @@ mod tests {
                     continue;
                 }
                 let id = random.pick(&ids).clone();
-                // It heeds what it was told last, and says so or not.
+                // The member may or may not apply its last assignment, and may or may not report its partitions.
                 let current = holdings[&id].clone();
                 if !random.once_in(3) {
                     reading.insert(id.clone(), current.assigned.clone());

@@ -1,4 +1,4 @@
-//! A group as it stands in the log: a record for each of its parts.
+//! The log records of a group of the consumer protocol, and their replay.
 
 use std::collections::BTreeSet;
 
@@ -25,47 +25,48 @@ use crate::protocol::records::{
 use crate::protocol::wire::EncodeError;
 use crate::protocol::{KafkaString, Record};
 
-/// What a pattern and its topics may take to be recorded together.
+/// The record of a pattern lists its topics only if they take less than this together.
 const PATTERN_RECORD_BYTES_MAX: usize = OFFSETS_BATCH_BYTES_MAX / 4;
 
-/// A record of a group. They are written in this order: nothing comes before what it belongs to.
+/// Identifies a record of a group. Records are written in this order, so that none precedes a record that it depends
+/// on.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in super::super) enum RecordKey {
-    /// Who a member is, and what it reads.
+    /// A member's identity and subscription.
     Member(KafkaString),
-    /// A pattern and what it matches.
+    /// A pattern and its matching topics.
     Pattern(KafkaString),
     /// The group and its epoch.
     Group,
-    /// What a member is to have.
+    /// A member's target assignment.
     Target(KafkaString),
     /// Epoch of the target.
     TargetMetadata,
-    /// What a member has.
+    /// A member's current assignment.
     Current(KafkaString),
 }
 
-/// What a record says of a group; no value is a tombstone.
+/// A decoded record of a group. `None` is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Part {
     /// The group and its epoch.
     Group(Option<ConsumerGroupMetadataValue>),
-    /// Who a member is, and what it reads.
+    /// A member's identity and subscription.
     Member(KafkaString, Option<Box<ConsumerGroupMemberMetadataValue>>),
-    /// A pattern and what it matches.
+    /// A pattern and its matching topics.
     Pattern(KafkaString, Option<ConsumerGroupRegularExpressionValue>),
     /// Epoch of the target.
     TargetMetadata(Option<ConsumerGroupTargetAssignmentMetadataValue>),
-    /// What a member is to have.
+    /// A member's target assignment.
     Target(KafkaString, Option<ConsumerGroupTargetAssignmentMemberValue>),
-    /// What a member has.
+    /// A member's current assignment.
     Current(KafkaString, Option<ConsumerGroupCurrentMemberAssignmentValue>),
-    /// What brokers before 4.1 wrote of the topics, which nobody reads any more.
+    /// The topic metadata that brokers before 4.1 wrote. It is no longer read.
     Obsolete,
 }
 
 impl Part {
-    /// Whether it is a tombstone, or says nothing.
+    /// Whether it is a tombstone or obsolete.
     pub(in super::super) fn is_gone(&self) -> bool {
         match self {
             Self::Group(value) => value.is_none(),
@@ -85,7 +86,7 @@ fn record<K: Record, V: Record>(key: &K, value: Option<&V>) -> Result<LogRecord,
 }
 
 impl ConsumerGroup {
-    /// A part of the group as a record; a tombstone if there is no such part.
+    /// Encodes one record of the group; a tombstone if the member or pattern no longer exists.
     pub(super) fn record(&self, key: &RecordKey) -> Result<LogRecord, EncodeError> {
         let group_id = self.id.clone();
         match key {
@@ -113,7 +114,7 @@ impl ConsumerGroup {
                 record(&ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id: id.clone() }, value.as_ref())
             }
             RecordKey::Pattern(text) => {
-                // Of very many topics none: they are looked for again after a start.
+                // A very long list of topics is left out entirely. The search after a load finds them again.
                 let value = self.patterns.get(text).map(|pattern| ConsumerGroupRegularExpressionValue {
                     topics: pattern
                         .topics
@@ -130,7 +131,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The records that delete the group itself; members have theirs when they go.
+    /// The tombstones of the group's own records. Those of a member are written when it is removed.
     pub(in super::super) fn tombstones(&self) -> [Result<LogRecord, EncodeError>; 2] {
         let group_id = &self.id;
         [
@@ -142,7 +143,7 @@ impl ConsumerGroup {
         ]
     }
 
-    /// Takes over what a record says; nothing of its bytes is kept. A group's own tombstone is the caller's.
+    /// Applies a record, copying the bytes that it keeps. The caller handles the tombstone of the group itself.
     pub(in super::super) fn replay(&mut self, part: Part) {
         match part {
             Part::Group(value) => {
@@ -161,7 +162,7 @@ impl ConsumerGroup {
                 });
                 self.put_pattern(detached_text(&text), pattern);
             }
-            // Patterns have tombstones of their own: another member may come that reads this one.
+            // The pattern stays, because a later member may subscribe to it. It has a tombstone of its own.
             Part::Member(id, None) => drop(self.take_out(&id)),
             Part::Member(id, Some(value)) => self.replay_member(&id, |member| member.take_metadata(&value)),
             Part::Target(id, None) => self.replay_known(&id, |member| member.target = Partitions::new()),
@@ -175,14 +176,14 @@ impl ConsumerGroup {
         }
     }
 
-    /// Changes a member, which may come into being: compaction leaves its parts in any order.
+    /// Changes a member and creates it if needed, because compaction can leave its records in any order.
     fn replay_member(&mut self, id: &KafkaString, change: impl FnOnce(&mut Member)) {
         let mut member = self.out(id).unwrap_or_else(|| Member::new(detached_text(id)));
         change(&mut member);
-        // No broker has two members of one instance id; of a log that says so the last one counts.
+        // No broker gives one instance id to two members. If a log does, the last member wins.
         let same_instance = member.metadata.instance_id.as_ref().and_then(|it| self.static_members.get(it)).cloned();
         same_instance.iter().for_each(|id| drop(self.take_out(id)));
-        // A log that gives a partition to two members is mended as if the first had given it back.
+        // If a log gives a partition to two members, the first one loses it.
         let taken: Vec<_> = member
             .owned_partitions()
             .filter_map(|partition| Some((partition, self.owners.get(&partition)?.clone())))
@@ -200,7 +201,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes a member out to be put back.
+    /// Removes a member temporarily, without noting any record as changed.
     fn out(&mut self, id: &KafkaString) -> Option<Member> {
         let member = self.members.remove(id)?;
         self.bytes -= member.bytes();
@@ -299,7 +300,7 @@ impl Member {
         self.holding = Holding {
             epoch: value.member_epoch,
             previous_epoch: value.previous_member_epoch,
-            // A state that only a later broker knows is one that is looked at again.
+            // An unknown state from a newer broker maps to one that makes the member reconcile again.
             state: MemberState::of_byte(value.state).unwrap_or(MemberState::UnreleasedPartitions),
             assigned: of(&value.assigned_partitions),
             revoking: of(&value.partitions_pending_revocation),
@@ -325,7 +326,7 @@ impl Member {
     }
 }
 
-/// Partitions as records and requests have them.
+/// Collects partitions from the lists that records and requests use.
 pub(super) fn partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>) -> Partitions {
     let mut all = Partitions::new();
     for (topic, indexes) in topics.filter(|(_, indexes)| !indexes.is_empty()) {

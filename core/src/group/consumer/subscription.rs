@@ -1,4 +1,4 @@
-//! What a group reads: topics by name, and by patterns that the broker evaluates.
+//! The topics that a group subscribes to, by name and by patterns that the broker evaluates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,15 +11,16 @@ use crate::group::context::GroupContext;
 use crate::metadata::{MetadataImage, Topic, TopicChange};
 use crate::protocol::KafkaString;
 
-/// Estimates of what a pattern and a topic that it matches take besides their texts, in bytes.
+/// Estimated memory of a pattern and of a matching topic, without their strings, in bytes.
 const PATTERN_BYTES: usize = 192;
 const NAME_BYTES: usize = 64;
 
-/// The topics that a pattern matches. It is compiled for each search, because it could take a thousand times the memory so.
+/// The topics that a pattern matches. The regex is compiled for each search, because its compiled form can be 1,000
+/// times larger than its text.
 #[derive(Debug, Default)]
 pub(super) struct Pattern {
     pub(super) topics: BTreeSet<KafkaString>,
-    /// How far the metadata was, and when.
+    /// The metadata offset of the last search, whose result was applied at `at`.
     pub(super) version: i64,
     pub(super) at: Timestamp,
     /// `None` after a load, until the first search. The record may lack topics.
@@ -37,8 +38,8 @@ impl Pattern {
 }
 
 impl ConsumerGroup {
-    /// The searches for the patterns that are behind the metadata or their rights. `subscriber` is the member that asks, with
-    /// the pattern that it has after its heartbeat; that one may be new.
+    /// Returns the searches for the patterns whose matches predate a change of metadata or permissions. `subscriber` is
+    /// the sender of the heartbeat, with the pattern that it has afterwards. That pattern may be new to the group.
     pub(super) fn searches(
         &self,
         context: &GroupContext<'_>,
@@ -80,7 +81,7 @@ impl ConsumerGroup {
         Some(Pending { result, visibility, candidates })
     }
 
-    /// Takes over the results of a search. One that another search has overtaken is dropped.
+    /// Applies the results of a search, except those that a newer search has superseded.
     pub(super) fn take_matches(&mut self, context: &GroupContext<'_>, matches: &PatternMatches) {
         for Match { text, basis, scope, topics } in &matches.0 {
             let Some(pattern) = self.patterns.get_mut(text) else { continue };
@@ -93,7 +94,7 @@ impl ConsumerGroup {
                     topics.difference(&pattern.topics).cloned().collect(),
                 ),
                 (Scope::Since(_, gone), Ok(came)) => (gone.clone(), came.iter().cloned().collect()),
-                // One that another broker took and this one cannot read matches what it did.
+                // A pattern that another broker accepted but this one cannot compile keeps its topics.
                 (_, Err(_)) => Default::default(),
             };
             if !gone.is_empty() || !came.is_empty() {
@@ -108,7 +109,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A member subscribes to a pattern, which nobody may have done before. It has no topics until it takes a search's result.
+    /// Adds a pattern unless the group has it. A new pattern has no topics until a search result is applied.
     pub(super) fn add_pattern(&mut self, text: &KafkaString) {
         if !self.patterns.contains_key(text) {
             self.put_pattern(text.clone(), Some(Pattern::default()));
@@ -141,7 +142,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Looks at the metadata, if there is something new; whether what the group reads is another than before.
+    /// Returns whether the subscribed topics have changed since the group epoch was bumped. Checks each metadata offset
+    /// once.
     pub(super) fn has_other_topics(&mut self, context: &GroupContext<'_>) -> bool {
         let position = context.metadata.position.end_offset;
         if self.seen == Some(position) || self.awaits_search() {
@@ -152,7 +154,7 @@ impl ConsumerGroup {
         changes.is_none_or(reads_one) && self.hash(context.metadata) != self.metadata_hash
     }
 
-    /// The topics that a member reads and that there are.
+    /// Returns the existing topics that a member subscribes to.
     pub(super) fn topics_of<'a>(
         &'a self,
         member: &'a Member,
@@ -163,7 +165,7 @@ impl ConsumerGroup {
         names.filter_map(|name| metadata.topic_id(name))
     }
 
-    /// Partitions of each topic that somebody reads.
+    /// Returns the partition count of each subscribed topic.
     pub(super) fn counts(&self, metadata: &MetadataImage) -> BTreeMap<TopicId, i32> {
         let names = self.members.values().flat_map(|member| &member.metadata.names);
         let names: BTreeSet<&KafkaString> = names.chain(self.patterns.values().flat_map(|it| &it.topics)).collect();
@@ -171,7 +173,7 @@ impl ConsumerGroup {
         topics.map(|topic| (topic.id, i32::try_from(topic.partition_count()).unwrap_or(i32::MAX))).collect()
     }
 
-    /// Stands for the topics that the group reads: their identities and how many partitions they have. FNV-1a.
+    /// An FNV-1a hash of the ids and partition counts of the subscribed topics.
     pub(super) fn hash(&self, metadata: &MetadataImage) -> i64 {
         let counts = self.counts(metadata);
         let bytes = counts.iter().flat_map(|(topic, count)| topic.0.into_iter().chain(count.to_be_bytes()));
@@ -181,11 +183,11 @@ impl ConsumerGroup {
     }
 }
 
-/// The names of the topics that came or went with some changes, or have another number of partitions.
+/// Returns the names of the topics that these changes created, deleted or resized.
 fn changed_topics<'a>(changes: impl Iterator<Item = &'a TopicChange>, now: &MetadataImage) -> Vec<&'a str> {
     let mut changed: BTreeMap<&str, Option<&Arc<Topic>>> = BTreeMap::new();
     for change in changes {
-        // The first change of a topic says how it was before all of them.
+        // The first change of a topic holds its original state.
         changed.entry(&change.name).or_insert(change.before.as_ref());
     }
     let facts = |topic: &Arc<Topic>| (topic.id, topic.partition_count());

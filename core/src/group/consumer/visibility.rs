@@ -1,9 +1,11 @@
-//! The topics that a pattern may match where there is an authorizer.
+//! The topics that a pattern may match when there is an authorizer.
 //!
-//! As in Kafka, a pattern has one set of topics for all members that subscribe to it: those that one of them may describe. That
-//! member is the pattern's viewer. It stays so while it subscribes, so members with different rights cause no rebalances.
+//! As in Kafka, all subscribers of a pattern share one set of topics: those that one of them may describe. That member
+//! is the pattern's viewer. It remains the viewer while it subscribes, so members with different permissions cause no
+//! rebalances.
 //!
-//! The log does not say who the viewer is. After a load, a pattern gains no topic until one of its members sends a heartbeat.
+//! The log does not record the viewer. After a load, a pattern gains no topic until one of its subscribers sends a
+//! heartbeat.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -18,7 +20,7 @@ use crate::protocol::KafkaString;
 use crate::security::Principal;
 use crate::security::acl::{AclRules, Acls, Client, Operation, ResourceType};
 
-/// The member by whose rights a pattern is matched.
+/// The member whose permissions decide which topics a pattern may match.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Viewer {
     member_id: KafkaString,
@@ -27,12 +29,11 @@ pub(super) struct Viewer {
 }
 
 impl Viewer {
-    /// The member that has sent a request.
     pub(super) fn new(member_id: &KafkaString, origin: &RequestContext) -> Self {
         Self { member_id: member_id.clone(), principal: Arc::clone(&origin.principal), address: origin.address }
     }
 
-    /// The facts that decide on its rights.
+    /// The principal and address that ACLs are checked against.
     pub(super) fn client(&self) -> (&Principal, IpAddr) {
         (&self.principal, self.address)
     }
@@ -45,12 +46,12 @@ pub(super) enum Visibility {
     All,
     /// Those that the viewer may describe.
     Described(AclRules, Client),
-    /// The viewer is not known: those that the pattern had before.
+    /// The viewer is unknown, so only the topics that the pattern already had are visible.
     Known(BTreeSet<TopicId>),
 }
 
 impl Visibility {
-    /// `known` gives the topics that the pattern had before.
+    /// `known` returns the topics that the pattern already had.
     pub(super) fn of(
         context: &GroupContext<'_>,
         viewer: Option<&Viewer>,
@@ -77,7 +78,8 @@ impl Visibility {
 }
 
 impl ConsumerGroup {
-    /// The viewer of a pattern. A subscriber that is `offered` becomes it, unless another subscriber is.
+    /// Returns the viewer of a pattern. `offered` becomes the viewer unless the current one is another member that
+    /// still subscribes.
     pub(super) fn viewer<'a>(&'a self, text: &KafkaString, offered: Option<&'a Viewer>) -> Option<&'a Viewer> {
         let current = self.patterns.get(text).and_then(|pattern| pattern.basis.as_ref()?.viewer.as_ref());
         let stays = |viewer: &&'a Viewer| {
@@ -90,8 +92,8 @@ impl ConsumerGroup {
         self.members.get(&viewer.member_id).is_some_and(|member| member.metadata.pattern.as_ref() == Some(text))
     }
 
-    /// The topics that a pattern is known to have matched. Its record leaves them out if they are very many, but the
-    /// assignments of its members have them.
+    /// Returns the topics that a pattern is known to have matched. Its record omits them if there are very many, but
+    /// the assignments of its subscribers have them.
     pub(super) fn known_topics(&self, context: &GroupContext<'_>, text: &KafkaString) -> BTreeSet<TopicId> {
         let recorded = self.patterns.get(text).into_iter().flat_map(|pattern| &pattern.topics);
         let members = self.members.values().filter(|member| member.metadata.pattern.as_ref() == Some(text));

@@ -1,9 +1,9 @@
-//! What tests look at after each step: do all parts of the coordinator agree?
+//! The invariant check that tests run after each step.
 
 use super::*;
 
 impl GroupCoordinator {
-    /// That all parts of the coordinator say the same.
+    /// Checks the totals, the timers and every group.
     pub(in crate::group) fn assert_consistent(&self) {
         let (mut bytes, mut count, mut in_flight) = (0, 0, 0);
         for (id, group) in &self.groups {

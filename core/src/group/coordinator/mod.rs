@@ -1,8 +1,8 @@
-//! The coordinator of one partition of `__consumer_offsets`: its groups, its timers, and its appends on their way.
+//! The coordinator of one partition of `__consumer_offsets`: its groups, timers and in-flight appends.
 //!
-//! The log is what counts. Offsets change when their record is acknowledged, in the order of the log, and so are at
-//! every moment what a restart would read. A group's members are ahead of the log, but what they are told that they
-//! must not lose, their assignment, leaves only when it is there.
+//! The log is the source of truth. Offsets change in log order when their record is acknowledged, so they always equal
+//! the state that a restart would load. Membership runs ahead of the log, but a member gets its assignment only once
+//! that is in the log.
 
 #[cfg(test)]
 mod consistency;
@@ -28,18 +28,17 @@ use crate::protocol::wire::EncodeError;
 use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::header::HEADER_BYTES;
 
-/// What a group is.
 #[derive(Debug)]
 pub(super) enum Kind {
     /// A group of the classic protocol, or one that only has offsets.
     Classic(Box<ClassicGroup>),
     /// A group of the consumer protocol.
     Consumer(Box<ConsumerGroup>),
-    /// A group of a protocol that this broker does not speak, found in the log. It is left as it is: its offsets can
-    /// be fetched, and nobody can join, commit as a member or delete it.
+    /// A group from the log whose protocol this broker does not support. Its records stay untouched. Clients can fetch
+    /// its offsets, but cannot join it, commit as a member or delete it.
     Other {
         kind: OtherKind,
-        /// Its members in the log; while there are some, only they may commit.
+        /// Its members in the log. While there are any, non-members may not commit.
         members: BTreeSet<KafkaString>,
     },
 }
@@ -61,7 +60,7 @@ impl Kind {
         }
     }
 
-    /// Whether it is being deleted: its tombstones are on their way.
+    /// Whether the group's tombstones are in flight.
     pub(super) fn is_dead(&self) -> bool {
         match self {
             Self::Classic(group) => group.state == State::Dead,
@@ -71,17 +70,16 @@ impl Kind {
     }
 }
 
-/// A group and its offsets.
 #[derive(Debug)]
 pub(super) struct Group {
     pub(super) kind: Kind,
     pub(super) offsets: Offsets,
-    /// Appends of this group that are on their way, and the last of them.
+    /// The number of the group's in-flight appends; `last_append` is the latest.
     pub(super) in_flight: usize,
     pub(super) last_append: AppendId,
-    /// A record of the group itself counts.
+    /// The log has a record of the group itself, besides its offsets.
     pub(super) is_recorded: bool,
-    /// The instant for which the group is among the coordinator's timers.
+    /// The instant of the group's entry in the coordinator's `timers`.
     armed: Option<Monotonic>,
 }
 
@@ -112,27 +110,26 @@ impl Group {
     }
 }
 
-/// An append on its way.
+/// An in-flight append.
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) group: KafkaString,
     producer: Option<ProducerId>,
     changes: Vec<OffsetChange>,
     on_append: OnAppend,
-    /// Fetches that wait for it: they want to see what is on its way.
+    /// OffsetFetch requests with `require_stable` that wait for it.
     fetches: Vec<(RequestId, OffsetFetchRequestGroup)>,
-    /// Answers that wait for it.
     pub(super) waiting: Vec<Waiting>,
 }
 
-/// The end of a transaction, as its marker has it.
+/// A transaction's end marker.
 #[derive(Clone, Copy, Debug)]
 struct End {
     producer: ProducerId,
     committed: bool,
-    /// Of the marker: what is behind it belongs to the next transaction.
+    /// Records after this offset belong to the next transaction.
     offset: Offset,
-    /// The last append that can lie before it.
+    /// The last append that can precede the marker.
     behind: AppendId,
 }
 
@@ -140,24 +137,23 @@ struct End {
 #[derive(Debug)]
 pub struct GroupCoordinator {
     pub(super) settings: GroupSettings,
-    /// The topics that there are, and what is set for groups.
     pub(super) metadata: Arc<MetadataImage>,
-    /// What of them has changed lately.
+    /// Recent changes of topics.
     pub(super) history: TopicHistory,
     pub(super) groups: BTreeMap<KafkaString, Group>,
-    /// Groups by the time at which something of them may be due.
+    /// Groups by their next deadline.
     timers: BTreeSet<(Monotonic, KafkaString)>,
-    /// Groups that open transactions would commit offsets of.
+    /// The groups in which each open transaction has offsets.
     pub(super) transactions: BTreeMap<ProducerId, BTreeSet<KafkaString>>,
-    /// Transactions whose end is in the log ahead of what has become of all appends before it, in the order of the log.
+    /// End markers, in log order, that wait for the results of earlier appends.
     ends: VecDeque<End>,
-    /// Estimate of what all groups take in memory, and how many offsets they have.
+    /// Estimated memory of all groups.
     pub(super) bytes: usize,
     pub(super) offset_count: usize,
 
     pub(super) appends: Appends<Pending>,
 
-    /// When to look for expired offsets, and behind which group to go on.
+    /// When to look for expired offsets next. The scan resumes after the group `expiry_from`.
     pub(super) expiry_at: Monotonic,
     pub(super) expiry_from: Option<KafkaString>,
 
@@ -183,7 +179,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Takes over the state of the metadata, when it is not known how it differs from the one before.
+    /// Replaces the metadata when no delta from the previous image is available.
     pub fn set_metadata(&mut self, metadata: Arc<MetadataImage>) {
         let position = metadata.position.end_offset;
         if position != self.metadata.position.end_offset {
@@ -192,13 +188,12 @@ impl GroupCoordinator {
         self.metadata = metadata;
     }
 
-    /// Takes over the next state of the metadata. Groups look at what has changed with their next heartbeat.
+    /// Advances to the next metadata image. Each group checks the changes at its next heartbeat.
     pub fn metadata_changed(&mut self, metadata: Arc<MetadataImage>, delta: &Arc<MetadataDelta>) {
         self.history.push(metadata.position.end_offset, delta);
         self.metadata = metadata;
     }
 
-    /// Takes over changed settings.
     pub fn set_settings(&mut self, settings: GroupSettings) {
         self.settings = settings;
     }
@@ -223,11 +218,10 @@ impl GroupCoordinator {
         std::mem::take(&mut self.effects)
     }
 
-    /// Says what became of an append: the offset of its first record once the high watermark has passed it, or the
-    /// error of the log.
+    /// Reports an append's result: the offset of its first record once the high watermark has passed it, or the log's
+    /// error.
     ///
-    /// Each append is told of once. What comes ahead of an earlier append waits for it here, so that offsets change
-    /// in the order of the log.
+    /// Each append is reported once. Results may arrive out of order, but offsets change in log order.
     pub fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Effect> {
         self.appends.record_result(id, result);
         while let Some((pending, result)) = self.appends.pop_settled() {
@@ -244,7 +238,7 @@ impl GroupCoordinator {
         Some(first.map_or(self.expiry_at, |first| first.min(self.expiry_at)))
     }
 
-    /// Does what is due: sessions and rebalances that took too long, offsets that expired.
+    /// Handles expired sessions, rebalance timeouts and expired offsets.
     pub fn on_time(&mut self, now: Now) -> Vec<Effect> {
         while let Some((_, id)) = self.timers.first().filter(|(at, _)| *at <= now.monotonic).cloned() {
             let known = self.with_group(now, &id, |kind, context| match kind {
@@ -260,14 +254,14 @@ impl GroupCoordinator {
         std::mem::take(&mut self.effects)
     }
 
-    /// Ends all open requests, with NOT_COORDINATOR: somebody else answers them from now on.
+    /// Gives up the partition and fails all open requests with NOT_COORDINATOR.
     #[must_use]
     pub fn resign(mut self, now: Now) -> Vec<Effect> {
         let code = ErrorCode::NOT_COORDINATOR;
         for pending in std::mem::take(&mut self.appends).into_changes() {
             for (id, group) in pending.fetches {
                 let request = Request::OffsetFetch { group, require_stable: true };
-                // Every version that asks for stable offsets has a place for the error.
+                // Every version with `require_stable` has a top-level error code.
                 self.effects.push(Effect::Answer(id, request.refuse(i16::MAX, code)));
             }
             for waiting in pending.waiting {
@@ -303,19 +297,17 @@ impl GroupCoordinator {
         self.effects.into_iter().chain(answers).collect()
     }
 
-    /// Bytes that the groups and their offsets take, by estimate.
+    /// Estimated memory of the groups and their offsets.
     #[must_use]
     pub fn state_bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Groups that there are.
     #[must_use]
     pub fn group_count(&self) -> usize {
         self.groups.len()
     }
 
-    /// Appends on their way.
     #[must_use]
     pub fn append_count(&self) -> usize {
         self.appends.len()
@@ -368,7 +360,7 @@ impl GroupCoordinator {
         self.with_classic(now, group_id, |group, context| {
             group.join(context, Join { request_id: id, origin, request, parameters });
             if is_new && !context.appends() {
-                // As in Kafka a group is in the log from the moment on that somebody wanted to join.
+                // As in Kafka, a group is in the log from the first attempt to join it.
                 first_record = Some(group.first_record());
             }
         });
@@ -399,7 +391,7 @@ impl GroupCoordinator {
         }
         let request_bytes =
             request.protocols.iter().map(|one| one.name.len() + one.metadata.len() + 128).sum::<usize>();
-        // A member that joins again takes the place that it has.
+        // A rejoining member reuses the memory that it already has.
         let known_bytes = match self.groups.get(&request.group_id).map(|group| &group.kind) {
             Some(Kind::Classic(group)) => group.members.get(&request.member_id).map_or(0, |member| member.bytes()),
             _ => 0,
@@ -410,7 +402,6 @@ impl GroupCoordinator {
         if is_full || is_over { Err(ErrorCode::GROUP_MAX_SIZE_REACHED) } else { Ok(()) }
     }
 
-    /// A new group without members.
     pub(super) fn create(&mut self, now: Now, id: &KafkaString) -> &mut Group {
         let id = detached_text(id);
         let group = Group::new(Kind::Classic(Box::new(ClassicGroup::new(id.clone(), now.wall))));
@@ -426,7 +417,7 @@ impl GroupCoordinator {
             _ => unreachable!("only requests of members come here"),
         };
         let version = origin.version;
-        // Kafka looks at this before it looks for the group.
+        // Kafka checks this before it looks up the group.
         if request.lacks_protocol(version) {
             return self.answer(id, request.refuse(version, ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
         }
@@ -436,7 +427,7 @@ impl GroupCoordinator {
         if let Request::SyncGroup(sync) = request {
             let brought = sync.assignments.iter().map(|one| one.assignment.len()).sum::<usize>();
             if self.bytes.saturating_add(brought) > self.settings.state_bytes_max && brought > 0 {
-                // As an assignment that is too large for the log: the leader fails, and another one tries.
+                // Same code as for an assignment that is too large for the log: the leader fails, and another tries.
                 return self.answer(id, request.refuse(version, ErrorCode::UNKNOWN_SERVER_ERROR));
             }
         }
@@ -464,7 +455,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// A group without members becomes one of another kind; its offsets stay. `tombstones` take the old one out of the log.
+    /// Converts an empty group to another kind and keeps its offsets. `tombstones` delete its old records.
     pub(super) fn convert(
         &mut self,
         now: Now,
@@ -483,7 +474,7 @@ impl GroupCoordinator {
         self.set_kind(id, kind(detached_text(id), now));
     }
 
-    /// The group is of another kind from now on, without a record of its own.
+    /// Replaces the group by one of another kind, which has no record yet.
     pub(super) fn set_kind(&mut self, id: &KafkaString, kind: Kind) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let before = group.bytes();
@@ -493,7 +484,7 @@ impl GroupCoordinator {
         self.arm(id);
     }
 
-    /// Lets a classic group handle something, and does what it wants done. `None` if there is no such group.
+    /// Runs `handle` on a classic group and performs the resulting steps. `None` if there is no such group.
     pub(super) fn with_classic<R>(
         &mut self,
         now: Now,
@@ -519,8 +510,7 @@ impl GroupCoordinator {
         })?
     }
 
-    /// The same for a group of any kind. One of the consumer protocol in which nobody speaks that any more becomes a classic
-    /// one again.
+    /// The same for a group of any kind. Downgrades a consumer group that has only classic members left.
     pub(super) fn with_group<R>(
         &mut self,
         now: Now,
@@ -564,7 +554,7 @@ impl GroupCoordinator {
         Some(result)
     }
 
-    /// Sets the timer of a group to when it wants to be woken.
+    /// Moves the group's timer to its next deadline.
     fn arm(&mut self, id: &KafkaString) {
         let Some(group) = self.groups.get_mut(id) else { return };
         let wake = group.kind.wake();
@@ -580,7 +570,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Lets a group's offsets change, and keeps the totals right.
+    /// Changes a group's offsets and updates the totals.
     pub(super) fn with_offsets<R>(&mut self, id: &KafkaString, change: impl FnOnce(&mut Offsets) -> R) -> Option<R> {
         let offsets = &mut self.groups.get_mut(id)?.offsets;
         let before = (offsets.bytes(), offsets.count());
@@ -621,7 +611,7 @@ impl GroupCoordinator {
         });
         match records {
             Err(code) => {
-                // It never gets a number: nothing waits for it.
+                // The append fails before it gets an id, so nothing can be waiting for it.
                 self.settle(now, pending, Err(code));
             }
             Ok(records) => {
@@ -634,7 +624,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Has a fetch wait for everything of its group that is on its way. Gives it back if there is nothing.
+    /// Parks a fetch until the group's in-flight appends have settled. Returns the fetch if there are none.
     pub(super) fn wait_for_appends(
         &mut self,
         id: RequestId,
@@ -650,13 +640,13 @@ impl GroupCoordinator {
         }
     }
 
-    /// The fate of an append is known, and of all before it.
+    /// Applies the result of an append. All earlier appends have settled.
     fn settle(&mut self, now: Now, pending: Pending, result: Result<Offset, ErrorCode>) {
         let Pending { group: id, producer, changes, on_append, fetches, waiting } = pending;
         if let Some(group) = self.groups.get_mut(&id) {
             group.in_flight -= 1;
         }
-        // Nobody but who asked for it depends on an offset.
+        // A failed change of offsets affects only the client that requested it.
         let is_of_offsets = !changes.is_empty() && matches!(on_append, OnAppend::Answer { .. } | OnAppend::Removed);
         self.settle_offsets(&id, producer, changes, result);
         let result = result.map(|_| ()).map_err(append_error);
@@ -667,7 +657,7 @@ impl GroupCoordinator {
                 self.has_recorded(&id, result);
                 if let Err(code) = result {
                     self.with_classic(now, &id, |group, context| {
-                        // What has gone on since is written with the next record, or being deleted.
+                        // A group that has advanced meanwhile is written with its next record, or is being deleted.
                         if group.generation == 0 && group.state != State::Dead {
                             group.disband(context, code);
                         }
@@ -779,9 +769,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// The end of a transaction of `producer` is in the partition at `offset`, and the high watermark has passed it.
-    ///
-    /// It counts once everything has settled that can lie before it.
+    /// Reports an end marker of `producer` at `offset`, which the high watermark has passed. It takes effect once all
+    /// appends that can precede it have settled.
     pub fn on_end_marker(&mut self, producer: ProducerId, committed: bool, offset: Offset) {
         let behind = self.appends.last();
         self.ends.push_back(End { producer, committed, offset, behind });

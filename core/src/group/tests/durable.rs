@@ -1,4 +1,4 @@
-//! The naive model: what the acknowledged records say, as a fold over them, and what an answer may promise on it.
+//! A naive model that folds the acknowledged records, and checks that no answer promises more than they hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,17 +6,17 @@ use super::*;
 use crate::base::Uuid;
 use crate::protocol::records::{ConsumerGroupCurrentMemberAssignmentValue, GroupMetadataValue};
 
-/// What a restart would find.
+/// The state that a restart would load.
 #[derive(Default)]
 pub(super) struct Durable {
-    /// Offsets that count now, of all groups.
+    /// The current offsets of all groups.
     pub(super) offsets: BTreeMap<(String, String, i32), i64>,
-    /// Offsets that counted at any time.
+    /// Every offset that was ever acknowledged.
     ever: BTreeSet<(String, String, i32, i64)>,
     pub(super) groups: BTreeMap<String, GroupMetadataValue>,
-    /// What members of groups of the consumer protocol have, by group and member.
+    /// The current assignments in groups of the consumer protocol, by group and member.
     current: BTreeMap<(String, String), ConsumerGroupCurrentMemberAssignmentValue>,
-    /// Transactions are beyond this model, and batches that it did not see.
+    /// The log has transactions or batches that this model does not cover.
     is_partial: bool,
 }
 
@@ -57,12 +57,12 @@ impl Durable {
         }
     }
 
-    /// There is more than this model is told of.
+    /// Notes that the log has batches that this model has not seen.
     pub(super) fn ignore(&mut self) {
         self.is_partial = true;
     }
 
-    /// That the answer promises nothing that a crash right now could take back.
+    /// Checks that the answer promises nothing that a crash right now could undo.
     pub(super) fn check(&self, request: &Request, answer: &Answer) {
         match (request, answer) {
             (Request::OffsetCommit(request), Answer::OffsetCommit(response)) => {
@@ -134,11 +134,11 @@ impl Durable {
     }
 }
 
-/// The generations of the group `g` since it came into being or the broker started.
+/// The generations of the group `g` since it was created or the broker started.
 #[derive(Default)]
 pub(super) struct Rounds {
     newest: i32,
-    /// Who leads each: the instance id, which stays when the member id changes, or the member id.
+    /// The leader of each generation: its instance id, which outlives member ids, or else its member id.
     leaders: BTreeMap<i32, String>,
 }
 
@@ -147,10 +147,10 @@ impl Rounds {
         Self { newest, leaders: BTreeMap::new() }
     }
 
-    /// That generations grow, and that each has one leader.
+    /// Checks that generations grow and that each has one leader.
     pub(super) fn check(&mut self, request: &Request, answer: &Answer) {
         let (Request::JoinGroup(request), Answer::JoinGroup(answer)) = (request, answer) else { return };
-        // In a group of the consumer protocol nobody leads.
+        // A group of the consumer protocol has no leader.
         if !answer.error_code.is_none() || request.group_id != "g" || answer.leader.is_empty() {
             return;
         }

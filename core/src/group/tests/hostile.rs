@@ -13,7 +13,7 @@ const NAMES: [&str; 3] = ["t", "u", ""];
 struct Hostile {
     broker: Broker,
     random: Random,
-    /// Member ids that were ever told.
+    /// Member ids from recent responses.
     known: Vec<KafkaString>,
 }
 
@@ -22,7 +22,7 @@ impl Hostile {
         self.text_of(choices, usize::try_from(i16::MAX).unwrap())
     }
 
-    /// A text that may be as long as what decoding makes of bytes that are not UTF-8.
+    /// Returns a string that can be as long as the lossy decoding of invalid UTF-8.
     fn long_text(&mut self, choices: &[&'static str]) -> KafkaString {
         self.text_of(choices, 98_301)
     }
@@ -89,7 +89,7 @@ impl Hostile {
             _ => (2, Request::DeleteGroup(self.group())),
         };
         let oldest = if matches!(request, Request::OffsetCommit(_) | Request::OffsetFetch { .. }) { 1 } else { 0 };
-        // A request that asks for everything, or for what is stable, has a version that can.
+        // Fetching all topics or stable offsets needs a version that supports it.
         let needs_new_version = matches!(&request, Request::OffsetFetch { .. });
         let version =
             if needs_new_version { 8 } else { oldest + i16::try_from(self.random.below(newest + 1)).unwrap() };

@@ -144,7 +144,7 @@ fn nobody_is_answered_before_the_assignment_is_in_the_log() {
     assert_eq!(broker.synced(leads).assignment, b""[..], "left out: empty");
     assert_eq!(broker.synced(follows).assignment, b"f"[..]);
     assert_eq!(broker.state(), "Stable");
-    // Asked again, the same.
+    // A retry gets the same assignment.
     let again = broker.sync(1, &follower, &[]);
     assert_eq!(broker.synced(again).assignment, b"f"[..]);
 }
@@ -225,7 +225,7 @@ fn a_heartbeat_says_how_the_group_is() {
     assert_eq!(broker.heartbeat(1, "x"), ErrorCode::UNKNOWN_MEMBER_ID);
     let _open = broker.join(OLD, "", None, RANGE);
     assert_eq!(broker.heartbeat(1, &member), ErrorCode::REBALANCE_IN_PROGRESS);
-    // Which keeps the session: the other one waits, and this one is not given up.
+    // The heartbeats keep this member's session alive while the other member waits.
     broker.pass(9_000);
     assert_eq!(broker.heartbeat(1, &member), ErrorCode::REBALANCE_IN_PROGRESS);
     broker.pass(9_000);
@@ -322,11 +322,11 @@ fn joining_again_rebalances_only_if_something_changed() {
     let follower = broker.join(NEW, &members[1], None, RANGE);
     assert_eq!(broker.joined(leader).members.len(), 2);
     assert_eq!(broker.joined(follower).generation_id, 2);
-    // The answer may have been lost: the same again.
+    // The response may have been lost, so a retry gets the same one.
     let leader = broker.join(NEW, &members[0], None, RANGE);
     let joined = broker.joined(leader);
     assert_eq!((joined.generation_id, joined.members.len()), (2, 2));
-    // Changed metadata begin a rebalance, and who waits for an assignment learns it.
+    // Changed metadata starts a rebalance, which fails the open SyncGroup request.
     let sync = broker.sync(2, &members[1], &[]);
     let changed = broker.join(NEW, &members[0], None, &[("range", b"changed")]);
     assert_eq!(broker.synced(sync).error_code, ErrorCode::REBALANCE_IN_PROGRESS);
@@ -357,7 +357,7 @@ fn a_group_has_no_more_members_than_it_may() {
     let members = broker.stable(2, RANGE);
     let third = broker.join(OLD, "", None, RANGE);
     assert_eq!(broker.joined(third).error_code, ErrorCode::GROUP_MAX_SIZE_REACHED);
-    // With a lower bound after a restart everybody joins again, and the last one is refused.
+    // After a restart with a lower limit all members rejoin, and the last one is refused.
     broker.settings.group_size_max = 1;
     broker.crash(0);
     assert_eq!(broker.heartbeat(1, &members[0]), ErrorCode::REBALANCE_IN_PROGRESS);
@@ -503,7 +503,7 @@ fn a_static_member_that_changes_the_protocol_or_comes_while_it_is_assigned_rebal
     let join = broker.join(9, "", Some("a"), &[("x", b""), ("y", b"")]);
     broker.pass(3_000);
     let first = broker.joined(join);
-    // Its assignment may be on its way to the old id.
+    // The leader may be assigning to the old id.
     let again = broker.join(9, "", Some("a"), &[("x", b""), ("y", b"")]);
     let second = broker.joined(again);
     assert_eq!(second.generation_id, 2, "alone, it is at once in the next generation");
@@ -620,7 +620,7 @@ fn what_operators_see() {
 #[test]
 fn a_clients_name_that_fits_no_record_is_truncated() {
     let mut broker = Broker::new();
-    // What decoding makes of 32767 bytes that are not UTF-8.
+    // The lossy decoding of 32767 bytes of invalid UTF-8.
     let name = "\u{fffd}".repeat(32_767);
     let id = broker.send_as(OLD, &name, Request::JoinGroup(join_request("", None, RANGE)));
     broker.pass_until(id);
@@ -638,7 +638,7 @@ fn memory_is_given_back_and_bounded() {
     let members = broker.stable(1, &[("range", &metadata)]);
     let id = broker.join(OLD, "", None, &[("range", &metadata)]);
     assert_eq!(broker.joined(id).error_code, ErrorCode::GROUP_MAX_SIZE_REACHED);
-    // Who is there already may join again.
+    // An existing member may still rejoin.
     let id = broker.join(OLD, &members[0], None, &[("range", &metadata)]);
     assert_eq!(broker.joined(id).error_code, ErrorCode::NONE);
     let sync = broker.sync(2, &members[0], &[(&members[0], &"x".repeat(50_000))]);

@@ -1,4 +1,4 @@
-//! Groups that change their protocol while they are at work.
+//! Online migration between the classic and the consumer protocol.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::protocol::wire::{Reader, Writer};
 
 type TopicPartition = (u8, i32);
 
-/// Version in which clients tell what they have.
+/// The subscription version in which clients report their owned partitions.
 const VERSION: i16 = 1;
 
 fn written<M: Message>(message: &M) -> Vec<u8> {
@@ -133,7 +133,7 @@ fn a_classic_group_changes_over_and_back_while_it_is_at_work() {
     assert_eq!(broker.fetch("t1"), 7);
     broker.crash(0);
 
-    // Each is called back, gives everything back as clients of the classic protocol do, and gets its share.
+    // Each classic member is told to rejoin, revokes all its partitions, and gets its share.
     let mut all = BTreeSet::new();
     for id in &ids {
         assert_eq!(broker.heartbeat(1, id), ErrorCode::REBALANCE_IN_PROGRESS);
@@ -152,7 +152,7 @@ fn a_classic_group_changes_over_and_back_while_it_is_at_work() {
     assert_eq!(broker.described().group_state, "Stable");
     let kinds: Vec<i8> = broker.described().members.iter().map(|member| member.member_type).collect();
     assert_eq!((kinds.iter().filter(|it| **it == 0).count(), kinds.iter().filter(|it| **it == 1).count()), (2, 1));
-    // Commits of either name their generation.
+    // Classic members commit with their epoch as the generation.
     let id = broker.commit(NEW, 2, &ids[0], "t1", 8);
     assert_eq!(broker.committed(id), ErrorCode::NONE);
     let id = broker.commit(NEW, 1, &ids[0], "t1", 9);
@@ -248,7 +248,7 @@ fn without_migration_the_protocols_keep_apart() {
         let id = broker.join(OLD, member, None, protocols);
         assert_eq!(broker.joined(id).error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     }
-    // When nobody is there the group is anybody's, also that of one who believes to be a member.
+    // An empty group accepts a classic join, but does not know the member id that this client sends.
     broker.beat_now(beating("a", -1));
     let id = broker.join(OLD, "somebody", None, protocols);
     assert_eq!(broker.joined(id).error_code, ErrorCode::UNKNOWN_MEMBER_ID);
@@ -281,14 +281,14 @@ fn a_rebalance_in_progress_is_joined_again_after_the_change() {
     assert_eq!(broker.beat_now(joining("new", &["t1"])).error_code, ErrorCode::NONE);
     assert_eq!(broker.joined(waiting).error_code, ErrorCode::REBALANCE_IN_PROGRESS);
     assert_eq!(broker.described().members.len(), 4);
-    // What is no subscription cannot change over.
+    // A group whose metadata is not a subscription cannot be upgraded.
     let mut broker = Broker::new();
     broker.topics(&[(1, 1)]);
     broker.stable(1, &[("range", b"")]);
     assert_eq!(broker.beat_now(joining("new", &["t1"])).error_code, ErrorCode::GROUP_ID_NOT_FOUND);
 }
 
-/// A client of either protocol. Those of the classic one give everything back before they join again.
+/// A client of either protocol. A classic one revokes all its partitions before it rejoins.
 #[derive(Default)]
 struct Client {
     is_classic: bool,
@@ -340,7 +340,7 @@ impl Client {
         }
     }
 
-    /// Takes an answer in; what it is to assign, if it leads.
+    /// Handles a response. Returns the assignments to send if the client is the leader.
     fn hear(&mut self, answer: &Answer, now_ms: u64) -> BTreeMap<String, BTreeSet<TopicPartition>> {
         let mut shares = BTreeMap::new();
         let code = match answer {
@@ -408,7 +408,7 @@ impl Client {
     }
 }
 
-/// Sessions of the classic members here, and of the others.
+/// The session timeouts of the two kinds of members.
 const CLASSIC_SESSION_MS: u64 = 10_000;
 const CONSUMER_SESSION_MS: u64 = 45_000;
 
@@ -499,7 +499,7 @@ fn clients_of_both_protocols_come_and_go_and_no_partition_is_read_by_two() {
                 kind = now;
             }
         }
-        // Everything that is on its way arrives, and everybody goes on.
+        // From here on every append succeeds, and all clients keep running.
         broker.prompt = true;
         broker.acknowledge();
         for _ in 0..200 {

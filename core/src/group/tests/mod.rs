@@ -1,4 +1,4 @@
-//! A coordinator with a log in memory, and clients that ask it one thing at a time.
+//! A coordinator with an in-memory log, and clients that send it one request at a time.
 
 mod consumer;
 mod durable;
@@ -55,16 +55,16 @@ struct Broker {
     settings: GroupSettings,
     metadata: Arc<MetadataImage>,
     now_ms: u64,
-    /// All appends in order, and how many of them are told of.
+    /// All appends in order. The first `completed` of them are acknowledged.
     log: Vec<Append>,
     completed: usize,
-    /// Offsets at which the acknowledged ones stand.
+    /// The log end offset after the acknowledged appends.
     end: i64,
     /// Appends are acknowledged as soon as they are made.
     prompt: bool,
-    /// Session timeout of those who join.
+    /// The session timeout that joins request.
     session_ms: i32,
-    /// What the acknowledged log says, read by the simplest means.
+    /// The naive model of the acknowledged log.
     durable: Durable,
     rounds: Rounds,
     open: BTreeMap<u64, (i16, Request)>,
@@ -138,14 +138,14 @@ impl Broker {
         }
     }
 
-    /// Everything on its way has arrived.
+    /// Acknowledges all in-flight appends.
     fn acknowledge(&mut self) {
         while self.completed < self.log.len() {
             self.complete_append(Ok(()));
         }
     }
 
-    /// The next append has arrived or failed.
+    /// Acknowledges or fails the oldest in-flight append.
     fn complete_append(&mut self, result: Result<(), ErrorCode>) {
         let append = &self.log[self.completed];
         let (id, count) = (append.id, i64::try_from(append.records.len()).unwrap());
@@ -165,7 +165,7 @@ impl Broker {
         self.perform(effects);
     }
 
-    /// The metadata goes on.
+    /// Applies records to the metadata.
     fn metadata_records(&mut self, records: impl IntoIterator<Item = MetadataRecord>) {
         let (mut image, mut touched) = ((*self.metadata).clone(), Touched::default());
         for record in records {
@@ -210,7 +210,7 @@ impl Broker {
         self.answers.remove(&id)
     }
 
-    /// Lets time pass, with everything that is due on the way.
+    /// Advances the clock and runs the timers that come due.
     fn pass(&mut self, ms: u64) {
         let end = self.now_ms + ms;
         while let Some(due) = self.coordinator.next_deadline().filter(|due| *due <= Monotonic(0).plus_ms(end)) {
@@ -221,14 +221,14 @@ impl Broker {
         self.now_ms = end;
     }
 
-    /// Lets time pass until this is answered.
+    /// Advances the clock until this request is answered.
     fn pass_until(&mut self, id: u64) {
         while !self.answers.contains_key(&id) {
             self.pass(500);
         }
     }
 
-    /// The broker crashes: what was acknowledged is in the log, and of what was on its way `tail` appends.
+    /// Crashes and reloads the broker. The log keeps the acknowledged appends and the first `tail` in-flight ones.
     fn crash(&mut self, tail: usize) -> LoadReport {
         self.log.truncate(self.completed + tail);
         let (mut loader, mut offset) = (GroupLoader::new(self.settings.clone(), Arc::clone(&self.metadata)), Offset(0));
@@ -317,7 +317,7 @@ impl Broker {
         }
     }
 
-    /// What is committed for partition 0 of `topic`; −1 is nothing.
+    /// Returns the committed offset of partition 0 of `topic`, or −1.
     fn fetch(&mut self, topic: &str) -> i64 {
         let id = self.send(8, fetch_request(Some(&[topic]), false));
         match self.answer(id) {
@@ -371,7 +371,7 @@ impl Broker {
     }
 }
 
-/// Every answer can be encoded in the version that was asked.
+/// Checks that an answer can be encoded in the version of its request.
 fn encode(answer: &Answer, version: i16) {
     use crate::protocol::Message;
     use crate::protocol::wire::Writer;
@@ -460,7 +460,7 @@ fn fetch_request(topics: Option<&[&str]>, require_stable: bool) -> Request {
     Request::OffsetFetch { group, require_stable }
 }
 
-/// What a consumer says that reads these topics.
+/// Encodes a consumer's subscription to these topics.
 fn subscription(topics: &[&str]) -> Vec<u8> {
     let mut bytes = vec![0, 1];
     bytes.extend(i32::try_from(topics.len()).unwrap().to_be_bytes());

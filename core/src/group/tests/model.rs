@@ -1,7 +1,7 @@
-//! Random histories: consumers that follow the protocol, and everything that can happen to them and to the broker.
+//! Random histories of well-behaved consumers, with failures of consumers and of the broker.
 //!
-//! What is checked at every answer is in `durable.rs`, what must hold at every instant in `assert_consistent`; here are
-//! the promises that span time. Each seed is a history; one that fails is named in the message.
+//! `durable.rs` checks every answer, and `assert_consistent` checks every state. This file checks the promises that
+//! span time. Each seed is one history, and a failure names its seed.
 
 use super::*;
 use crate::protocol::records::GroupMetadataValue;
@@ -25,7 +25,7 @@ struct Consumer {
     member_id: String,
     generation: i32,
     step: Step,
-    /// What it would bring to a SyncGroup as the leader.
+    /// The assignments that it sends in SyncGroup if it is the leader.
     assignments: Vec<(String, String)>,
     assignment: String,
     metadata: Vec<u8>,
@@ -40,7 +40,7 @@ struct World {
     random: Random,
     consumers: Vec<Consumer>,
     commits: i64,
-    /// Appends whose tombstones somebody asked for, or that may expire something.
+    /// The number of appends that `check_expiry` has checked or may skip.
     seen_appends: usize,
     had_members_at_ms: u64,
     is_calm: bool,
@@ -87,7 +87,7 @@ impl World {
         self.calm();
     }
 
-    /// One thing that may happen.
+    /// Injects one random event.
     fn chaos(&mut self) {
         let index = self.random.below(self.consumers.len());
         match self.random.below(40) {
@@ -97,7 +97,7 @@ impl World {
                 let tail = self.random.below(waiting + 1);
                 self.crash(tail);
             }
-            // A consumer dies, or comes back without knowing what it was.
+            // A consumer dies, or restarts without its member id.
             11 => self.consumers[index].alive = false,
             12 | 13 => {
                 let consumer = &mut self.consumers[index];
@@ -105,7 +105,7 @@ impl World {
                 consumer.member_id.clear();
                 consumer.step = Step::Idle;
             }
-            // It loses patience, and asks again.
+            // A consumer times out and retries.
             14 => {
                 if matches!(self.consumers[index].step, Step::Joining(_) | Step::Syncing(_)) {
                     self.consumers[index].step = Step::Idle;
@@ -160,12 +160,12 @@ impl World {
         }
     }
 
-    /// The tombstones that were just appended are what somebody asked for.
+    /// Exempts the latest appends from the expiry check, because a request caused their tombstones.
     fn allow_tombstones(&mut self) {
         self.seen_appends = self.broker.log.len();
     }
 
-    /// Offsets expire only where nobody reads them any more.
+    /// Checks that offsets expire only when the group no longer reads them.
     fn check_expiry(&mut self) {
         let group = self.broker.coordinator.groups.get("g");
         let has_members = group.is_some_and(|group| match &group.kind {
@@ -200,7 +200,7 @@ impl World {
         self.check_expiry();
     }
 
-    /// Some of what is on its way to the log arrives or fails.
+    /// Acknowledges or fails some of the in-flight appends.
     fn resolve(&mut self) {
         let waiting = self.broker.log.len() - self.broker.completed;
         for _ in 0..self.random.below(waiting + 1) {
@@ -218,7 +218,7 @@ impl World {
     fn crash(&mut self, tail: usize) {
         self.broker.crash(tail);
         self.seen_appends = self.broker.log.len();
-        // Of members that were never assigned anything the log does not know.
+        // The log does not know members that never got an assignment.
         let group = self.durable_group().filter(|group| group.members.is_empty());
         let empty_since = group.map(|group| u64::try_from(group.current_state_timestamp - 1_000_000).unwrap());
         self.had_members_at_ms = empty_since.unwrap_or(0).min(self.had_members_at_ms);
@@ -264,7 +264,7 @@ impl World {
                 self.step(index);
             }
         }
-        // Answers that nobody waits for are those to consumers that lost patience.
+        // Drop the answers to consumers that have timed out.
         let waited: Vec<_> = self.consumers.iter().map(|consumer| consumer.step).collect();
         self.broker
             .answers
@@ -366,7 +366,7 @@ impl World {
         consumer.assignment = String::from_utf8(answer.assignment.to_vec()).unwrap();
         consumer.step = Step::Stable;
         consumer.next_heartbeat_ms = self.broker.now_ms;
-        // It is what a leader brought in this generation; a static member may have had another id then.
+        // The assignment comes from this generation's leader. A static member may have had another id then.
         let generation = consumer.generation;
         let prefix = match consumer.instance {
             None => format!("{generation}/{}/", consumer.member_id),
@@ -398,7 +398,7 @@ impl World {
         }
     }
 
-    /// Nothing goes wrong any more: the group becomes stable, and everybody has what the leader assigned.
+    /// Runs without failures, and checks that the group becomes stable with the leader's assignment.
     fn calm(&mut self) {
         self.is_calm = true;
         self.broker.prompt = true;
@@ -419,7 +419,7 @@ impl World {
         }
         assert_eq!(self.broker.state(), "Stable");
         assert!(self.broker.open.is_empty(), "seed {}: every request is answered", self.seed);
-        // The log has it all.
+        // The log holds the whole state.
         let members = self.durable_group().map_or(0, |group| group.members.len());
         assert_eq!(members, self.consumers.len(), "seed {}", self.seed);
         let before: Vec<_> = TOPICS.iter().map(|topic| self.broker.fetch(topic)).collect();

@@ -66,7 +66,7 @@ fn who_may_commit() {
     assert_eq!(broker.list().len(), 1);
     assert_eq!(broker.state(), "Empty");
     assert_eq!(commit(&mut broker, 9, 1, "m"), ErrorCode::UNKNOWN_MEMBER_ID);
-    // A group at work.
+    // An active group.
     let members = broker.stable(1, RANGE);
     assert_eq!(commit(&mut broker, 9, -1, ""), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(commit(&mut broker, 9, 1, "x"), ErrorCode::UNKNOWN_MEMBER_ID);
@@ -76,12 +76,12 @@ fn who_may_commit() {
     let fenced = OffsetCommitRequest { group_instance_id: Some("i".into()), ..commit_request(1, &members[0], "t", 5) };
     let id = broker.send(9, Request::OffsetCommit(fenced));
     assert_eq!(broker.committed(id), ErrorCode::UNKNOWN_MEMBER_ID);
-    // A commit is a sign of life.
+    // A commit keeps the session alive.
     for _ in 0..5 {
         broker.pass(9_000);
         assert_eq!(commit(&mut broker, 9, 1, &members[0]), ErrorCode::NONE);
     }
-    // While the group rebalances the old generation may still commit; once it has the new one it has to be assigned.
+    // The old generation may commit during the join phase. The new one may commit only once it is assigned.
     let _open = broker.join(OLD, "", None, RANGE);
     assert_eq!(commit(&mut broker, 9, 1, &members[0]), ErrorCode::NONE);
     let id = broker.join(OLD, &members[0], None, RANGE);
@@ -137,7 +137,7 @@ fn results_count_in_the_order_of_the_log() {
     broker.perform(effects);
     assert_eq!(ids.map(|id| broker.committed(id)), [ErrorCode::NONE; 2]);
     assert_eq!(broker.fetch("t"), 6);
-    // Told again, it is nothing new.
+    // Duplicate and unknown results are ignored.
     assert_eq!(broker.coordinator.on_append(now, appends[0], Ok(Offset(0))), []);
     assert_eq!(broker.coordinator.on_append(now, AppendId(99), Ok(Offset(0))), []);
 }
@@ -216,7 +216,7 @@ fn old_versions_of_offset_fetch() {
     let response = offset_fetch_response(vec![answered.clone()], 1);
     assert_eq!(response.topics[0].partitions[0].committed_offset, 5);
     assert_eq!(offset_fetch_response(vec![answered], 8).groups.len(), 1);
-    // Where an error stands.
+    // The version decides whether the error is at the top level or on the partition.
     let request = Request::OffsetFetch { group, require_stable: false };
     let code = ErrorCode::NOT_COORDINATOR;
     let none = ErrorCode::NONE;
@@ -258,7 +258,7 @@ fn offsets_are_deleted_where_nobody_reads() {
     assert_eq!(offset_deleted(&mut broker, id), ErrorCode::NONE);
     assert_eq!(broker.fetch("t"), -1);
 
-    // Members that are no consumers may read anything; what cannot be understood may, too.
+    // Members that are not consumers, or whose metadata cannot be decoded, may read any topic.
     let mut broker = Broker::new();
     let join = JoinGroupRequest { protocol_type: "connect".into(), ..join_request("", None, RANGE) };
     broker.send(OLD, Request::JoinGroup(join));
@@ -314,7 +314,7 @@ fn a_deletion_that_fails_leaves_the_group_as_it_was() {
     broker.prompt = true;
     let id = broker.commit(7, -1, "", "t", 6);
     assert_eq!(broker.committed(id), ErrorCode::NONE);
-    // If only an early batch of several fails, what it should have deleted stays.
+    // If an early batch of tombstones fails, its offsets stay.
     broker.settings.batch_bytes_max = 200;
     broker.crash(0);
     for i in 0..9 {
@@ -428,7 +428,7 @@ fn an_offset_of_an_open_transaction_counts_when_the_transaction_does() {
         assert_eq!(fetched(&mut broker, id), [("t".into(), -1, ErrorCode::UNSTABLE_OFFSET_COMMIT)]);
         let id = fetch_whole(&mut broker, None, true);
         assert_eq!(fetched(&mut broker, id), [("t".into(), -1, ErrorCode::UNSTABLE_OFFSET_COMMIT)]);
-        // Open it stays, through a restart and through time.
+        // The transaction stays open across a restart and past the retention time.
         broker.crash(0);
         broker.pass(9 * DAY_MS);
     }
@@ -438,7 +438,7 @@ fn an_offset_of_an_open_transaction_counts_when_the_transaction_does() {
     broker.coordinator.on_end_marker(ProducerId(9), false, Offset(i64::MAX));
     broker.coordinator.on_end_marker(ProducerId(10), true, Offset(i64::MAX));
     assert_eq!(broker.fetch("t"), 6);
-    // What was committed later stays, although the transaction ends after it.
+    // A later commit wins, although the transaction ends after it.
     commit_in_transaction(&mut broker, 9, "t", 8);
     broker.commit(7, -1, "", "t", 9);
     broker.coordinator.on_end_marker(ProducerId(9), true, Offset(i64::MAX));
@@ -449,7 +449,7 @@ fn an_offset_of_an_open_transaction_counts_when_the_transaction_does() {
 fn a_marker_ends_what_lies_before_it_and_nothing_else() {
     let mut broker = Broker::new();
     broker.commit(7, -1, "", "t", 5);
-    // The marker is heard of before the fate of the commit that it ends.
+    // The marker is reported before the result of the commit that it ends.
     broker.prompt = false;
     commit_in_transaction(&mut broker, 9, "t", 6);
     broker.coordinator.on_end_marker(ProducerId(9), true, Offset(1));
@@ -529,7 +529,7 @@ fn commits_are_put_off_or_refused_when_there_is_too_much() {
     assert_eq!(broker.committed(id), ErrorCode::NONE, "what is there already goes on");
     assert!(broker.coordinator.state_bytes() <= 2_500);
 
-    // What takes more than one batch fails as a whole, as in Kafka.
+    // A commit that exceeds one batch fails as a whole, as in Kafka.
     let settings = GroupSettings { batch_bytes_max: 1_000, ..GroupSettings::default() };
     let mut broker = Broker::with(settings);
     let mut request = commit_request(-1, "", "t", 5);

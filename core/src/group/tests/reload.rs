@@ -1,4 +1,4 @@
-//! Loading: what a restart makes of the log.
+//! Loading a coordinator from the log after a restart.
 
 use super::*;
 use crate::base::{ProducerEpoch, ProducerId};
@@ -26,7 +26,7 @@ fn a_stable_group_goes_on_after_a_restart() {
     let id = broker.send(5, Request::DescribeGroup("g".into()));
     let Some(Answer::DescribeGroup(group)) = broker.answer(id) else { panic!() };
     assert_eq!((group.protocol_data.as_str(), &group.members[0].member_metadata[..]), ("range", &b"m"[..]));
-    // Sessions begin anew, and end.
+    // Sessions restart at the load, and then expire.
     broker.pass(9_900);
     assert_eq!(broker.state(), "Stable");
     broker.pass(200);
@@ -57,7 +57,7 @@ fn a_generation_that_was_not_assigned_is_not_in_the_log() {
     assert_eq!(broker.joined(id).generation_id, 2);
 }
 
-/// A batch of records, and a loader to give it to.
+/// Builds a batch from keys and values.
 fn batch(options: BatchOptions, records: &[(&[u8], Option<&[u8]>)]) -> crate::record::Batch {
     let mut builder = BatchBuilder::new(options);
     for (key, value) in records {

@@ -1,8 +1,8 @@
-//! Random lives of members against what they may rely on: a partition has one reader at a time.
+//! Random histories of members, which check that a partition has one reader at a time.
 
 use super::*;
 
-/// A client: what it reads, and what it has asked and not heard.
+/// A simulated consumer, with the partitions that it reads and its open request.
 #[derive(Default)]
 struct Client {
     id: String,
@@ -11,9 +11,9 @@ struct Client {
     epoch: i32,
     reads: BTreeSet<TopicPartition>,
     waits: Option<u64>,
-    /// The last answer was lost, or refused for a while: it tells everything.
+    /// The last response was lost or had a retriable error, so the next heartbeat carries all fields.
     is_full: bool,
-    /// When it was heard of last, as far as it knows.
+    /// The time of its last successful heartbeat.
     at_ms: u64,
 }
 
@@ -61,7 +61,7 @@ impl Client {
     }
 }
 
-/// No partition has two readers, of those that can think that they are members.
+/// Checks that no partition has two readers among the clients whose sessions may still be valid.
 fn check_readers(clients: &[Client], now_ms: u64, seed: u64) {
     let mut all = BTreeMap::new();
     for client in clients.iter().filter(|client| client.at_ms + MEMBER_SESSION_MS > now_ms) {
@@ -98,7 +98,7 @@ fn a_partition_has_one_reader_whatever_happens_and_all_get_there() {
                         let id = broker.beat(clients[at].request());
                         clients[at].waits = Some(id);
                     } else if random.once_in(3) {
-                        // It gives up waiting: the answer is lost to it.
+                        // The client times out and never sees the response.
                         clients[at].waits = None;
                         clients[at].is_full = true;
                     }
@@ -131,7 +131,7 @@ fn a_partition_has_one_reader_whatever_happens_and_all_get_there() {
                 _ => {}
             }
             for client in &mut clients {
-                // What came too late was given up.
+                // A response that arrives after the client timed out is ignored.
                 if let Some(Answer::ConsumerGroupHeartbeat(response)) =
                     client.waits.and_then(|id| broker.answers.remove(&id))
                 {
@@ -140,7 +140,7 @@ fn a_partition_has_one_reader_whatever_happens_and_all_get_there() {
             }
             check_readers(&clients, broker.now_ms, seed);
         }
-        // Everything that is on its way arrives, and everybody goes on.
+        // From here on every append succeeds, and all clients keep sending heartbeats.
         broker.prompt = true;
         broker.acknowledge();
         for _ in 0..40 {

@@ -1,4 +1,4 @@
-//! Groups of the consumer protocol: each rule, and in `lives` random lives of members against what they may rely on.
+//! The rules of groups of the consumer protocol. `lives` tests random histories.
 
 mod lives;
 mod rights;
@@ -27,7 +27,7 @@ pub(super) fn name_of(topic: u8) -> String {
 }
 
 impl Broker {
-    /// The metadata has these topics with so many partitions.
+    /// Adds topics to the metadata, each with its partition count.
     pub(super) fn topics(&mut self, topics: &[(u8, i32)]) {
         self.metadata_records(topics.iter().flat_map(|(topic, count)| {
             let made = MetadataRecord::topic(&name_of(*topic), id_of(*topic));
@@ -111,7 +111,7 @@ pub(super) fn having(member: &str, epoch: i32, partitions: &[TopicPartition]) ->
     }
 }
 
-/// What an answer assigns; `None` if it does not say.
+/// Returns the assignment of a response, if it has one.
 pub(super) fn assigned(response: &ConsumerGroupHeartbeatResponse) -> Option<BTreeSet<TopicPartition>> {
     let topics = &response.assignment.as_ref()?.topic_partitions;
     let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id.0[0], *index)));
@@ -133,7 +133,7 @@ fn a_group_of_one_and_then_of_two() {
     assert_eq!((again.member_epoch, again.assignment.is_none()), (2, true), "nothing new");
     assert_eq!(broker.described().group_state, "Stable");
 
-    // The second waits for the interval of assignments, and is told when to come again.
+    // The second member must wait for the assignment interval, and its heartbeat interval says how long.
     broker.pass(200);
     let second = broker.beat_now(joining("b", &["t1"]));
     assert_eq!((second.error_code, second.member_epoch, second.heartbeat_interval_ms), (ErrorCode::NONE, 2, 800));
@@ -230,7 +230,7 @@ fn epochs_fence_and_a_lost_answer_does_not() {
     let both = ["t1", "t2"].map(KafkaString::from_static).to_vec();
     let wider = ConsumerGroupHeartbeatRequest { subscribed_topic_names: Some(both), ..beating("a", 2) };
     assert_eq!(broker.beat_now(wider.clone()).member_epoch, 3);
-    // It did not hear that, and tells everything again.
+    // The member missed that response and sends a full heartbeat.
     let full = ConsumerGroupHeartbeatRequest {
         rebalance_timeout_ms: MEMBER_REBALANCE_MS,
         topic_partitions: owned(&partitions(1, 0..2)),
@@ -408,7 +408,7 @@ fn each_revocation_has_its_own_time() {
     broker.beat_now(joining("b", &["t1"]));
     let response = broker.beat_now(beating("a", 2));
     assert_eq!(assigned(&response), Some(partitions(1, 0..3)), "three are to be given back");
-    // While it is at that, another one comes; it gives back what it was asked for late, and is asked for more.
+    // Meanwhile a third member joins. The first confirms its revocation late, and must then revoke more.
     broker.pass(1_000);
     broker.beat_now(joining("c", &["t1"]));
     for _ in 0..27 {
@@ -478,7 +478,7 @@ fn a_commit_that_fails_is_nobody_elses_failure() {
     broker.topics(&[(1, 1)]);
     broker.beat_now(joining("a", &["t1"]));
     broker.prompt = false;
-    // On its way: a commit, a member, a commit. The last two beats tell of nothing new and wait for all of it.
+    // In flight are a commit, a join and another commit. The two heartbeats change nothing and wait for all three.
     let commit = broker.commit(9, 2, "a", "t1", 5);
     let join = broker.beat(joining("b", &["t1"]));
     let other_commit = broker.commit(9, 2, "a", "t1", 6);
@@ -505,7 +505,7 @@ fn who_was_only_given_an_id_is_no_member() {
     assert_eq!(broker.list()[0].group_type, "consumer");
 }
 
-/// Two coordinators hear the same; one of them forgets which topics changed, and so looks at all of them each time.
+/// Two coordinators get the same input. One of them loses its topic history, so it checks all topics each time.
 #[test]
 fn a_look_at_what_changed_finds_what_a_look_at_all_finds() {
     for seed in seeds(40) {
@@ -573,7 +573,7 @@ fn patterns_follow_the_topics() {
     let described = broker.described();
     assert_eq!(described.members[0].subscribed_topic_regex.as_deref(), Some("t[1-3]"));
     assert_eq!(described.members[0].assignment.topic_partitions.len(), 3);
-    // It reads names instead; nobody needs the pattern any more.
+    // The member switches to topic names, so the pattern is no longer needed.
     let names = ConsumerGroupHeartbeatRequest {
         subscribed_topic_regex: Some("".into()),
         subscribed_topic_names: Some(vec!["t4".into()]),
@@ -583,7 +583,7 @@ fn patterns_follow_the_topics() {
     assert_eq!(assigned(&broker.beat_now(names)), Some(BTreeSet::new()));
     let next = broker.beat_now(having("a", wider.member_epoch, &[]));
     assert_eq!(assigned(&next), Some([(4, 0)].into()));
-    // A topic goes, and comes again as another one.
+    // A subscribed topic is deleted.
     broker.metadata_records([RemoveTopicRecord { topic_id: id_of(4) }.into()]);
     broker.pass(1_000);
     let gone = broker.beat_now(beating("a", next.member_epoch));
@@ -649,7 +649,7 @@ fn commits_name_the_epoch_of_their_member() {
     assert_eq!(commit(&mut broker, 9, 3, "a"), ErrorCode::STALE_MEMBER_EPOCH);
     assert_eq!(commit(&mut broker, 9, 2, "b"), ErrorCode::UNKNOWN_MEMBER_ID);
     assert_eq!(commit(&mut broker, 9, -1, ""), ErrorCode::UNKNOWN_MEMBER_ID, "somebody is there");
-    // The epoch went on while partition 0 stayed: what was read under the old one still counts.
+    // The epoch advances while the member keeps partition 0, so a commit with the old epoch is still valid.
     broker.topics(&[(2, 1)]);
     broker.pass(1_000);
     let names = Some(vec!["t1".into(), "t2".into()]);
@@ -688,7 +688,7 @@ fn an_answer_waits_for_the_log_and_what_could_not_be_written_is_written_next() {
     broker.complete_append(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(broker.heard(join).error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
     let join = broker.beat(joining("a", &["t1"]));
-    // Another one asks for nothing new, but is told what is on its way.
+    // This heartbeat changes nothing, but its response reports state that is still in flight.
     let beat = broker.beat(beating("a", 2));
     assert!(!broker.answers.contains_key(&beat));
     broker.acknowledge();

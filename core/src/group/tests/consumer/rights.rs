@@ -26,7 +26,7 @@ impl Broker {
         self.metadata_records([MetadataRecord::AccessControlEntry(acl.to_record(id_of(topic)))]);
     }
 
-    /// Sends a heartbeat when the next assignment may be made. Gives the topics in the targets of all members, and the epoch.
+    /// Sends a heartbeat once the next assignment is due. Returns the topics in all members' targets, and the epoch.
     fn beat_as(&mut self, user: &str, request: ConsumerGroupHeartbeatRequest) -> (Vec<u8>, i32) {
         self.pass(1_000);
         let id = self.send_as(1, user, Request::ConsumerGroupHeartbeat(request));
