@@ -1,32 +1,32 @@
 //! Refuses a pattern that would take long to compile.
 //!
-//! The engine bounds the size of the compiled pattern, but not the work before that. Nearly all of this work is in large classes
-//! of characters: it builds each one, and to ignore case it visits each character in it. Parsing alone takes linear time.
+//! The regex engine bounds the size of the compiled pattern, but not the work of compiling it. Nearly all of that work
+//! goes into large character classes: the engine builds each one, and visits each of its characters to ignore case.
+//! Parsing alone takes linear time.
 
 use std::convert::Infallible;
 
 use regex_syntax::ast::parse::Parser;
 use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, Flag, Flags, Visitor};
 
+use super::PatternError;
 use crate::limits::{REQUEST_PATTERN_CLASSES_MAX, REQUEST_PATTERN_FOLDED_CLASSES_MAX};
 
 /// A range of more characters is a large class.
 const SMALL_RANGE_CHARS_MAX: usize = 256;
 
-/// What folding the case of a large class may visit.
+/// The number of characters that case folding may visit in a large class.
 const ALL_CHARS: usize = char::MAX as usize + 1;
 
 /// Checks the syntax of a pattern, and that it has few large classes.
-pub(super) fn check(pattern: &str) -> Result<(), String> {
-    let tree = Parser::new().parse(pattern).map_err(|error| error.kind().to_string())?;
+pub(super) fn check(pattern: &str) -> Result<(), PatternError> {
+    let tree = Parser::new().parse(pattern).map_err(|error| PatternError::Syntax(error.kind().to_string()))?;
     let Ok(Classes { large, folded_chars, ignores_case, .. }) = ast::visit(&tree, Classes::default());
-    let (count, count_max, remedy) = if ignores_case {
-        (folded_chars / ALL_CHARS, REQUEST_PATTERN_FOLDED_CLASSES_MAX, "use fewer, or do not ignore case")
-    } else {
-        (large, REQUEST_PATTERN_CLASSES_MAX, "use fewer")
-    };
-    if count > count_max {
-        return Err(format!(r"it has more than {count_max} large classes of characters, such as \pL; {remedy}"));
+    if ignores_case && folded_chars / ALL_CHARS > REQUEST_PATTERN_FOLDED_CLASSES_MAX {
+        return Err(PatternError::TooManyFoldedClasses { count_max: REQUEST_PATTERN_FOLDED_CLASSES_MAX });
+    }
+    if !ignores_case && large > REQUEST_PATTERN_CLASSES_MAX {
+        return Err(PatternError::TooManyClasses { count_max: REQUEST_PATTERN_CLASSES_MAX });
     }
     Ok(())
 }
@@ -37,7 +37,7 @@ struct Classes {
     large: usize,
     /// Characters that are visited if case is ignored.
     folded_chars: usize,
-    /// Inner classes and operations on classes around the item that is visited. Each of them folds it again.
+    /// The number of nested classes and class operations around the current item. Each of them folds the item again.
     depth: usize,
     /// Some part of the pattern ignores case.
     ignores_case: bool,

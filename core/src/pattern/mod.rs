@@ -1,4 +1,4 @@
-//! Patterns that clients send, in the language of RE2, which is that of Kafka's brokers (KIP-848, KIP-1152).
+//! Regular expressions from clients, in the RE2 syntax that Kafka's brokers use (KIP-848, KIP-1152).
 
 mod cost;
 
@@ -6,38 +6,56 @@ use regex::{RegexSet, RegexSetBuilder, escape};
 
 use crate::limits::{REQUEST_PATTERN_BYTES_MAX, REQUEST_PATTERN_COMPILED_BYTES_MAX};
 
-/// A pattern from a setting that matches whole texts, compiled into at most `bytes_max` bytes.
+/// Why a pattern from a request is refused. The text is short and does not quote the pattern.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error("it is longer than {REQUEST_PATTERN_BYTES_MAX} bytes; use a shorter one")]
+    TooLong,
+    /// Holds only the reason from the engine's error, because the rest of that error quotes the pattern.
+    #[error("{0}")]
+    Syntax(String),
+    #[error(r"it has more than {count_max} large classes of characters, such as \pL; use fewer")]
+    TooManyClasses { count_max: usize },
+    #[error(r"it has more than {count_max} large classes of characters, such as \pL; use fewer, or do not ignore case")]
+    TooManyFoldedClasses { count_max: usize },
+    #[error("it is too large when it is compiled; use fewer repetitions and classes of Unicode")]
+    CompiledTooLarge,
+}
+
+/// Compiles a pattern from a setting into at most `bytes_max` bytes. It matches whole strings only.
 ///
 /// # Errors
-/// What is wrong with it.
+/// The pattern is invalid, or too large when compiled.
 pub fn whole_match(pattern: &str, bytes_max: usize) -> Result<RegexSet, regex::Error> {
     anchored(&without_quotes(pattern), bytes_max)
 }
 
-/// A pattern from a request that matches whole texts. The time and the memory that compiling takes are bounded too.
+/// Compiles a pattern from a request in bounded time and memory. It matches whole strings only.
 ///
 /// # Errors
-/// What is wrong with it, in a few words that do not repeat it.
-pub fn of_request(pattern: &str) -> Result<RegexSet, String> {
+/// The pattern is invalid or too costly.
+pub fn of_request(pattern: &str) -> Result<RegexSet, PatternError> {
     if pattern.len() > REQUEST_PATTERN_BYTES_MAX {
-        return Err(format!("it is longer than {REQUEST_PATTERN_BYTES_MAX} bytes; use a shorter one"));
+        return Err(PatternError::TooLong);
     }
     let pattern = with_ascii_classes(&without_quotes(pattern));
     cost::check(&pattern)?;
     anchored(&pattern, REQUEST_PATTERN_COMPILED_BYTES_MAX).map_err(|error| match error {
         // The lines before the last one show the pattern.
-        regex::Error::Syntax(text) => text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned(),
-        _ => "it is too large when it is compiled; use fewer repetitions and classes of Unicode".to_owned(),
+        regex::Error::Syntax(text) => {
+            PatternError::Syntax(text.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
+        }
+        _ => PatternError::CompiledTooLarge,
     })
 }
 
-/// A set does not capture groups. A `Regex` takes memory for each group in each of its states when it matches, which is
-/// hundreds of MiB for a pattern of 4 KiB.
+/// Uses a `RegexSet` because it does not capture groups. While matching, a `Regex` takes memory for each group in each
+/// of its states, which is hundreds of MiB for a pattern of 4 KiB.
 fn anchored(pattern: &str, bytes_max: usize) -> Result<RegexSet, regex::Error> {
     RegexSetBuilder::new([format!("^(?:{pattern})$")]).size_limit(bytes_max).build()
 }
 
-/// In RE2, `\d`, `\s` and `\w` match only ASCII. The engine here would make large classes of Unicode of them.
+/// In RE2, `\d`, `\s` and `\w` match only ASCII. The `regex` crate would expand them to large Unicode classes.
 fn with_ascii_classes(pattern: &str) -> String {
     let (mut ascii, mut chars) = (String::with_capacity(pattern.len()), pattern.chars());
     while let Some(c) = chars.next() {
@@ -55,7 +73,7 @@ fn with_ascii_classes(pattern: &str) -> String {
     ascii
 }
 
-/// What stands between `\Q` and `\E`, or the end, is meant as it is; the engine here does not know that.
+/// Escapes the literal text from `\Q` to `\E` or the end. The `regex` crate does not support this syntax.
 fn without_quotes(pattern: &str) -> String {
     let (mut plain, mut rest) = (String::with_capacity(pattern.len()), pattern);
     while let Some(at) = rest.find('\\') {
@@ -66,7 +84,7 @@ fn without_quotes(pattern: &str) -> String {
             plain.push_str(&escape(text));
             rest = behind;
         } else {
-            // The backslash and what it escapes, which may be another one.
+            // Copy the backslash with the character that it escapes, which may be another backslash.
             let length = escaped.chars().take(2).map(char::len_utf8).sum();
             let (pair, behind) = escaped.split_at(length);
             plain.push_str(pair);
@@ -139,7 +157,7 @@ mod tests {
             ("a)|(b".to_owned(), "unopened group"),
             (r"\p{Nothing}".to_owned(), "Unicode property not found"),
         ] {
-            let why = of_request(&pattern).unwrap_err();
+            let why = of_request(&pattern).unwrap_err().to_string();
             assert!(why.contains(reason) && why.len() < 200, "{pattern:.40}: {why}");
         }
     }

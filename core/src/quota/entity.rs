@@ -1,7 +1,5 @@
 //! The clients that a quota is for.
 
-use std::fmt;
-
 use crate::protocol::KafkaString;
 
 /// Kafka's names of the types, as requests and records have them.
@@ -9,58 +7,47 @@ const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
 const IP: &str = "ip";
 
-/// The name of a client in one respect.
+/// A user, client id or address in a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EntityName {
-    /// All that have no quota under their own name.
+    /// Every name that has no quota of its own.
     Default,
-    /// One name.
     Name(KafkaString),
 }
 
-/// The clients that a quota is for: those with a name of each type that is here.
+/// The clients that a quota applies to: those that match every field that is set.
 ///
-/// Addresses stand alone, and therefore sort before all others.
+/// An address is never combined with the other fields, so address entities sort first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct QuotaEntity {
-    /// As whom they have logged in.
     pub user: Option<EntityName>,
-    /// What they call themselves.
     pub client_id: Option<EntityName>,
-    /// Where they are.
     pub ip: Option<EntityName>,
 }
 
 /// A type of entity that Kafka does not have.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("Unhandled client quota entity type: {0}")]
 pub struct UnknownEntityType(pub KafkaString);
 
-impl fmt::Display for UnknownEntityType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Unhandled client quota entity type: {}", self.0)
-    }
-}
-
-impl std::error::Error for UnknownEntityType {}
-
 impl QuotaEntity {
-    /// The entity with these types and names; a name that is null is the default. Copies the text.
+    /// Builds an entity from pairs of type and name, copying the names. A null name means the default.
     ///
     /// # Errors
-    /// A type that there is not.
+    /// A type is unknown.
     pub fn new<'a>(
         parts: impl IntoIterator<Item = (&'a KafkaString, &'a Option<KafkaString>)>,
     ) -> Result<Self, UnknownEntityType> {
         let mut entity = Self::default();
         for (kind, name) in parts {
-            let place = match &**kind {
+            let field = match &**kind {
                 USER => &mut entity.user,
                 CLIENT_ID => &mut entity.client_id,
                 IP => &mut entity.ip,
                 _ => return Err(UnknownEntityType(kind.clone())),
             };
             let named = |name: &KafkaString| EntityName::Name(KafkaString::copied(name));
-            *place = Some(name.as_ref().map_or(EntityName::Default, named));
+            *field = Some(name.as_ref().map_or(EntityName::Default, named));
         }
         Ok(entity)
     }

@@ -1,6 +1,4 @@
-//! The records of `__transaction_state`, in Kafka's schemas: what is known of one transactional id.
-
-use std::fmt;
+//! The records of `__transaction_state`, in Kafka's schemas. Each holds the state of one transactional id.
 
 use bytes::Bytes;
 
@@ -13,42 +11,29 @@ use crate::protocol::records::{TransactionLogKey, TransactionLogValue};
 use crate::protocol::wire::{DecodeError, EncodeError, Reader};
 use crate::protocol::{KafkaString, Message, Record};
 
-/// What a record says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum DecodedRecord {
-    /// A transactional id stands so, or is no more.
+    /// The state of a transactional id, or its tombstone.
     Transaction(KafkaString, Option<Box<Transaction>>),
-    /// A type that no release we know writes; Kafka's loader passes over such records, too.
+    /// A type that no known release writes. Kafka's loader skips such records too.
     Unknown(i16),
 }
 
-/// Why bytes are no record that can be understood.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Why a record of `__transaction_state` cannot be decoded.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionRecordError {
-    /// The record has no key.
+    #[error("the record has no key")]
     NoKey,
-    /// The key is malformed.
-    Key(DecodeError),
+    #[error("malformed key: {0}")]
+    Key(#[source] DecodeError),
     /// The value is malformed, or has a version that this broker does not know.
-    Value(DecodeError),
+    #[error("malformed value: {0}")]
+    Value(#[source] DecodeError),
     /// The value has a state that this broker does not know.
+    #[error("unknown state {0} of a transaction")]
     State(i8),
 }
 
-impl fmt::Display for TransactionRecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoKey => f.write_str("the record has no key"),
-            Self::Key(error) => write!(f, "malformed key: {error}"),
-            Self::Value(error) => write!(f, "malformed value: {error}"),
-            Self::State(state) => write!(f, "unknown state {state} of a transaction"),
-        }
-    }
-}
-
-impl std::error::Error for TransactionRecordError {}
-
-/// Reads one record.
 pub(super) fn decode(key: Option<Bytes>, value: Option<Bytes>) -> Result<DecodedRecord, TransactionRecordError> {
     let mut reader = Reader::new(key.ok_or(TransactionRecordError::NoKey)?);
     let kind = reader.field("type").i16().map_err(TransactionRecordError::Key)?;

@@ -1,19 +1,19 @@
-//! What a group does when time passes: sessions, joins and assignments that take too long.
+//! The timeouts of a classic group: member sessions, the join phase and the sync phase.
 
-use super::super::turn::GroupContext;
+use super::super::context::GroupContext;
 use super::{ClassicGroup, State, millis};
 use crate::base::Monotonic;
 use crate::protocol::KafkaString;
 
-/// When joining ends.
+/// The end of the join phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct JoinTimer {
     pub(super) at: Monotonic,
-    /// Set in the first round of a group that was empty.
+    /// Set during the first rebalance of a group that was empty.
     pub(super) initial: Option<Initial>,
 }
 
-/// How long an initial round waits now, and how much longer it may.
+/// The current initial delay, and the time left for extending it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Initial {
     pub(super) delay_ms: u64,
@@ -28,7 +28,7 @@ enum Timer {
 }
 
 impl ClassicGroup {
-    /// An instant before which nothing of the group is due.
+    /// No timer of the group is due before this instant.
     pub(in super::super) fn wake(&self) -> Option<Monotonic> {
         self.wake
     }
@@ -37,32 +37,32 @@ impl ClassicGroup {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }
 
-    /// A member showed that it lives.
-    pub(in super::super) fn touch(&mut self, turn: &GroupContext<'_>, member_id: &str) {
+    /// Restarts a member's session timeout.
+    pub(in super::super) fn touch(&mut self, context: &GroupContext<'_>, member_id: &str) {
         let Some(member) = self.members.get_mut(member_id) else { return };
-        let deadline = turn.now.monotonic.plus_ms(millis(member.parameters.session_timeout_ms));
+        let deadline = context.now.monotonic.plus_ms(millis(member.parameters.session_timeout_ms));
         member.deadline = Some(deadline);
         self.wake_at(deadline);
     }
 
-    /// Does everything that is due.
-    pub(in super::super) fn on_time(&mut self, turn: &mut GroupContext<'_>) {
-        for (at, timer) in self.due(turn.now.monotonic) {
-            // What was due may be settled by what came before it.
+    /// Runs the timers that are due.
+    pub(in super::super) fn on_time(&mut self, context: &mut GroupContext<'_>) {
+        for (at, timer) in self.due(context.now.monotonic) {
+            // An earlier timer may have cancelled or moved this one.
             match timer {
-                Timer::Session(id) => self.session_is_over(turn, &id),
+                Timer::Session(id) => self.session_is_over(context, &id),
                 Timer::Join => {
                     if let Some(timer) = self.join_timer.filter(|timer| timer.at == at) {
                         self.join_timer = None;
                         match timer.initial {
-                            Some(initial) => self.initial_delay_is_over(turn, initial),
-                            None => self.complete_join(turn),
+                            Some(initial) => self.initial_delay_is_over(context, initial),
+                            None => self.complete_join(context),
                         }
                     }
                 }
                 Timer::Sync => {
                     if self.sync_deadline == Some(at) {
-                        self.sync_is_over(turn);
+                        self.sync_is_over(context);
                     }
                 }
             }
@@ -80,45 +80,45 @@ impl ClassicGroup {
         due
     }
 
-    /// Until when members, also pending ones, have to give a sign of life.
+    /// Returns the session deadlines of all members, including pending ones.
     pub(super) fn sessions(&self) -> impl Iterator<Item = (Monotonic, &KafkaString)> {
         let members = self.members.values().filter_map(|member| Some((member.deadline?, &member.id)));
         members.chain(self.pending.iter().map(|(id, at)| (*at, id)))
     }
 
-    fn session_is_over(&mut self, turn: &mut GroupContext<'_>, id: &KafkaString) {
-        let now = turn.now.monotonic;
+    fn session_is_over(&mut self, context: &mut GroupContext<'_>, id: &KafkaString) {
+        let now = context.now.monotonic;
         if self.pending.get(id).is_some_and(|deadline| *deadline <= now) {
             self.forget_pending(id);
-            return self.complete_join_if_all_are_here(turn);
+            return self.complete_join_if_all_are_here(context);
         }
         let Some(member) = self.members.get_mut(id) else { return };
         if member.deadline.is_none_or(|deadline| deadline > now) {
             return;
         }
         if member.is_waiting() {
-            // It is we who let it wait; its session begins anew when it is answered.
+            // The member is waiting for the coordinator. Its session restarts when it gets the response.
             member.deadline = None;
             return;
         }
-        self.drop_member(turn, id);
+        self.drop_member(context, id);
         match self.state {
-            State::Stable | State::CompletingRebalance => self.prepare_rebalance(turn),
-            State::PreparingRebalance => self.complete_join_if_all_are_here(turn),
+            State::Stable | State::CompletingRebalance => self.prepare_rebalance(context),
+            State::PreparingRebalance => self.complete_join_if_all_are_here(context),
             State::Empty | State::Dead => {}
         }
     }
 
-    /// Members that did not ask for their assignment in time are gone.
-    fn sync_is_over(&mut self, turn: &mut GroupContext<'_>) {
+    /// Removes the members that did not send SyncGroup in time.
+    fn sync_is_over(&mut self, context: &mut GroupContext<'_>) {
         self.sync_deadline = None;
         let missing = std::mem::take(&mut self.unsynced);
         if missing.is_empty() {
             return;
         }
         for id in missing {
-            self.drop_member(turn, &id);
+            self.drop_member(context, &id);
         }
-        self.prepare_rebalance(turn);
+        self.prepare_rebalance(context);
     }
 }

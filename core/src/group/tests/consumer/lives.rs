@@ -1,19 +1,19 @@
-//! Random lives of members against what they may rely on: a partition has one reader at a time.
+//! Random histories of members, which check that a partition has one reader at a time.
 
 use super::*;
 
-/// A client: what it reads, and what it has asked and not heard.
+/// A simulated consumer, with the partitions that it reads and its open request.
 #[derive(Default)]
 struct Client {
     id: String,
     instance: Option<String>,
     topics: Vec<u8>,
     epoch: i32,
-    reads: BTreeSet<Place>,
+    reads: BTreeSet<TopicPartition>,
     waits: Option<u64>,
-    /// The last answer was lost, or refused for a while: it tells everything.
+    /// The last response was lost or had a retriable error, so the next heartbeat carries all fields.
     is_full: bool,
-    /// When it was heard of last, as far as it knows.
+    /// The time of its last successful heartbeat.
     at_ms: u64,
 }
 
@@ -48,8 +48,8 @@ impl Client {
                 self.epoch = response.member_epoch;
                 self.is_full = false;
                 self.at_ms = now_ms;
-                if let Some(places) = assigned(response) {
-                    self.reads = places;
+                if let Some(partitions) = assigned(response) {
+                    self.reads = partitions;
                 }
             }
             ErrorCode::FENCED_MEMBER_EPOCH | ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::GROUP_ID_NOT_FOUND => {
@@ -61,13 +61,13 @@ impl Client {
     }
 }
 
-/// No partition has two readers, of those that can think that they are members.
+/// Checks that no partition has two readers among the clients whose sessions may still be valid.
 fn check_readers(clients: &[Client], now_ms: u64, seed: u64) {
     let mut all = BTreeMap::new();
     for client in clients.iter().filter(|client| client.at_ms + MEMBER_SESSION_MS > now_ms) {
-        for place in &client.reads {
-            let before = all.insert(*place, &client.id);
-            assert!(before.is_none(), "seed {seed}: {place:?} is read by {before:?} and {}", client.id);
+        for partition in &client.reads {
+            let before = all.insert(*partition, &client.id);
+            assert!(before.is_none(), "seed {seed}: {partition:?} is read by {before:?} and {}", client.id);
         }
     }
 }
@@ -98,18 +98,18 @@ fn a_partition_has_one_reader_whatever_happens_and_all_get_there() {
                         let id = broker.beat(clients[at].request());
                         clients[at].waits = Some(id);
                     } else if random.once_in(3) {
-                        // It gives up waiting: the answer is lost to it.
+                        // The client times out and never sees the response.
                         clients[at].waits = None;
                         clients[at].is_full = true;
                     }
                 }
-                8..12 if broker.told < broker.log.len() => {
+                8..12 if broker.completed < broker.log.len() => {
                     let fails = !is_calm && random.once_in(12);
-                    broker.tell(if fails { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) });
+                    broker.complete_append(if fails { Err(ErrorCode::NOT_ENOUGH_REPLICAS) } else { Ok(()) });
                 }
                 12 => broker.pass(u64::try_from(random.below(4_000)).unwrap()),
                 13 if !is_calm && random.once_in(6) => {
-                    let tail = random.below(broker.log.len() - broker.told + 1);
+                    let tail = random.below(broker.log.len() - broker.completed + 1);
                     broker.crash(tail);
                     broker.answers.clear();
                     for client in &mut clients {
@@ -131,7 +131,7 @@ fn a_partition_has_one_reader_whatever_happens_and_all_get_there() {
                 _ => {}
             }
             for client in &mut clients {
-                // What came too late was given up.
+                // A response that arrives after the client timed out is ignored.
                 if let Some(Answer::ConsumerGroupHeartbeat(response)) =
                     client.waits.and_then(|id| broker.answers.remove(&id))
                 {
@@ -140,7 +140,7 @@ fn a_partition_has_one_reader_whatever_happens_and_all_get_there() {
             }
             check_readers(&clients, broker.now_ms, seed);
         }
-        // Everything that is on its way arrives, and everybody goes on.
+        // From here on every append succeeds, and all clients keep sending heartbeats.
         broker.prompt = true;
         broker.acknowledge();
         for _ in 0..40 {
