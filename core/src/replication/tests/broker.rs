@@ -35,10 +35,10 @@ pub(super) fn settings(replica: NodeId, broker_epoch: BrokerEpoch) -> FetcherSet
     }
 }
 
-struct Leading {
-    replicas: LeaderReplicas,
+pub(super) struct Leading {
+    pub(super) replicas: LeaderReplicas,
     /// Appended with acks=all, and not answered yet.
-    waiting: Vec<Batch>,
+    pub(super) waiting: Vec<Batch>,
 }
 
 /// A connection to a leader.
@@ -56,7 +56,7 @@ pub(super) struct Broker {
     pub(super) view: Arc<View>,
     pub(super) log: MemoryLog,
     pub(super) high_watermark: Offset,
-    leading: Option<Leading>,
+    pub(super) leading: Option<Leading>,
     sessions: SessionCache<PartitionKey>,
     pub(super) leaders: BTreeMap<NodeId, Connection>,
     tasks: VecDeque<(NodeId, FollowerTask)>,

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use super::super::{ReplicaRequest, ReplicaRules};
 use super::broker::{Broker, Connection};
 use super::controller::Controller;
-use crate::base::{Monotonic, NodeId, Offset};
+use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset};
 use crate::metadata::BrokerEpoch;
 use crate::protocol::ErrorCode;
-use crate::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, FetchResponse, ListOffsetsResponse};
+use crate::protocol::messages::{
+    AlterPartitionRequest, AlterPartitionResponse, FetchRequest, FetchResponse, ListOffsetsResponse,
+};
 use crate::record::Batch;
 use crate::test_support::Random;
 
@@ -34,6 +36,19 @@ enum Body {
     Altered(AlterPartitionResponse),
 }
 
+/// Counts the rare situations of a history, so that a regression test fails if its seed no longer leads to its scenario.
+#[derive(Debug, Default)]
+struct Events {
+    /// A leader got INVALID_UPDATE_VERSION, and the controller's ISR has a member that the leader's committed ISR lacks.
+    unconfirmed_expansions: usize,
+    /// A leader proposed a follower with the broker epoch from before a restart, and the follower is unfenced again.
+    stale_members_proposed: usize,
+    /// A leader whose epoch has no records yet answered a follower whose last epoch is newer than all the leader's records.
+    divergences_in_empty_epoch: usize,
+    /// Steps at which the ISR was below its minimum, and an eligible replica lacked a batch that waited for acks=all.
+    acks_held_below_min_isr: usize,
+}
+
 struct Cluster {
     seed: u64,
     random: Random,
@@ -44,6 +59,7 @@ struct Cluster {
     acknowledged: Vec<Batch>,
     connections: u64,
     produced: u64,
+    events: Events,
 }
 
 impl Cluster {
@@ -71,19 +87,22 @@ impl Cluster {
             acknowledged: Vec::new(),
             connections: 0,
             produced: 0,
+            events: Events::default(),
         }
     }
 
-    fn run(mut self) {
+    fn run(mut self) -> Events {
         for _ in 0..STEPS {
             self.now = self.now.plus_ms(self.random.below(200) as u64);
             self.step();
+            self.events.acks_held_below_min_isr += usize::from(self.holds_acks_below_min_isr());
             self.send_requests();
             if self.random.once_in(8) {
                 self.check();
             }
         }
         self.heal();
+        self.events
     }
 
     fn step(&mut self) {
@@ -211,7 +230,10 @@ impl Cluster {
                 };
                 answer(match request {
                     ReplicaRequest::Fetch(fetch, _) => {
-                        Body::Fetched(leader, broker.serve_fetch(&fetch, &mut self.random, now))
+                        let response = broker.serve_fetch(&fetch, &mut self.random, now);
+                        self.events.divergences_in_empty_epoch +=
+                            usize::from(diverges_in_empty_epoch(broker, &fetch, &response));
+                        Body::Fetched(leader, response)
                     }
                     ReplicaRequest::ListOffsets(list, _) => Body::Listed(leader, broker.serve_list_offsets(&list)),
                 });
@@ -221,7 +243,10 @@ impl Cluster {
                 answer(Body::Altered(match self.random.below(8) {
                     0 => AlterPartitionResponse { error_code: ErrorCode::NOT_CONTROLLER, ..Default::default() },
                     1 => not_controller(&request),
-                    _ => self.controller.alter_partition(request),
+                    _ => {
+                        self.events.stale_members_proposed += usize::from(has_stale_member(&self.controller, &request));
+                        self.controller.alter_partition(request)
+                    }
                 }));
             }
             Body::Fetched(leader, response) => {
@@ -243,6 +268,8 @@ impl Cluster {
             Body::Altered(response) => {
                 let broker = &mut self.brokers[client];
                 if broker.controller_connection == connection {
+                    self.events.unconfirmed_expansions +=
+                        usize::from(is_unconfirmed_expansion(&self.controller, broker, &response));
                     broker.isr_answered(response, now);
                 }
             }
@@ -272,6 +299,16 @@ impl Cluster {
         }
     }
 
+    fn holds_acks_below_min_isr(&self) -> bool {
+        let eligible = &self.controller.view().partition.eligible_leader_replicas;
+        let is_missing =
+            |batch| self.brokers.iter().any(|broker| eligible.contains(&broker.id) && !broker.log.has(batch));
+        let mut leaders = self.brokers.iter().filter_map(|broker| broker.leading.as_ref());
+        leaders.any(|leading| {
+            leading.replicas.isr().len() < self.controller.min_isr && leading.waiting.iter().any(is_missing)
+        })
+    }
+
     fn check(&mut self) {
         let seed = self.seed;
         for broker in &mut self.brokers {
@@ -293,7 +330,7 @@ impl Cluster {
     }
 
     /// Without further faults, all replicas come together again.
-    fn heal(mut self) {
+    fn heal(&mut self) {
         for at in 0..self.brokers.len() {
             self.start(at);
         }
@@ -342,6 +379,31 @@ impl Cluster {
     }
 }
 
+fn is_unconfirmed_expansion(controller: &Controller, broker: &Broker, response: &AlterPartitionResponse) -> bool {
+    let Some(leading) = &broker.leading else { return false };
+    let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    partitions.any(|partition| partition.error_code == ErrorCode::INVALID_UPDATE_VERSION)
+        && controller.view().partition.isr.iter().any(|id| !leading.replicas.isr().contains(id))
+}
+
+fn has_stale_member(controller: &Controller, request: &AlterPartitionRequest) -> bool {
+    let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut members = partitions.flat_map(|partition| &partition.new_isr_with_epochs);
+    members.any(|member| {
+        let registered = controller.view().image.broker(member.broker_id).unwrap();
+        let is_stale = ![BrokerEpoch::NONE, registered.broker_epoch].contains(&member.broker_epoch);
+        member.broker_id != request.broker_id && is_stale && !registered.fenced
+    })
+}
+
+fn diverges_in_empty_epoch(leader: &Broker, request: &FetchRequest, response: &FetchResponse) -> bool {
+    let last_written = leader.log.batches.last().map_or(LeaderEpoch::NONE, |batch| batch.header().leader_epoch());
+    let mut requested = request.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut returned = response.responses.iter().flat_map(|topic| &topic.partitions);
+    requested.any(|partition| LeaderEpoch(partition.last_fetched_epoch) > last_written)
+        && returned.any(|partition| partition.diverging_epoch.epoch != LeaderEpoch::NONE)
+}
+
 fn not_controller(request: &AlterPartitionRequest) -> AlterPartitionResponse {
     use crate::protocol::messages::alter_partition_response::{PartitionData, TopicData};
     let refuse = |index| PartitionData {
@@ -363,24 +425,28 @@ fn no_acknowledged_record_is_lost() {
     }
 }
 
-// Rare histories, each of which shows one mistake that most others forgive.
+// Each of these seeds exposes a bug that most histories miss. If a test no longer meets its scenario, find a new seed.
 
 #[test]
 fn a_change_of_the_isr_that_may_have_been_committed_is_not_taken_back() {
-    Cluster::new(172).run();
+    let events = Cluster::new(172).run();
+    assert!(events.unconfirmed_expansions > 0, "{events:?}");
 }
 
 #[test]
 fn a_restarted_follower_does_not_join_with_what_it_had_before() {
-    Cluster::new(210).run();
+    let events = Cluster::new(210).run();
+    assert!(events.stale_members_proposed > 0, "{events:?}");
 }
 
 #[test]
 fn followers_know_a_leader_epoch_without_records() {
-    Cluster::new(797).run();
+    let events = Cluster::new(797).run();
+    assert!(events.divergences_in_empty_epoch > 0, "{events:?}");
 }
 
 #[test]
 fn replicas_that_left_an_isr_below_its_minimum_have_all_that_is_acknowledged() {
-    Cluster::new(182).run();
+    let events = Cluster::new(182).run();
+    assert!(events.acks_held_below_min_isr > 0, "{events:?}");
 }
