@@ -143,7 +143,7 @@ fn message(
     let mut structs = vec![Struct { name: name.to_owned(), versions, fields: Vec::new() }];
     fields(body, 0, versions, &mut structs)?;
     let message = Message { name: name.to_owned(), kind, versions, flexible_from: heading.flexible_from, structs };
-    check(&message).map_err(|what| line.error(what))?;
+    check(line, &message)?;
     Ok(message)
 }
 
@@ -280,25 +280,25 @@ fn element(ty: &Type) -> Option<&str> {
 }
 
 /// What can only be said of a whole message.
-fn check(message: &Message) -> Result<(), String> {
+fn check(line: &Line<'_>, message: &Message) -> Result<(), ParseError> {
     for owner in &message.structs {
         for field in &owner.fields {
             let place = format!("{}.{}", owner.name, field.name);
             if let Some(name) = element(&field.ty)
                 && !message.structs.iter().any(|known| known.name == name)
             {
-                return Err(format!("{place}: no struct `{name}`"));
+                return Err(line.error(format!("{place}: no struct `{name}`")));
             }
             if field.tag.is_some() && !message.is_flexible(field.versions.min) {
-                return Err(format!("{place}: tagged in a version that is not flexible"));
+                return Err(line.error(format!("{place}: tagged in a version that is not flexible")));
             }
             if field.default.as_deref() == Some("null") && field.nullable.is_none() {
-                return Err(format!("{place}: null by default but not nullable"));
+                return Err(line.error(format!("{place}: null by default but not nullable")));
             }
         }
         for (index, field) in owner.tagged().iter().enumerate() {
             if field.tag != u32::try_from(index).ok() {
-                return Err(format!("{}: tags are not 0, 1, 2, …", owner.name));
+                return Err(line.error(format!("{}: tags are not 0, 1, 2, …", owner.name)));
             }
         }
     }

@@ -1,11 +1,10 @@
 //! Why a request, or a part of one, is refused.
 
-use std::fmt;
-
 use crate::ErrorCode;
 
 /// What the answer says of a refusal.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct ApiError {
     /// The error code.
     pub code: ErrorCode,
@@ -19,11 +18,3 @@ impl ApiError {
         Self { code, message: message.into() }
     }
 }
-
-impl fmt::Display for ApiError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for ApiError {}

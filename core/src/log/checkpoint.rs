@@ -4,33 +4,70 @@
 //! `cleaner-offset-checkpoint`) are of this kind, and so is a partition's `leader-epoch-checkpoint`.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::fmt::Write as _;
 
 use crate::base::{Offset, PartitionIndex};
 
 /// A line of a small text file that is not what it should be.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {problem}")]
 pub struct TextError {
     /// Line, from 1; one past the last if something is missing at the end.
     pub line: usize,
-    /// What is wrong with it.
-    pub problem: String,
+    pub problem: TextProblem,
+}
+
+/// The cause of a [`TextError`], in a checkpoint, `meta.properties` or `partition.metadata`.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TextProblem {
+    #[error("the {0} is missing")]
+    MissingHeader(&'static str),
+    #[error("version {0} is not known, only 0 is")]
+    CheckpointVersion(u32),
+    #[error("only {count} lines were promised")]
+    TooManyLines { count: u32 },
+    #[error("{count} lines were promised, {found} are there")]
+    TooFewLines { count: u32, found: u32 },
+    /// The line does not have the syntax that is described.
+    #[error("expected {0}")]
+    Syntax(&'static str),
+    #[error("{name} {text:?} is not a number that fits")]
+    InvalidNumber { name: &'static str, text: String },
+    #[error("{topic}-{partition} is listed twice")]
+    DuplicatePartition { topic: String, partition: PartitionIndex },
+    #[error("neither may be negative")]
+    NegativeEpochEntry,
+    #[error("epochs and start offsets must ascend")]
+    EpochOrder,
+
+    #[error("version {0:?} is not known, only 0 and 1 are")]
+    PropertiesVersion(String),
+    #[error("{0} is missing")]
+    MissingProperty(&'static str),
+    #[error("{0} is set twice")]
+    DuplicateProperty(String),
+    #[error("cluster.id is empty")]
+    EmptyClusterId,
+    #[error("{name} {text:?} is not a node id")]
+    InvalidNodeId { name: &'static str, text: String },
+    #[error("directory.id is not an id")]
+    InvalidDirectoryId,
+
+    #[error("version {0:?} is not known, only 0 is")]
+    PartitionMetadataVersion(String),
+    #[error("expected {0:?}")]
+    MissingField(&'static str),
+    #[error("{0:?} is not the id of a topic")]
+    InvalidTopicId(String),
+    #[error("nothing may follow the topic id")]
+    TextAfterTopicId,
 }
 
 impl TextError {
-    pub(crate) fn at(line: usize, problem: impl Into<String>) -> Self {
-        Self { line, problem: problem.into() }
+    pub(crate) fn at(line: usize, problem: TextProblem) -> Self {
+        Self { line, problem }
     }
 }
-
-impl fmt::Display for TextError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "line {}: {}", self.line, self.problem)
-    }
-}
-
-impl std::error::Error for TextError {}
 
 /// Offset of each partition of a data directory: topic and partition to offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,12 +84,14 @@ impl OffsetCheckpoint {
     pub fn parse(text: &str) -> Result<Self, TextError> {
         let mut offsets = BTreeMap::new();
         parse_lines(text, |fields| {
-            let [topic, partition, offset] = fields else { return Err("expected topic, partition and offset".into()) };
+            let [topic, partition, offset] = fields else {
+                return Err(TextProblem::Syntax("topic, partition and offset"));
+            };
             let partition = PartitionIndex(parse_number(partition, "partition")?);
             let offset = Offset(parse_number(offset, "offset")?);
             match offsets.insert(((*topic).to_owned(), partition), offset) {
                 None => Ok(()),
-                Some(_) => Err(format!("{topic}-{partition} is listed twice")),
+                Some(_) => Err(TextProblem::DuplicatePartition { topic: (*topic).to_owned(), partition }),
             }
         })?;
         Ok(Self { offsets })
@@ -68,18 +107,21 @@ impl OffsetCheckpoint {
 
 /// Hands the fields of each line to `line`, having checked version and count. An empty text has no lines: so Kafka
 /// creates a file that it has nothing to write to.
-pub(crate) fn parse_lines(text: &str, mut line: impl FnMut(&[&str]) -> Result<(), String>) -> Result<(), TextError> {
+pub(crate) fn parse_lines(
+    text: &str,
+    mut line: impl FnMut(&[&str]) -> Result<(), TextProblem>,
+) -> Result<(), TextError> {
     if text.is_empty() {
         return Ok(());
     }
     let mut lines = (1..).zip(text.lines());
-    let mut head = |what: &str, number| {
-        let (_, text) = lines.next().ok_or_else(|| TextError::at(number, format!("the {what} is missing")))?;
-        parse_number::<u32>(text, what).map_err(|problem| TextError::at(number, problem))
+    let mut head = |name: &'static str, number| {
+        let (_, text) = lines.next().ok_or_else(|| TextError::at(number, TextProblem::MissingHeader(name)))?;
+        parse_number::<u32>(text, name).map_err(|problem| TextError::at(number, problem))
     };
     let version = head("version", 1)?;
     if version != 0 {
-        return Err(TextError::at(1, format!("version {version} is not known, only 0 is")));
+        return Err(TextError::at(1, TextProblem::CheckpointVersion(version)));
     }
     let count = head("count", 2)?;
     let mut found: u32 = 0;
@@ -91,13 +133,13 @@ pub(crate) fn parse_lines(text: &str, mut line: impl FnMut(&[&str]) -> Result<()
         }
         let fields: Vec<&str> = text.split_ascii_whitespace().collect();
         if found == count {
-            return Err(TextError::at(number, format!("only {count} lines were promised")));
+            return Err(TextError::at(number, TextProblem::TooManyLines { count }));
         }
         line(&fields).map_err(|problem| TextError::at(number, problem))?;
         found += 1;
     }
     if found < count {
-        return Err(TextError::at(next, format!("{count} lines were promised, {found} are there")));
+        return Err(TextError::at(next, TextProblem::TooFewLines { count, found }));
     }
     Ok(())
 }
@@ -112,8 +154,8 @@ pub(crate) fn format_lines(lines: impl ExactSizeIterator<Item = String>) -> Stri
     text
 }
 
-pub(crate) fn parse_number<T: std::str::FromStr>(text: &str, what: &str) -> Result<T, String> {
-    text.trim().parse().map_err(|_| format!("{what} {text:?} is not a number that fits"))
+pub(crate) fn parse_number<T: std::str::FromStr>(text: &str, name: &'static str) -> Result<T, TextProblem> {
+    text.trim().parse().map_err(|_| TextProblem::InvalidNumber { name, text: text.to_owned() })
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A follower or consumer that knows an epoch asks where it ended, and so finds what it must forget.
 
 use crate::base::{LeaderEpoch, Offset};
-use crate::log::checkpoint::{TextError, format_lines, parse_lines, parse_number};
+use crate::log::checkpoint::{TextError, TextProblem, format_lines, parse_lines, parse_number};
 
 /// The first offset that was appended under an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,17 +118,17 @@ impl LeaderEpochs {
     pub fn parse(text: &str) -> Result<Self, TextError> {
         let mut epochs = Self::default();
         parse_lines(text, |fields| {
-            let [epoch, start] = fields else { return Err("expected an epoch and its start offset".into()) };
+            let [epoch, start] = fields else { return Err(TextProblem::Syntax("an epoch and its start offset")) };
             let entry = EpochEntry {
                 epoch: LeaderEpoch(parse_number(epoch, "epoch")?),
                 start_offset: Offset(parse_number(start, "start offset")?),
             };
             if entry.epoch < LeaderEpoch(0) || entry.start_offset < Offset(0) {
-                return Err("neither may be negative".into());
+                return Err(TextProblem::NegativeEpochEntry);
             }
             let ascends = |last: EpochEntry| last.epoch < entry.epoch && last.start_offset < entry.start_offset;
             if !epochs.latest().is_none_or(ascends) {
-                return Err("epochs and start offsets must ascend".into());
+                return Err(TextProblem::EpochOrder);
             }
             epochs.entries.push(entry);
             Ok(())

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::base::{NodeId, Uuid};
-use crate::log::checkpoint::TextError;
+use crate::log::checkpoint::{TextError, TextProblem};
 
 /// Content of `meta.properties`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,28 +26,30 @@ impl MetaProperties {
     pub fn parse(text: &str) -> Result<Self, TextError> {
         let fields = parse_properties(text)?;
         let end = text.lines().count().saturating_add(1);
-        let need = |name: &str| fields.get(name).ok_or_else(|| TextError::at(end, format!("{name} is missing")));
+        let need =
+            |name: &'static str| fields.get(name).ok_or_else(|| TextError::at(end, TextProblem::MissingProperty(name)));
         let (version_line, version) = need("version")?;
         let node_name = match version.as_str() {
             "1" => "node.id",
             "0" => "broker.id",
             other => {
-                return Err(TextError::at(*version_line, format!("version {other:?} is not known, only 0 and 1 are")));
+                return Err(TextError::at(*version_line, TextProblem::PropertiesVersion(other.to_owned())));
             }
         };
         let (cluster_line, cluster_id) = need("cluster.id")?;
         if cluster_id.is_empty() {
-            return Err(TextError::at(*cluster_line, "cluster.id is empty"));
+            return Err(TextError::at(*cluster_line, TextProblem::EmptyClusterId));
         }
         let (node_line, node) = need(node_name)?;
         let node_id = node.parse().ok().filter(|id| *id >= 0);
-        let node_id =
-            node_id.ok_or_else(|| TextError::at(*node_line, format!("{node_name} {node:?} is not a node id")))?;
+        let node_id = node_id.ok_or_else(|| {
+            TextError::at(*node_line, TextProblem::InvalidNodeId { name: node_name, text: node.clone() })
+        })?;
         let directory_id = match fields.get("directory.id") {
             None => None,
             Some((line, id)) => {
                 let id = Uuid::parse(id).filter(|id| *id != Uuid::ZERO);
-                Some(id.ok_or_else(|| TextError::at(*line, "directory.id is not an id"))?)
+                Some(id.ok_or_else(|| TextError::at(*line, TextProblem::InvalidDirectoryId))?)
             }
         };
         Ok(Self { cluster_id: cluster_id.clone(), node_id: NodeId(node_id), directory_id })
@@ -77,10 +79,11 @@ fn parse_properties(text: &str) -> Result<BTreeMap<String, (usize, String)>, Tex
         if line.is_empty() || line.starts_with(['#', '!']) {
             continue;
         }
-        let (name, value) = line.split_once(['=', ':']).ok_or_else(|| TextError::at(number, "expected name=value"))?;
+        let (name, value) =
+            line.split_once(['=', ':']).ok_or_else(|| TextError::at(number, TextProblem::Syntax("name=value")))?;
         let value = value.trim().replace('\\', "");
         if fields.insert(name.trim().to_owned(), (number, value)).is_some() {
-            return Err(TextError::at(number, format!("{} is set twice", name.trim())));
+            return Err(TextError::at(number, TextProblem::DuplicateProperty(name.trim().to_owned())));
         }
     }
     Ok(fields)

@@ -27,7 +27,7 @@ pub mod roll;
 pub mod segment_offsets;
 
 pub use blocks::{Block, BlockTail};
-pub use checkpoint::{OffsetCheckpoint, TextError};
+pub use checkpoint::{OffsetCheckpoint, TextError, TextProblem};
 pub use clean_shutdown::CleanShutdown;
 pub use compaction::CompactionRules;
 pub use epochs::{EpochEntry, LeaderEpochs};

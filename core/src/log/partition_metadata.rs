@@ -3,7 +3,7 @@
 //! A folder left from a topic that was deleted and created again under its old name is told apart by this.
 
 use crate::base::{TopicId, Uuid};
-use crate::log::checkpoint::TextError;
+use crate::log::checkpoint::{TextError, TextProblem};
 
 /// Content of `partition.metadata`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,20 +19,20 @@ impl PartitionMetadata {
     /// The first line that is wrong.
     pub fn parse(text: &str) -> Result<Self, TextError> {
         let mut lines = text.lines();
-        let mut field = |line, name: &str| {
+        let mut field = |line, name: &'static str| {
             let found = lines.next().and_then(|text| text.split_once(':')).filter(|(key, _)| key.trim() == name);
-            found.map(|(_, value)| value.trim()).ok_or_else(|| TextError::at(line, format!("expected {name:?}")))
+            found.map(|(_, value)| value.trim()).ok_or_else(|| TextError::at(line, TextProblem::MissingField(name)))
         };
         let version = field(1, "version")?;
         if version != "0" {
-            return Err(TextError::at(1, format!("version {version:?} is not known, only 0 is")));
+            return Err(TextError::at(1, TextProblem::PartitionMetadataVersion(version.to_owned())));
         }
         let id = field(2, "topic_id")?;
         let topic_id = Uuid::parse(id).filter(|id| *id != Uuid::ZERO);
-        let topic_id = topic_id.ok_or_else(|| TextError::at(2, format!("{id:?} is not the id of a topic")))?;
+        let topic_id = topic_id.ok_or_else(|| TextError::at(2, TextProblem::InvalidTopicId(id.to_owned())))?;
         match lines.find(|text| !text.trim().is_empty()) {
             None => Ok(Self { topic_id }),
-            Some(_) => Err(TextError::at(3, "nothing may follow the topic id")),
+            Some(_) => Err(TextError::at(3, TextProblem::TextAfterTopicId)),
         }
     }
 

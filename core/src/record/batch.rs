@@ -32,9 +32,10 @@ pub struct Batch {
 }
 
 /// Why the bytes at hand do not begin with a batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
     /// They end before the batch does. In a chunk of a file the rest may follow in the next one.
+    #[error("batch of {needed} bytes, of which {available} are there")]
     Incomplete {
         /// Bytes of the whole batch; those of a header if not even the length is there.
         needed: usize,
@@ -42,30 +43,18 @@ pub enum BatchError {
         available: usize,
     },
     /// The length field is less than any batch of that format has.
+    #[error("length field {0} is less than a batch has")]
     LengthTooSmall(i32),
     /// A message of format 0 or 1.
+    #[error("message format {0}")]
     LegacyMagic(i8),
     /// No format has this magic.
+    #[error("unknown message format {0}")]
     UnknownMagic(i8),
     /// The message of format 0 or 1 at this offset cannot be converted.
+    #[error("the message of format 0 or 1 at offset {0} is damaged")]
     DamagedMessage(Offset),
 }
-
-impl fmt::Display for BatchError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Incomplete { needed, available } => {
-                write!(f, "batch of {needed} bytes, of which {available} are there")
-            }
-            Self::LengthTooSmall(length) => write!(f, "length field {length} is less than a batch has"),
-            Self::LegacyMagic(magic) => write!(f, "message format {magic}"),
-            Self::UnknownMagic(magic) => write!(f, "unknown message format {magic}"),
-            Self::DamagedMessage(offset) => write!(f, "the message of format 0 or 1 at offset {offset} is damaged"),
-        }
-    }
-}
-
-impl std::error::Error for BatchError {}
 
 impl Batch {
     /// The batch at the start of `run`, which is moved past it; on an error it stays where it was.

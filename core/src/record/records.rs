@@ -2,8 +2,6 @@
 //!
 //! Nothing is allocated and every length is checked against what is left of the record it stands in.
 
-use std::fmt;
-
 /// One record. Its offset and timestamp are the batch's plus the deltas here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
@@ -29,24 +27,28 @@ pub struct Header<'a> {
 }
 
 /// Why a payload is not the records that its batch promises.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The payload ends before the promised number of records is there.
+    #[error("the payload ends after {found} records")]
     TooFew {
         /// Records that were there.
         found: i32,
     },
     /// Bytes are left after the promised number of records.
+    #[error("{bytes} bytes are left after the last record")]
     Trailing {
         /// Bytes that are left.
         bytes: usize,
     },
     /// A record's own fields contradict its length, or a length is negative.
+    #[error("record {index} is malformed")]
     Malformed {
         /// Index of the record in its batch.
         index: i32,
     },
     /// A record is too large to be in memory at once, where all of it is needed.
+    #[error("record {index} has more than {limit_bytes} bytes")]
     TooLarge {
         /// Index of the record in its batch.
         index: i32,
@@ -54,6 +56,7 @@ pub enum RecordError {
         limit_bytes: usize,
     },
     /// The key of a record is too large to be in memory at once, where it is needed.
+    #[error("the key of record {index} has more than {limit_bytes} bytes")]
     KeyTooLarge {
         /// Index of the record in its batch.
         index: i32,
@@ -61,22 +64,6 @@ pub enum RecordError {
         limit_bytes: usize,
     },
 }
-
-impl fmt::Display for RecordError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooFew { found } => write!(f, "the payload ends after {found} records"),
-            Self::Trailing { bytes } => write!(f, "{bytes} bytes are left after the last record"),
-            Self::Malformed { index } => write!(f, "record {index} is malformed"),
-            Self::TooLarge { index, limit_bytes } => write!(f, "record {index} has more than {limit_bytes} bytes"),
-            Self::KeyTooLarge { index, limit_bytes } => {
-                write!(f, "the key of record {index} has more than {limit_bytes} bytes")
-            }
-        }
-    }
-}
-
-impl std::error::Error for RecordError {}
 
 /// Iterator over a payload. Ends after the first error.
 #[derive(Clone, Debug)]

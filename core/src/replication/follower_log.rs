@@ -4,8 +4,6 @@
 //! differ by their leader epochs (KIP-101, KIP-279, KIP-595). The high watermark would not do: after two quick elections,
 //! what lies above it may be committed, and what lies below it may differ.
 
-use std::fmt;
-
 use bytes::Bytes;
 
 use crate::base::{LeaderEpoch, Offset};
@@ -54,13 +52,16 @@ pub struct ReplicatedRecords {
 }
 
 /// Why fetched records cannot be appended. Nothing of them is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordsFault {
     /// They are not a run of batches.
-    Malformed(BatchError),
+    #[error("the leader sent no batches: {0}")]
+    Malformed(#[source] BatchError),
     /// The checksum of the batch at this offset is wrong.
+    #[error("the leader sent a batch with a wrong checksum at offset {0}")]
     Checksum(Offset),
     /// A batch begins or ends below the end of what is before it.
+    #[error("the leader sent a batch at offset {found}, where {expected} is next")]
     OutOfPlace {
         /// Offset that comes next.
         expected: Offset,
@@ -68,20 +69,6 @@ pub enum RecordsFault {
         found: Offset,
     },
 }
-
-impl fmt::Display for RecordsFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed(error) => write!(f, "the leader sent no batches: {error}"),
-            Self::Checksum(offset) => write!(f, "the leader sent a batch with a wrong checksum at offset {offset}"),
-            Self::OutOfPlace { expected, found } => {
-                write!(f, "the leader sent a batch at offset {found}, where {expected} is next")
-            }
-        }
-    }
-}
-
-impl std::error::Error for RecordsFault {}
 
 /// Cuts fetched records into the batches that the follower appends. `offsets` came with them, and `leader_epoch` is that of
 /// the fetch.

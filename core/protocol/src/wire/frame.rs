@@ -1,8 +1,5 @@
 //! Cutting a byte stream into frames: a big-endian `i32` size, then that many bytes.
 
-use std::error::Error;
-use std::fmt;
-
 use bytes::{Buf, Bytes, BytesMut};
 
 /// What the front of a receive buffer holds.
@@ -18,14 +15,16 @@ pub enum Frame {
 }
 
 /// A size that no frame may have; the connection is closed, as by Kafka.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The size is negative.
+    #[error("frame size {size} is negative")]
     Negative {
         /// The size as received.
         size: i32,
     },
     /// The size is above the maximum (`socket.request.max.bytes`).
+    #[error("frame size {size} is above the maximum of {size_max}")]
     TooLarge {
         /// The size as received.
         size: usize,
@@ -56,17 +55,6 @@ pub fn next_frame(buffer: &mut BytesMut, size_max: usize) -> Result<Frame, Frame
     buffer.advance(4);
     Ok(Frame::Complete(buffer.split_to(frame_size).freeze()))
 }
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Negative { size } => write!(f, "frame size {size} is negative"),
-            Self::TooLarge { size, size_max } => write!(f, "frame size {size} is above the maximum of {size_max}"),
-        }
-    }
-}
-
-impl Error for FrameError {}
 
 #[cfg(test)]
 #[allow(clippy::indexing_slicing, clippy::unwrap_used)]

@@ -1,7 +1,6 @@
 //! What becomes of one batch.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io::Write;
 
 use crate::base::{Offset, ProducerEpoch, ProducerId, Timestamp};
@@ -18,27 +17,18 @@ use crate::record::{
 pub type LastBatches = BTreeMap<ProducerId, (ProducerEpoch, Option<Offset>)>;
 
 /// Why a log cannot be cleaned.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CleaningError {
     /// What stands at an offset is no batch.
-    Batch(BatchError),
+    #[error("no batch: {0}")]
+    Batch(#[source] BatchError),
     /// A payload cannot be opened, or closed again.
-    Payload(Offset, CodecError),
+    #[error("payload of the batch at offset {0}: {1}")]
+    Payload(Offset, #[source] CodecError),
     /// A payload is not the records that its batch promises.
-    Records(Offset, RecordError),
+    #[error("records of the batch at offset {0}: {1}")]
+    Records(Offset, #[source] RecordError),
 }
-
-impl fmt::Display for CleaningError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Batch(error) => write!(f, "no batch: {error}"),
-            Self::Payload(offset, error) => write!(f, "payload of the batch at offset {offset}: {error}"),
-            Self::Records(offset, error) => write!(f, "records of the batch at offset {offset}: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for CleaningError {}
 
 impl CleaningError {
     /// What is wrong with the payload of the batch at `base`.

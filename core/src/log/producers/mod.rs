@@ -5,7 +5,6 @@
 //! state thrown away with it, so nothing is ever undone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use super::aborted::AbortedTransaction;
 use crate::base::{Offset, ProducerEpoch, ProducerId, Sequence, Timestamp};
@@ -41,9 +40,10 @@ pub enum ProducerVerdict {
 }
 
 /// Why a batch is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProducerRejection {
     /// A batch before this one is missing, or this one is older than those remembered.
+    #[error("sequence {found} where {expected} is next")]
     OutOfOrderSequence {
         /// Sequence that would have been accepted.
         expected: Sequence,
@@ -51,6 +51,7 @@ pub enum ProducerRejection {
         found: Sequence,
     },
     /// A newer generation of the producer has written here.
+    #[error("producer epoch {found} after epoch {current}")]
     InvalidProducerEpoch {
         /// Generation that wrote last.
         current: ProducerEpoch,
@@ -58,10 +59,13 @@ pub enum ProducerRejection {
         found: ProducerEpoch,
     },
     /// A batch outside a transaction while the producer has one open here.
+    #[error("the producer has a transaction open in this partition")]
     InvalidTransactionState,
     /// As many producers as a partition remembers have a transaction open here.
+    #[error("too many producers have a transaction open in this partition")]
     TooManyProducers,
     /// The marker of a coordinator that is none any more: a newer one has written here.
+    #[error("transaction coordinator of epoch {found} after one of epoch {current}")]
     CoordinatorFenced {
         /// Epoch of the coordinator that wrote last.
         current: i32,
@@ -81,22 +85,6 @@ impl ProducerRejection {
             Self::CoordinatorFenced { .. } => 52,
             // THROTTLING_QUOTA_EXCEEDED: clients try again later. Kafka knows no such limit.
             Self::TooManyProducers => 89,
-        }
-    }
-}
-
-impl fmt::Display for ProducerRejection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OutOfOrderSequence { expected, found } => write!(f, "sequence {found} where {expected} is next"),
-            Self::InvalidProducerEpoch { current, found } => {
-                write!(f, "producer epoch {found} after epoch {current}")
-            }
-            Self::InvalidTransactionState => f.write_str("the producer has a transaction open in this partition"),
-            Self::TooManyProducers => f.write_str("too many producers have a transaction open in this partition"),
-            Self::CoordinatorFenced { current, found } => {
-                write!(f, "transaction coordinator of epoch {found} after one of epoch {current}")
-            }
         }
     }
 }

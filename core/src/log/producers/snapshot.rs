@@ -2,8 +2,6 @@
 //!
 //! A start reads the newest one and walks the log only from there on.
 
-use std::fmt;
-
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 
 use super::{ProducerEntry, ProducerStates, StoredBatch};
@@ -17,30 +15,21 @@ const SNAPSHOT_ENTRY_BYTES: usize = 46;
 const SNAPSHOT_VERSION: i16 = 1;
 
 /// Why a `.snapshot` file is not used. The next older one is, and the log from there on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// Its size is not that of a whole number of entries, or not that of the number it names.
+    #[error("its size does not match its number of entries")]
     Size,
     /// Its version is not known.
+    #[error("version {0} is not known")]
     Version(i16),
     /// Its checksum does not match.
+    #[error("its checksum does not match")]
     Checksum,
     /// It lists a producer twice.
+    #[error("producer {0} is listed twice")]
     DuplicateProducer(ProducerId),
 }
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Size => f.write_str("its size does not match its number of entries"),
-            Self::Version(version) => write!(f, "version {version} is not known"),
-            Self::Checksum => f.write_str("its checksum does not match"),
-            Self::DuplicateProducer(id) => write!(f, "producer {id} is listed twice"),
-        }
-    }
-}
-
-impl std::error::Error for SnapshotError {}
 
 impl ProducerStates {
     /// The `.snapshot` file: version, CRC-32C of what follows, count, entries. Only the last batch of each producer

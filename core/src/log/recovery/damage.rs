@@ -9,8 +9,6 @@
 //! A kill leaves one of two traces. A write through the page cache ends early, so the file ends inside a batch. A write into
 //! a file that was filled with zeros ahead leaves sectors that still hold those zeros.
 
-use std::fmt;
-
 use super::PreviousRun;
 use crate::base::{FilePosition, Offset};
 use crate::limits::{DAMAGE_EXAMINED_BYTES_MAX, SECTOR_BYTES};
@@ -21,27 +19,20 @@ use crate::record::header::HEADER_BYTES;
 const SKIPPED_OFFSETS_MIN: i64 = crate::log::roll::WRAPPER_OFFSETS_MAX / 2;
 
 /// What is wrong with the bytes behind the good part of a segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DamageKind {
     /// The file ends inside a batch.
+    #[error("the batch is longer than the rest of the file")]
     Torn,
     /// The bytes are not the header of a batch.
+    #[error("there is no header of a batch")]
     NotABatch,
     /// The checksum does not match.
+    #[error("the checksum of the batch does not match")]
     Checksum,
     /// Its offsets lie below those before it, or too far from the segment's first for an index entry.
+    #[error("the offsets of the batch do not continue those of the segment")]
     OffsetOrder,
-}
-
-impl fmt::Display for DamageKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Torn => "the batch is longer than the rest of the file",
-            Self::NotABatch => "there is no header of a batch",
-            Self::Checksum => "the checksum of the batch does not match",
-            Self::OffsetOrder => "the offsets of the batch do not continue those of the segment",
-        })
-    }
 }
 
 /// The first damage in a segment.
@@ -78,24 +69,17 @@ impl Damage {
 }
 
 /// The reason why no crash explains a damage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotTorn {
     /// The last run stopped cleanly.
+    #[error("the last run stopped cleanly")]
     CleanStop,
     /// The log was on the device up to this offset.
+    #[error("the log was on the device up to offset {0}")]
     Synced(Offset),
     /// The machine kept running, and the write of this batch had finished.
+    #[error("the batch had been written whole, and the machine kept running")]
     Written,
-}
-
-impl fmt::Display for NotTorn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::CleanStop => f.write_str("the last run stopped cleanly"),
-            Self::Synced(offset) => write!(f, "the log was on the device up to offset {offset}"),
-            Self::Written => f.write_str("the batch had been written whole, and the machine kept running"),
-        }
-    }
 }
 
 /// The part of a log that the end of the last run can have damaged.

@@ -3,7 +3,6 @@
 //! Sizes that a stream declares about itself are the client's word and decide nothing but an early refusal: output
 //! grows as it is produced and stops at the caller's limit.
 
-use std::fmt;
 use std::io::{self, Read, Write};
 
 mod snappy;
@@ -34,30 +33,21 @@ pub struct Compression {
 }
 
 /// Why a payload could not be opened or made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The attributes name a codec that does not exist.
+    #[error("unknown compression codec")]
     UnknownCodec,
     /// The stream is broken, or ends early.
+    #[error("the compressed data are damaged")]
     Corrupt,
     /// The stream holds more than the caller allows.
+    #[error("the compressed data hold more than {limit_bytes} bytes")]
     TooLarge {
         /// What was allowed.
         limit_bytes: usize,
     },
 }
-
-impl fmt::Display for CodecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownCodec => f.write_str("unknown compression codec"),
-            Self::Corrupt => f.write_str("the compressed data are damaged"),
-            Self::TooLarge { limit_bytes } => write!(f, "the compressed data hold more than {limit_bytes} bytes"),
-        }
-    }
-}
-
-impl std::error::Error for CodecError {}
 
 impl CodecError {
     /// What an error of a reader or a writer here means: what a library says of its input is damage.

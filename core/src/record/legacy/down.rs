@@ -4,7 +4,6 @@
 //! stay what they are. A compressed batch becomes a wrapper, mostly with the same codec, a plain one as many messages as it has
 //! records.
 
-use std::fmt;
 use std::io::Write;
 
 use bytes::Bytes;
@@ -47,35 +46,20 @@ impl Format {
 }
 
 /// Why a stored batch cannot be given to an old client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConversionError {
     /// It is compressed with a codec that the old formats do not have: UNSUPPORTED_COMPRESSION_TYPE.
+    #[error("zstd is not known to message formats 0 and 1")]
     UnknownToOldFormats,
     /// It is larger than what is converted at once.
+    #[error("a batch of more than {LEGACY_CONVERTED_BYTES_MAX} bytes in an old format")]
     TooLarge,
     /// Its payload does not open.
-    Codec(CodecError),
+    #[error(transparent)]
+    Codec(#[from] CodecError),
     /// Its payload is not the records promised.
+    #[error(transparent)]
     Record(RecordError),
-}
-
-impl fmt::Display for ConversionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::UnknownToOldFormats => f.write_str("zstd is not known to message formats 0 and 1"),
-            Self::TooLarge => write!(f, "a batch of more than {LEGACY_CONVERTED_BYTES_MAX} bytes in an old format"),
-            Self::Codec(error) => error.fmt(f),
-            Self::Record(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ConversionError {}
-
-impl From<CodecError> for ConversionError {
-    fn from(error: CodecError) -> Self {
-        Self::Codec(error)
-    }
 }
 
 impl From<PayloadError> for ConversionError {

@@ -1,7 +1,5 @@
 //! One message, and walking over a set of them.
 
-use std::fmt;
-
 use flate2::Crc;
 
 use crate::base::{Offset, Timestamp};
@@ -39,30 +37,21 @@ pub struct Message<'a> {
 }
 
 /// Bytes that are not a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
     /// The size is less than any message has.
+    #[error("a message of {0} bytes is less than any has")]
     Size(i32),
     /// No format has this magic.
+    #[error("no message format has magic {0}")]
     Magic(u8),
     /// The checksum is not that of the bytes.
+    #[error("the checksum of a message does not match")]
     Checksum,
     /// The lengths of key and value do not fit the size.
+    #[error("key and value do not fit the size of their message")]
     Lengths,
 }
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Size(size) => write!(f, "a message of {size} bytes is less than any has"),
-            Self::Magic(magic) => write!(f, "no message format has magic {magic}"),
-            Self::Checksum => f.write_str("the checksum of a message does not match"),
-            Self::Lengths => f.write_str("key and value do not fit the size of their message"),
-        }
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 impl<'a> Message<'a> {
     /// Codec of a wrapper, `None` of an ordinary message.

@@ -21,35 +21,14 @@ pub use keyed::KeyedRecord;
 const LENGTH_BYTES_MAX: usize = 5;
 
 /// Why a payload cannot be read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
     /// It does not open.
-    Codec(CodecError),
+    #[error(transparent)]
+    Codec(#[from] CodecError),
     /// It is not the records that its batch promises.
-    Record(RecordError),
-}
-
-impl fmt::Display for PayloadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Codec(error) => error.fmt(f),
-            Self::Record(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for PayloadError {}
-
-impl From<CodecError> for PayloadError {
-    fn from(error: CodecError) -> Self {
-        Self::Codec(error)
-    }
-}
-
-impl From<RecordError> for PayloadError {
-    fn from(error: RecordError) -> Self {
-        Self::Record(error)
-    }
+    #[error(transparent)]
+    Record(#[from] RecordError),
 }
 
 /// Reads records where they lie, or out of a compressed stream. The first error is the end: nothing behind it is to be

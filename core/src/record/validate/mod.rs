@@ -7,8 +7,6 @@
 //! unless its largest timestamp cannot be right ([`hides_its_times`]) or comes from a client that may name a wrong one
 //! (`may_name_too_early`).
 
-use std::fmt;
-
 use crate::base::{Offset, Timestamp};
 use crate::limits::RECORD_ERRORS_MAX;
 use crate::protocol::ErrorCode;
@@ -76,7 +74,8 @@ pub enum CompressionRule {
 }
 
 /// A batch that is not appended: what the Produce answer says of its partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{code:?}: {message}")]
 pub struct AppendError {
     /// Error of the partition.
     pub code: ErrorCode,
@@ -101,14 +100,6 @@ impl AppendError {
         Self { code, message: message.into(), record_errors: Vec::new() }
     }
 }
-
-impl fmt::Display for AppendError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}: {}", self.code, self.message)
-    }
-}
-
-impl std::error::Error for AppendError {}
 
 /// First version of Produce whose senders know zstd (KIP-110).
 const PRODUCE_VERSION_WITH_ZSTD: i16 = 7;
