@@ -101,7 +101,7 @@ impl Broker {
         answer
     }
 
-    fn ask(&mut self, version: i16, request: Request) -> Option<Answer> {
+    fn call(&mut self, version: i16, request: Request) -> Option<Answer> {
         let context = RequestContext {
             version,
             client_id: "fixture".into(),
@@ -123,7 +123,7 @@ impl Broker {
     fn fetch(&mut self, group: &str, require_stable: bool) -> Vec<(String, i32, i64, ErrorCode)> {
         let group =
             OffsetFetchRequestGroup { group_id: KafkaString::copied(group), topics: None, ..Default::default() };
-        let Some(Answer::OffsetFetch(group)) = self.ask(8, Request::OffsetFetch { group, require_stable }) else {
+        let Some(Answer::OffsetFetch(group)) = self.call(8, Request::OffsetFetch { group, require_stable }) else {
             panic!("no answer")
         };
         let of_topic = |topic: corelane_core::protocol::messages::offset_fetch_response::OffsetFetchResponseTopics| {
@@ -163,7 +163,7 @@ fn the_groups_of_a_kafka_broker_go_on_here() {
         ("live", "Stable", 2, "cooperative-sticky"),
         ("modern", "Dead", 0, ""),
     ] {
-        let Some(Answer::DescribeGroup(described)) = broker.ask(5, Request::DescribeGroup(group.into())) else {
+        let Some(Answer::DescribeGroup(described)) = broker.call(5, Request::DescribeGroup(group.into())) else {
             panic!("no answer")
         };
         assert_eq!((described.group_state.as_str(), described.members.len()), (state, members), "{group}");
@@ -173,42 +173,42 @@ fn the_groups_of_a_kafka_broker_go_on_here() {
     let groups = records_of("live");
     let DecodedRecord::Group(_, Some(live)) = &groups[groups.len() - 2].1 else { panic!("not a group's record") };
     let member = &live.members[1];
-    let asked = SyncGroupRequest {
+    let request = SyncGroupRequest {
         group_id: "live".into(),
         generation_id: live.generation,
         member_id: member.member_id.clone(),
         ..Default::default()
     };
-    let Some(Answer::SyncGroup(answer)) = broker.ask(4, Request::SyncGroup(asked)) else { panic!("no answer") };
+    let Some(Answer::SyncGroup(answer)) = broker.call(4, Request::SyncGroup(request)) else { panic!("no answer") };
     assert_eq!((answer.error_code, answer.assignment), (ErrorCode::NONE, member.assignment.clone()));
 }
 
 /// A conversation of one member, told again from the records that it left.
-struct Retold {
+struct Replay {
     broker: Broker,
     group: &'static str,
     records: Vec<(LogRecord, DecodedRecord)>,
 }
 
-impl Retold {
+impl Replay {
     fn new(group: &'static str) -> Self {
         Self { broker: Broker::empty(), group, records: records_of(group) }
     }
 
-    fn told(&self, place: usize) -> &GroupMetadataValue {
-        match &self.records[place].1 {
+    fn group_metadata(&self, record_index: usize) -> &GroupMetadataValue {
+        match &self.records[record_index].1 {
             DecodedRecord::Group(_, Some(value)) => value,
             other => panic!("{other:?}"),
         }
     }
 
-    /// Joins as the only member of the record at `place`, with the same random bits.
-    fn join(&mut self, place: usize, named: bool) -> Option<JoinGroupResponse> {
-        let value = self.told(place).clone();
+    /// Joins as the only member of the record at `record_index`, with the same random bits.
+    fn join(&mut self, record_index: usize, named: bool) -> Option<JoinGroupResponse> {
+        let value = self.group_metadata(record_index).clone();
         let member = &value.members[0];
         let hex: String = member.member_id.rsplit('-').take(5).collect::<Vec<_>>().into_iter().rev().collect();
         self.broker.random = u128::from_str_radix(&hex, 16).unwrap();
-        let asked = JoinGroupRequest {
+        let request = JoinGroupRequest {
             group_id: self.group.into(),
             session_timeout_ms: member.session_timeout,
             rebalance_timeout_ms: member.rebalance_timeout,
@@ -221,21 +221,21 @@ impl Retold {
             }],
             ..Default::default()
         };
-        match self.broker.ask(5, Request::JoinGroup(asked)) {
+        match self.broker.call(5, Request::JoinGroup(request)) {
             Some(Answer::JoinGroup(answer)) => Some(answer),
             None => None,
             other => panic!("{other:?}"),
         }
     }
 
-    /// The join is completed and the leader assigns, as the record at `place` tells.
-    fn assign(&mut self, place: usize) {
-        self.assign_until(place, None);
+    /// The join is completed and the leader assigns, as the record at `record_index` tells.
+    fn assign(&mut self, record_index: usize) {
+        self.assign_until(record_index, None);
     }
 
     /// The same; the assignment is acknowledged at `stable_at`.
-    fn assign_until(&mut self, place: usize, stable_at: Option<Timestamp>) {
-        let value = self.told(place).clone();
+    fn assign_until(&mut self, record_index: usize, stable_at: Option<Timestamp>) {
+        let value = self.group_metadata(record_index).clone();
         self.broker.at(value.current_state_timestamp);
         let effects = self.broker.coordinator.on_time(self.broker.now);
         let Some(Answer::JoinGroup(joined)) = self.broker.perform(effects) else { panic!("no answer") };
@@ -244,7 +244,7 @@ impl Retold {
             member_id: member.member_id.clone(),
             assignment: member.assignment.clone(),
         });
-        let asked = SyncGroupRequest {
+        let request = SyncGroupRequest {
             group_id: self.group.into(),
             generation_id: value.generation,
             member_id: joined.member_id,
@@ -253,17 +253,17 @@ impl Retold {
             ..Default::default()
         };
         self.broker.acknowledged_at = stable_at;
-        let Some(Answer::SyncGroup(answer)) = self.broker.ask(3, Request::SyncGroup(asked)) else {
+        let Some(Answer::SyncGroup(answer)) = self.broker.call(3, Request::SyncGroup(request)) else {
             panic!("no answer")
         };
         assert_eq!(answer.error_code, ErrorCode::NONE);
     }
 
-    /// Commits what the records at `places` tell, in one request.
-    fn commit(&mut self, member: &str, generation: i32, places: std::ops::Range<usize>) {
+    /// Commits what the records at `record_range` tell, in one request.
+    fn commit(&mut self, member: &str, generation: i32, record_range: std::ops::Range<usize>) {
         let mut topics = Vec::new();
         let mut at = 0;
-        for (_, decoded) in &self.records[places] {
+        for (_, decoded) in &self.records[record_range] {
             let DecodedRecord::Offset(key, Some(committed)) = decoded else { panic!("{decoded:?}") };
             at = committed.committed_at.0;
             topics.push(OffsetCommitRequestTopic {
@@ -279,14 +279,14 @@ impl Retold {
             });
             assert_ne!(committed.topic_id, Uuid::ZERO, "Kafka stores the topic's id");
         }
-        let asked = OffsetCommitRequest {
+        let request = OffsetCommitRequest {
             group_id: self.group.into(),
             generation_id_or_member_epoch: generation,
             member_id: KafkaString::copied(member),
             topics,
             ..Default::default()
         };
-        let Some(Answer::OffsetCommit(answer)) = self.broker.at(at).ask(9, Request::OffsetCommit(asked)) else {
+        let Some(Answer::OffsetCommit(answer)) = self.broker.at(at).call(9, Request::OffsetCommit(request)) else {
             panic!("no answer")
         };
         assert!(answer.topics.iter().all(|topic| topic.partitions[0].error_code.is_none()));
@@ -294,15 +294,15 @@ impl Retold {
 
     fn leave(&mut self, member: &str) {
         let identity = MemberIdentity { member_id: KafkaString::copied(member), ..Default::default() };
-        let asked = LeaveGroupRequest { group_id: self.group.into(), members: vec![identity], ..Default::default() };
-        let answer = self.broker.ask(4, Request::LeaveGroup(asked));
+        let request = LeaveGroupRequest { group_id: self.group.into(), members: vec![identity], ..Default::default() };
+        let answer = self.broker.call(4, Request::LeaveGroup(request));
         assert!(matches!(answer, Some(Answer::LeaveGroup(_))));
     }
 
     /// What we wrote is what Kafka wrote.
     fn compare(self) {
-        for (place, (ours, (kafkas, decoded))) in self.broker.written.iter().zip(&self.records).enumerate() {
-            assert_eq!(ours, kafkas, "record {place} of {}: {decoded:?}", self.group);
+        for (record_index, (ours, (kafkas, decoded))) in self.broker.written.iter().zip(&self.records).enumerate() {
+            assert_eq!(ours, kafkas, "record {record_index} of {}: {decoded:?}", self.group);
         }
         assert_eq!(self.broker.written.len(), self.records.len());
     }
@@ -311,39 +311,39 @@ impl Retold {
 #[test]
 fn a_member_that_comes_commits_and_leaves_is_written_as_by_kafka() {
     for (group, commits) in [("empty", 2..4), ("gone", 2..3)] {
-        let mut retold = Retold::new(group);
-        retold.broker.at(retold.told(0).current_state_timestamp);
-        let required = retold.join(1, false).unwrap();
+        let mut replay = Replay::new(group);
+        replay.broker.at(replay.group_metadata(0).current_state_timestamp);
+        let required = replay.join(1, false).unwrap();
         assert_eq!(required.error_code, ErrorCode::MEMBER_ID_REQUIRED);
-        let member = retold.told(1).members[0].member_id.clone();
+        let member = replay.group_metadata(1).members[0].member_id.clone();
         assert_eq!(required.member_id, member, "the same random bits, the same id");
-        assert_eq!(retold.join(1, true), None);
-        retold.assign(1);
-        retold.commit(&member, 1, commits.clone());
-        retold.broker.at(retold.told(commits.end).current_state_timestamp);
-        retold.leave(&member);
+        assert_eq!(replay.join(1, true), None);
+        replay.assign(1);
+        replay.commit(&member, 1, commits.clone());
+        replay.broker.at(replay.group_metadata(commits.end).current_state_timestamp);
+        replay.leave(&member);
         if group == "gone" {
-            let answer = retold.broker.ask(2, Request::DeleteGroup(group.into()));
+            let answer = replay.broker.call(2, Request::DeleteGroup(group.into()));
             assert!(matches!(answer, Some(Answer::DeleteGroup(result)) if result.error_code.is_none()));
         }
-        retold.compare();
+        replay.compare();
     }
 }
 
 #[test]
 fn a_static_member_that_comes_back_is_written_as_by_kafka() {
-    let mut retold = Retold::new("static");
-    retold.broker.at(retold.told(0).current_state_timestamp);
-    assert_eq!(retold.join(1, false), None);
-    let member = retold.told(1).members[0].member_id.clone();
+    let mut replay = Replay::new("static");
+    replay.broker.at(replay.group_metadata(0).current_state_timestamp);
+    assert_eq!(replay.join(1, false), None);
+    let member = replay.group_metadata(1).members[0].member_id.clone();
     // The group became stable when the assignment was written, which its next record tells.
-    let stable_at = Timestamp(retold.told(3).current_state_timestamp);
-    retold.assign_until(1, Some(stable_at));
-    retold.commit(&member, 1, 2..3);
-    let back = retold.join(3, false).unwrap();
+    let stable_at = Timestamp(replay.group_metadata(3).current_state_timestamp);
+    replay.assign_until(1, Some(stable_at));
+    replay.commit(&member, 1, 2..3);
+    let back = replay.join(3, false).unwrap();
     assert_eq!((back.error_code, back.generation_id), (ErrorCode::NONE, 1));
-    assert_eq!(back.member_id, retold.told(3).members[0].member_id);
+    assert_eq!(back.member_id, replay.group_metadata(3).members[0].member_id);
     let member = back.member_id;
-    retold.commit(&member, 1, 4..5);
-    retold.compare();
+    replay.commit(&member, 1, 4..5);
+    replay.compare();
 }

@@ -172,10 +172,10 @@ proptest! {
     fn every_prefix_of_the_log_is_an_image_that_was(steps in steps()) {
         let disk = run(&steps);
         let nothing = (0, MetadataImage::default());
-        for cut in 0..=disk.bytes.len() {
+        for length in 0..=disk.bytes.len() {
             let mut replay = Replay::new();
-            let end = replay.segment(LOG, Bytes::copy_from_slice(&disk.bytes[..cut]), true).unwrap();
-            let (good_end, expected) = disk.images.iter().rev().find(|(end, _)| *end <= cut).unwrap_or(&nothing);
+            let end = replay.segment(LOG, Bytes::copy_from_slice(&disk.bytes[..length]), true).unwrap();
+            let (good_end, expected) = disk.images.iter().rev().find(|(end, _)| *end <= length).unwrap_or(&nothing);
             prop_assert_eq!(end.good_end, FilePosition(*good_end as u64));
             let recovered = replay.finish().unwrap();
             prop_assert_eq!(recovered.image.position, expected.position);
@@ -205,8 +205,8 @@ proptest! {
         prop_assert_eq!(&recovered.image, &**disk.log.durable());
         prop_assert_eq!(recovered.image.position, disk.log.durable().position);
 
-        for cut in 0..snapshot.len() {
-            prop_assert!(Replay::new().snapshot(&name, snapshot.slice(..cut)).is_err());
+        for length in 0..snapshot.len() {
+            prop_assert!(Replay::new().snapshot(&name, snapshot.slice(..length)).is_err());
         }
     }
 
@@ -283,7 +283,7 @@ fn damage_before_the_last_batch_is_refused_by_file_and_position() {
 }
 
 #[test]
-fn a_torn_end_is_cut_only_in_the_last_segment() {
+fn a_torn_end_is_truncated_only_in_the_last_segment() {
     let mut disk = Disk::new();
     disk.create("a", 2, &[]);
     disk.sync();

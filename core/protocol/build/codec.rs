@@ -249,31 +249,31 @@ fn write_tagged(out: &mut String, context: &Context<'_>) {
 /// A statement that writes the field.
 fn write_field(context: &Context<'_>, field: &Field) -> String {
     let writer = format!("writer.field({})", context.label(field));
-    let place = format!("self.{}", ident(field));
+    let expression = format!("self.{}", ident(field));
     let Some(nullable) = field.nullable else {
-        return write_value(context, field, &writer, &place);
+        return write_value(context, field, &writer, &expression);
     };
     let null_or_value = match &field.ty {
         Type::Struct(_) => {
-            let present = format!("{place}.is_some()");
+            let present = format!("{expression}.is_some()");
             let presence = match field.tag {
                 Some(_) => format!("unsigned_varint(u32::from({present}))"),
                 None => format!("presence({present})"),
             };
             format!(
                 "writer.{presence};
-                if let Some(value) = &{place} {{
+                if let Some(value) = &{expression} {{
                     value.write(writer, version)?;
                 }}"
             )
         }
-        _ => write_call(context, field, &writer, &format!("{place}.as_ref()"), "nullable_"),
+        _ => write_call(context, field, &writer, &format!("{expression}.as_ref()"), "nullable_"),
     };
     match Context::condition(nullable, field.versions) {
         None => null_or_value,
         Some(condition) => {
             let value = write_value(context, field, &writer, "value");
-            let required = format!("let value = {writer}.required({place}.as_ref())?;");
+            let required = format!("let value = {writer}.required({expression}.as_ref())?;");
             format!(
                 "if {condition} {{
                     {null_or_value}
@@ -286,12 +286,14 @@ fn write_field(context: &Context<'_>, field: &Field) -> String {
     }
 }
 
-fn write_value(context: &Context<'_>, field: &Field, writer: &str, place: &str) -> String {
-    let borrowed = if place == "value" { place.to_owned() } else { format!("&{place}") };
+fn write_value(context: &Context<'_>, field: &Field, writer: &str, expression: &str) -> String {
+    let borrowed = if expression == "value" { expression.to_owned() } else { format!("&{expression}") };
     match &field.ty {
-        Type::Struct(_) => format!("{place}.write(writer, version)?;"),
-        Type::Bool | Type::Integer(_) | Type::Float | Type::Uuid => format!("writer.{}({place});", method(&field.ty)),
-        Type::Newtype(integer, _) => format!("writer.{integer}({place}.0);"),
+        Type::Struct(_) => format!("{expression}.write(writer, version)?;"),
+        Type::Bool | Type::Integer(_) | Type::Float | Type::Uuid => {
+            format!("writer.{}({expression});", method(&field.ty))
+        }
+        Type::Newtype(integer, _) => format!("writer.{integer}({expression}.0);"),
         _ => write_call(context, field, writer, &borrowed, ""),
     }
 }

@@ -283,17 +283,17 @@ fn element(ty: &Type) -> Option<&str> {
 fn check(line: &Line<'_>, message: &Message) -> Result<(), ParseError> {
     for owner in &message.structs {
         for field in &owner.fields {
-            let place = format!("{}.{}", owner.name, field.name);
+            let path = format!("{}.{}", owner.name, field.name);
             if let Some(name) = element(&field.ty)
                 && !message.structs.iter().any(|known| known.name == name)
             {
-                return Err(line.error(format!("{place}: no struct `{name}`")));
+                return Err(line.error(format!("{path}: no struct `{name}`")));
             }
             if field.tag.is_some() && !message.is_flexible(field.versions.min) {
-                return Err(line.error(format!("{place}: tagged in a version that is not flexible")));
+                return Err(line.error(format!("{path}: tagged in a version that is not flexible")));
             }
             if field.default.as_deref() == Some("null") && field.nullable.is_none() {
-                return Err(line.error(format!("{place}: null by default but not nullable")));
+                return Err(line.error(format!("{path}: null by default but not nullable")));
             }
         }
         for (index, field) in owner.tagged().iter().enumerate() {

@@ -19,15 +19,15 @@ fn compare<Ours: Message + Sample, Theirs: TheirMessage + Encodable + Decodable>
         for number in 0..SAMPLES_PER_VERSION {
             let value = Ours::sample(&mut Source::of_case(Ours::NAME, version, number), version);
             let bytes = encode(&value, version);
-            let place = format!("{} version {version}, {value:?}", Ours::NAME);
+            let context = format!("{} version {version}, {value:?}", Ours::NAME);
 
             let mut rest = bytes.clone();
-            let theirs = Theirs::decode(&mut rest, version).unwrap_or_else(|error| panic!("{place}: {error}"));
-            assert!(rest.is_empty(), "{place}: they leave {} bytes", rest.len());
+            let theirs = Theirs::decode(&mut rest, version).unwrap_or_else(|error| panic!("{context}: {error}"));
+            assert!(rest.is_empty(), "{context}: they leave {} bytes", rest.len());
             let mut again = BytesMut::new();
-            theirs.encode(&mut again, version).unwrap_or_else(|error| panic!("{place}: {error}"));
+            theirs.encode(&mut again, version).unwrap_or_else(|error| panic!("{context}: {error}"));
             let again: Bytes = again.freeze();
-            assert_eq!(again, bytes, "{place}");
+            assert_eq!(again, bytes, "{context}");
             assert_eq!(decode_all::<Ours>(again, version), Ok(value));
         }
     }

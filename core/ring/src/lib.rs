@@ -450,7 +450,7 @@ mod loom_tests {
 
     /// The same in the other direction: a producer that waits for room.
     #[test]
-    fn ring_producer_that_waits_for_room_is_always_woken() {
+    fn ring_producer_that_waits_for_a_free_slot_is_always_woken() {
         loom::model(|| {
             let (mut producer, mut consumer) = ring(1);
             let shared = Arc::new((Bell::new(), Eventfd::new()));

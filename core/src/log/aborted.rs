@@ -95,8 +95,8 @@ mod tests {
         assert_eq!(file.len(), 3 * 34);
         assert_eq!(file[..10], [0, 0, 0, 0, 0, 0, 0, 0, 0, 7]);
         assert_eq!(parse(&file).collect::<Vec<_>>(), all);
-        for cut in 0..file.len() {
-            assert_eq!(parse(&file[..cut]).count(), cut / 34);
+        for length in 0..file.len() {
+            assert_eq!(parse(&file[..length]).count(), length / 34);
         }
         assert_eq!(good_bytes(&file, Offset(12)), 68);
         assert_eq!(good_bytes(&file, Offset(100)), 102);
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_is_told_of_what_touches_its_range() {
+    fn a_reader_gets_the_transactions_that_overlap_its_range() {
         let one = aborted(3, 9, 2);
         assert!(one.concerns(Offset(9), Offset(20)) && one.concerns(Offset(0), Offset(4)));
         assert!(!one.concerns(Offset(10), Offset(20)) && !one.concerns(Offset(0), Offset(3)));

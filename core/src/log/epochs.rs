@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn an_epoch_ends_where_the_next_begins() {
         let epochs = epochs(&[(2, 10), (4, 20), (7, 35)]);
-        for (asked, expected) in [
+        for (requested, expected) in [
             (7, Some((7, 50))),
             (8, None),
             (4, Some((4, 35))),
@@ -174,8 +174,8 @@ mod tests {
             (0, Some((0, 10))),
             (-1, None),
         ] {
-            let end = epochs.end_of(LeaderEpoch(asked), Offset(50)).map(|end| (end.epoch.0, end.end_offset.0));
-            assert_eq!(end, expected, "epoch {asked}");
+            let end = epochs.end_of(LeaderEpoch(requested), Offset(50)).map(|end| (end.epoch.0, end.end_offset.0));
+            assert_eq!(end, expected, "epoch {requested}");
         }
         assert_eq!(LeaderEpochs::default().end_of(LeaderEpoch(0), Offset(5)), None);
     }
@@ -221,9 +221,9 @@ mod tests {
     fn both_ends_of_the_log_move() {
         let all = epochs(&[(2, 10), (4, 20), (7, 35)]);
         for (end, expected) in [(36, 3), (35, 2), (20, 1), (10, 0)] {
-            let mut cut = all.clone();
-            assert_eq!(cut.truncate_to(Offset(end)), expected != 3);
-            assert_eq!(cut.entries().len(), expected);
+            let mut truncated = all.clone();
+            assert_eq!(truncated.truncate_to(Offset(end)), expected != 3);
+            assert_eq!(truncated.entries().len(), expected);
         }
         for (start, expected) in [
             (5, vec![(2, 10), (4, 20), (7, 35)]),

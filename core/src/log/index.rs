@@ -494,9 +494,9 @@ mod tests {
         let timestamps = [5, 9, 7, 8, 20, 1, 30, 2, 31, 40, 3, 3, 3, 50];
         let mut whole = builder(250);
         fill(&mut whole, &timestamps);
-        for cut in 0..=timestamps.len() {
+        for split in 0..=timestamps.len() {
             let mut first = builder(250);
-            fill(&mut first, &timestamps[..cut]);
+            fill(&mut first, &timestamps[..split]);
             first.finish();
             let (offset_bytes, time_bytes) = (first.offsets().bytes().to_vec(), first.times().bytes().to_vec());
             let mut second = IndexBuilder::resume(
@@ -509,7 +509,7 @@ mod tests {
                 let last = BASE.plus(2 * i + 1);
                 second.add_batch(FilePosition(100 * i.unsigned_abs()), 100, last, Timestamp(*timestamp));
             }
-            assert_eq!((offsets(&second), times(&second)), (offsets(&whole), times(&whole)), "cut at {cut}");
+            assert_eq!((offsets(&second), times(&second)), (offsets(&whole), times(&whole)), "cut at {split}");
             assert_eq!(second.largest(), whole.largest());
         }
     }
@@ -565,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_index_asks_for_a_roll_and_keeps_a_place_for_the_last_time_entry() {
+    fn a_full_index_needs_a_roll_and_reserves_the_last_time_entry() {
         let mut index = IndexBuilder::new(BASE, IndexOptions { interval_bytes: 0, file_bytes_max: 30 });
         fill(&mut index, &[1, 2]);
         assert!(index.is_full(), "one of two time entries is taken");

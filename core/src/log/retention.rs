@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn size_keeps_at_least_what_is_asked_for() {
+    fn size_retention_keeps_at_least_the_configured_bytes() {
         let four = segments(&[1, 2, 3, 4]);
         for (bytes_max, expected) in [
             (401, None),

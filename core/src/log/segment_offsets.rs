@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_visible_is_not_told() {
+    fn offsets_that_are_not_visible_are_not_listed() {
         let log = SegmentTimes { high_watermark: Offset(12), ..log() };
         assert_eq!(offsets(&log, SegmentTime::Latest, 10), [12, 10, 3]);
         assert_eq!(offsets(&log, SegmentTime::Latest, 1), [12]);

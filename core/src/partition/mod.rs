@@ -382,15 +382,15 @@ impl Partition {
         if segment != self.active().base {
             return None;
         }
-        let place = self.recent.partition_point(|batch| batch.last_offset < offset);
-        self.recent.get(place).copied().filter(|batch| batch.base_offset <= offset)
+        let index = self.recent.partition_point(|batch| batch.last_offset < offset);
+        self.recent.get(index).copied().filter(|batch| batch.base_offset <= offset)
     }
 
     /// Base offset of the first segment that may hold something that is not on the device.
     #[must_use]
     pub fn durable_segment(&self) -> Offset {
-        let place = self.segments.partition_point(|segment| segment.base <= self.durable.offset);
-        self.segments.get(place.saturating_sub(1)).map_or(Offset(0), |segment| segment.base.min(self.durable.segment))
+        let index = self.segments.partition_point(|segment| segment.base <= self.durable.offset);
+        self.segments.get(index.saturating_sub(1)).map_or(Offset(0), |segment| segment.base.min(self.durable.segment))
     }
 
     /// Records below it are acknowledged: at most `flush.messages` − 1 of those that are written are not on the device.
@@ -420,7 +420,7 @@ impl Partition {
         if let Err(rejection) = self.producers.check_marker(batch.header(), marker, raises_epoch) {
             return Admission::Refused(ApiError::new(ErrorCode(rejection.code()), rejection.to_string()));
         }
-        self.place(batch, Some(marker), wall)
+        self.assign_offsets(batch, Some(marker), wall)
     }
 
     /// Takes out what is to be written to the active segment's `.txnindex`, behind the log and before anything of it is
@@ -439,8 +439,8 @@ impl Partition {
                 return Admission::Duplicate { base_offset, log_append_time, end: last_offset.plus(1) };
             }
             ProducerVerdict::Reject(rejection) => {
-                let refusal = ApiError::new(ErrorCode(rejection.code()), rejection.to_string());
-                return Admission::Refused(refusal);
+                let error = ApiError::new(ErrorCode(rejection.code()), rejection.to_string());
+                return Admission::Refused(error);
             }
         }
         if self.must_verify(batch.header(), false) {
@@ -448,11 +448,11 @@ impl Partition {
             let message = "the producer's transaction does not take part in this partition".to_owned();
             return Admission::Refused(ApiError { code: ErrorCode::INVALID_TXN_STATE, message });
         }
-        self.place(batch, None, wall)
+        self.assign_offsets(batch, None, wall)
     }
 
     /// Gives a batch its place, if the segment has room for it.
-    fn place(&mut self, batch: &ValidBatch, marker: Option<EndMarker>, wall: Timestamp) -> Admission {
+    fn assign_offsets(&mut self, batch: &ValidBatch, marker: Option<EndMarker>, wall: Timestamp) -> Admission {
         let log_append_time = if self.settings.log_append_time { wall } else { Timestamp::NONE };
         let max_timestamp = if self.settings.log_append_time { wall } else { batch.max_timestamp() };
         let base_offset = self.log_end;
@@ -463,7 +463,7 @@ impl Partition {
         }
         let stamp_time = self.settings.log_append_time.then_some(wall);
         let slices = batch.stamp(base_offset, self.leader_epoch(), stamp_time);
-        let position = self.take_place(base_offset, &incoming);
+        let position = self.reserve_position(base_offset, &incoming);
         match marker {
             None => self.producers.append(batch.header(), base_offset, max_timestamp),
             Some(marker) => {
@@ -488,7 +488,7 @@ impl Partition {
     }
 
     /// Puts a batch behind the others, and gives its position in the active segment's file.
-    fn take_place(&mut self, base_offset: Offset, incoming: &IncomingBatch) -> FilePosition {
+    fn reserve_position(&mut self, base_offset: Offset, incoming: &IncomingBatch) -> FilePosition {
         let IncomingBatch { bytes, last_offset, max_timestamp } = *incoming;
         let active = self.segments.last_mut().expect("a log has at least one segment");
         let position = FilePosition(active.bytes);
@@ -724,15 +724,15 @@ impl Partition {
     }
 
     fn extent(&self, offset: Offset) -> Option<Extent> {
-        let place = self.segments.partition_point(|segment| segment.base <= offset).checked_sub(1)?;
-        let segment = self.segments.get(place)?;
+        let index = self.segments.partition_point(|segment| segment.base <= offset).checked_sub(1)?;
+        let segment = self.segments.get(index)?;
         let visible = self.visible();
         let visible_bytes = match segment.base.cmp(&visible.segment) {
             std::cmp::Ordering::Less => segment.bytes,
             std::cmp::Ordering::Equal => visible.bytes,
             std::cmp::Ordering::Greater => 0,
         };
-        let active = place + 1 == self.segments.len();
+        let active = index + 1 == self.segments.len();
         (visible_bytes > 0).then_some(Extent { segment: segment.base, visible_bytes, active })
     }
 

@@ -104,7 +104,7 @@ impl Partition {
         if self.must_roll(&incoming, wall) {
             return Admission::Roll;
         }
-        let position = self.take_place(base_offset, &incoming);
+        let position = self.reserve_position(base_offset, &incoming);
         self.epochs.assign(header.leader_epoch(), base_offset);
         let ended = self.producers.replay(header, marker);
         self.note_ended(ended);

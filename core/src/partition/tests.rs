@@ -95,7 +95,7 @@ fn a_machine_that_goes_on_from_another_shows_no_less() {
 }
 
 #[test]
-fn a_log_that_begins_anew_has_no_offset_below_its_segment() {
+fn a_fully_truncated_log_has_no_offset_below_its_segment() {
     for flush_messages in [1, i64::MAX] {
         let mut before = empty(settings(flush_messages));
         admitted(&mut before, &batch(5));
@@ -195,14 +195,14 @@ fn a_roll_begins_a_segment_at_the_end_and_old_bytes_stay_visible() {
 }
 
 #[test]
-fn the_last_batches_are_known_by_their_places() {
+fn the_locations_of_the_last_batches_are_known() {
     let mut partition = empty(LogSettings { roll: RollRules::default(), ..settings(i64::MAX) });
-    let mut places = Vec::new();
+    let mut locations = Vec::new();
     for records in (1..=3).cycle().take(RECENT_BATCHES_MAX + 5) {
         let Admitted { base_offset, end, position, slices, .. } = admitted(&mut partition, &batch(records));
-        places.push((base_offset, end, position, slices.iter().map(Bytes::len).sum::<usize>() as u64));
+        locations.push((base_offset, end, position, slices.iter().map(Bytes::len).sum::<usize>() as u64));
     }
-    let (forgotten, known) = places.split_at(5);
+    let (forgotten, known) = locations.split_at(5);
     let last_forgotten = forgotten.last().unwrap().0;
     assert_eq!(partition.recent_batch(Offset(0), last_forgotten), None);
     for (base_offset, end, position, bytes) in known {
@@ -228,15 +228,15 @@ fn a_duplicate_waits_for_its_original_and_gaps_are_refused() {
     };
     assert_eq!((base_offset, end), (first.base_offset, first.end));
     assert!(partition.acknowledged() < end, "its original is not durable yet");
-    let Admission::Refused(refusal) = partition.admit(&sequenced(1, 0, 5), NOW) else { panic!("3, 4 are missing") };
-    assert_eq!(refusal.code, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
+    let Admission::Refused(error) = partition.admit(&sequenced(1, 0, 5), NOW) else { panic!("3, 4 are missing") };
+    assert_eq!(error.code, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER);
     admitted(&mut partition, &sequenced(1, 1, 0));
-    let Admission::Refused(refusal) = partition.admit(&sequenced(1, 0, 2), NOW) else { panic!("epoch 1 has written") };
-    assert_eq!(refusal.code, ErrorCode::INVALID_PRODUCER_EPOCH);
+    let Admission::Refused(error) = partition.admit(&sequenced(1, 0, 2), NOW) else { panic!("epoch 1 has written") };
+    assert_eq!(error.code, ErrorCode::INVALID_PRODUCER_EPOCH);
 }
 
 #[test]
-fn append_time_takes_the_place_of_the_clients() {
+fn append_time_replaces_the_clients_timestamp() {
     let mut partition = empty(LogSettings { log_append_time: true, ..settings(i64::MAX) });
     let later = NOW + 5_000;
     let Admission::Admitted(admitted) = partition.admit(&batch(2), later) else { panic!() };
@@ -375,7 +375,7 @@ fn a_transaction_begins_where_its_coordinator_has_said_that_it_may() {
     let rules = LogSettings { roll: RollRules::default(), verifies_transactions: true, ..settings(i64::MAX) };
     let mut partition = empty(rules);
     let refused = |partition: &mut Partition, batch: &ValidBatch| match partition.admit(batch, NOW) {
-        Admission::Refused(refusal) => refusal.code,
+        Admission::Refused(error) => error.code,
         other => panic!("{other:?}"),
     };
     let first = transactional(0, 0);
@@ -414,7 +414,7 @@ fn without_verification_the_coordinator_still_learns_who_takes_part() {
 fn markers_of_those_who_are_none_any_more_are_refused() {
     let mut partition = empty(LogSettings { roll: RollRules::default(), ..settings(i64::MAX) });
     let code = |admission: Admission| match admission {
-        Admission::Refused(refusal) => refusal.code,
+        Admission::Refused(error) => error.code,
         Admission::Admitted(_) => ErrorCode::NONE,
         other => panic!("{other:?}"),
     };

@@ -123,8 +123,8 @@ impl Batch {
 
     /// A payload that lies behind room for the header; the header's length must be the payload's.
     pub(crate) fn complete(header: BatchHeader, mut bytes: Vec<u8>) -> Self {
-        if let Some(room) = bytes.first_chunk_mut() {
-            *room = *header.bytes();
+        if let Some(target) = bytes.first_chunk_mut() {
+            *target = *header.bytes();
         }
         assert_eq!(header.batch_bytes(), Some(bytes.len()), "length of a batch of our own making");
         Self { header, bytes: bytes.into() }

@@ -126,16 +126,16 @@ impl IsrRequests {
                 }
             }
         }
-        self.ask_again(now);
+        self.requeue_in_flight(now);
         decided
     }
 
     /// No response came.
     pub fn failed(&mut self, now: Monotonic) {
-        self.ask_again(now);
+        self.requeue_in_flight(now);
     }
 
-    fn ask_again(&mut self, now: Monotonic) {
+    fn requeue_in_flight(&mut self, now: Monotonic) {
         if !self.in_flight.is_empty() {
             self.retry_at = Some(now.plus_ms(ALTER_PARTITION_RETRY_MS));
         }

@@ -283,10 +283,10 @@ impl Fetcher {
         if !self.listing.is_empty() {
             return Some(self.list_offsets());
         }
-        let is_asked_for = |(key, followed): (&PartitionKey, &Followed)| {
+        let is_fetchable = |(key, followed): (&PartitionKey, &Followed)| {
             followed.phase == Phase::Fetching && !self.held_back.contains(key)
         };
-        self.partitions.iter().any(is_asked_for).then(|| self.fetch())
+        self.partitions.iter().any(is_fetchable).then(|| self.fetch())
     }
 
     fn fetch(&mut self) -> ReplicaRequest {
@@ -312,16 +312,16 @@ impl Fetcher {
             changed.sort_by_key(|key| self.partitions.get(key).map(|followed| followed.served));
         }
         let wanted = |key| {
-            let asked_for = self.partitions.get(&key).filter(|_| !self.held_back.contains(&key));
-            (key, asked_for.and_then(|followed| followed.wanted(settings)))
+            let fetchable = self.partitions.get(&key).filter(|_| !self.held_back.contains(&key));
+            (key, fetchable.and_then(|followed| followed.wanted(settings)))
         };
-        self.session.ask(&mut request, changed.into_iter().map(wanted));
+        self.session.fill_request(&mut request, changed.into_iter().map(wanted));
         self.in_flight = Some(InFlight::Fetch);
         ReplicaRequest::Fetch(request, version)
     }
 
     fn list_offsets(&mut self) -> ReplicaRequest {
-        let mut asked = BTreeMap::new();
+        let mut requested = BTreeMap::new();
         let mut topics: Vec<ListOffsetsTopic> = Vec::new();
         for key in &self.listing {
             let Some(followed) = self.partitions.get(key) else { continue };
@@ -335,9 +335,9 @@ impl Fetcher {
                 Some(topic) => topic.partitions.push(partition),
                 None => topics.push(ListOffsetsTopic { name: followed.topic.clone(), partitions: vec![partition] }),
             }
-            asked.insert((followed.topic.clone(), key.index), (*key, followed.leader_epoch));
+            requested.insert((followed.topic.clone(), key.index), (*key, followed.leader_epoch));
         }
-        self.in_flight = Some(InFlight::ListOffsets(asked));
+        self.in_flight = Some(InFlight::ListOffsets(requested));
         let request =
             ListOffsetsRequest { replica_id: self.settings.replica.0, topics, ..ListOffsetsRequest::default() };
         ReplicaRequest::ListOffsets(request, list_offsets_version(self.settings.metadata_version))
@@ -401,9 +401,12 @@ impl Fetcher {
 
     /// The leader epoch of a partition that still asks what it was answered.
     fn current_answer(&self, key: PartitionKey) -> Option<LeaderEpoch> {
-        let asked = self.session.wanted(key)?;
+        let requested = self.session.wanted(key)?;
         let followed = self.partitions.get(&key)?;
-        followed.wanted(&self.settings).filter(|wanted| wanted.has_same_answer(asked)).map(|_| followed.leader_epoch)
+        followed
+            .wanted(&self.settings)
+            .filter(|wanted| wanted.has_same_answer(requested))
+            .map(|_| followed.leader_epoch)
     }
 
     fn step(&mut self, key: PartitionKey, data: PartitionData, now: Monotonic) -> Option<FollowerStep> {
@@ -436,7 +439,7 @@ impl Fetcher {
                 self.enter(key, Phase::ListingEnd);
                 None
             }
-            refusal => Some(self.refused(key, refusal, now)),
+            code => Some(self.refused(key, code, now)),
         }
     }
 
@@ -448,19 +451,19 @@ impl Fetcher {
 
     /// Takes the response to a ListOffsets apart.
     pub fn listed(&mut self, response: ListOffsetsResponse, now: Monotonic) -> Vec<FollowerTask> {
-        let Some(InFlight::ListOffsets(mut asked)) = self.in_flight.take() else { return Vec::new() };
+        let Some(InFlight::ListOffsets(mut requested)) = self.in_flight.take() else { return Vec::new() };
         let mut tasks = Vec::new();
         for topic in response.topics {
             for data in topic.partitions {
                 let index = PartitionIndex(data.partition_index);
-                let Some((key, leader_epoch)) = asked.remove(&(topic.name.clone(), index)) else { continue };
+                let Some((key, leader_epoch)) = requested.remove(&(topic.name.clone(), index)) else { continue };
                 if self.is_current(key, leader_epoch) {
                     let step = self.listed_step(key, &data, now);
                     tasks.extend(step.map(|step| FollowerTask { partition: key, leader_epoch, step }));
                 }
             }
         }
-        for (key, leader_epoch) in asked.into_values() {
+        for (key, leader_epoch) in requested.into_values() {
             self.retry(key, leader_epoch, now.plus_ms(self.settings.backoff_ms));
         }
         tasks

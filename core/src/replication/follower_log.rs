@@ -62,7 +62,7 @@ pub enum RecordsFault {
     Checksum(Offset),
     /// A batch begins or ends below the end of what is before it.
     #[error("the leader sent a batch at offset {found}, where {expected} is next")]
-    OutOfPlace {
+    UnexpectedOffset {
         /// Offset that comes next.
         expected: Offset,
         /// First offset of the batch.
@@ -104,7 +104,7 @@ pub fn split_records(
         }
         // Compaction leaves gaps, so a batch may begin further on.
         if base < next || header.last_offset() < base {
-            return Err(RecordsFault::OutOfPlace { expected: next, found: base });
+            return Err(RecordsFault::UnexpectedOffset { expected: next, found: base });
         }
         if !batch.is_crc_valid() {
             return Err(RecordsFault::Checksum(base));

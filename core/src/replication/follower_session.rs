@@ -47,7 +47,7 @@ impl FollowerSession {
 
     /// Fills in a request. `changed` has the partitions that may differ from the last request, `None` for those that are not
     /// wanted; for a full request, all of them.
-    pub(super) fn ask(
+    pub(super) fn fill_request(
         &mut self,
         request: &mut FetchRequest,
         changed: impl Iterator<Item = (PartitionKey, Option<Wanted>)>,

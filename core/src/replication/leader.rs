@@ -337,8 +337,8 @@ impl LeaderReplicas {
 
     /// The committed ISR, and who was asked to be added to it.
     fn maximal_isr(&self) -> impl Iterator<Item = NodeId> {
-        let asked = self.pending.iter().flat_map(|change| &change.members).map(|member| member.id);
-        self.isr.iter().copied().chain(asked.filter(|id| !self.isr.contains(id)))
+        let proposed = self.pending.iter().flat_map(|change| &change.members).map(|member| member.id);
+        self.isr.iter().copied().chain(proposed.filter(|id| !self.isr.contains(id)))
     }
 
     fn follower(&self, id: NodeId) -> Option<&Follower> {

@@ -66,7 +66,7 @@ impl Process {
         Some(Self { child, input, output, folder })
     }
 
-    fn ask(&mut self, line: &str) -> String {
+    fn call(&mut self, line: &str) -> String {
         writeln!(self.input, "{line}").expect("the judge listens");
         let mut answer = String::new();
         self.output.read_line(&mut answer).expect("the judge answers");
@@ -78,7 +78,7 @@ impl Process {
     fn open(&mut self, name: &str, configs: &[(&str, String)]) -> PathBuf {
         let directory = self.folder.join(format!("{name}-0"));
         std::fs::create_dir_all(&directory).expect("a folder for the log");
-        assert_eq!(self.ask(&line_of("open", &directory, configs)), "opened");
+        assert_eq!(self.call(&line_of("open", &directory, configs)), "opened");
         directory
     }
 }
@@ -103,7 +103,7 @@ impl Judge {
 
     /// Opens a log as after a crash before anything was synced; gives its end.
     pub(crate) fn recover(&mut self, directory: &Path, configs: &[(&str, String)]) -> Offset {
-        let answer = self.0.ask(&line_of("recover", directory, configs));
+        let answer = self.0.call(&line_of("recover", directory, configs));
         let end = answer.strip_prefix("recovered ").and_then(|end| end.parse().ok());
         Offset(end.unwrap_or_else(|| panic!("the judge says {answer}")))
     }
@@ -111,7 +111,7 @@ impl Judge {
     /// Appends what a Produce request of `version` carries.
     pub(crate) fn append(&mut self, now: Timestamp, epoch: i32, version: i16, records: &[u8]) -> Outcome {
         let line = format!("append {now} {epoch} {version} {}", hex(records));
-        let answer = self.0.ask(&line);
+        let answer = self.0.call(&line);
         let words: Vec<&str> = answer.split(' ').collect();
         let number = |at: usize| words[at].parse::<i64>().expect("a number");
         match words[0] {
@@ -127,7 +127,7 @@ impl Judge {
 
     /// Deletes the segments that may go; gives the log start and the first offsets of the segments that stay.
     pub(crate) fn retain(&mut self, now: Timestamp, high_watermark: Offset, log_start: Offset) -> (i64, Vec<i64>) {
-        let answer = self.0.ask(&format!("retain {now} {high_watermark} {log_start}"));
+        let answer = self.0.call(&format!("retain {now} {high_watermark} {log_start}"));
         let words: Vec<&str> = answer.split(' ').collect();
         let ["kept", start, bases] = words[..] else { panic!("the judge says {answer}") };
         let bases = bases.split(',').map(|base| base.parse().expect("an offset"));
@@ -136,7 +136,7 @@ impl Judge {
 
     /// Closes the log as a clean stop does.
     pub(crate) fn close(&mut self) {
-        assert_eq!(self.0.ask("close"), "closed");
+        assert_eq!(self.0.call("close"), "closed");
     }
 }
 
@@ -166,17 +166,17 @@ impl LegacyJudge {
 
     /// Appends what a Produce 0 to 2 carries.
     pub(crate) fn append(&mut self, now: Timestamp, records: &[u8]) -> Verdict {
-        verdict(&self.0.ask(&format!("append {now} {}", hex(records))))
+        verdict(&self.0.call(&format!("append {now} {}", hex(records))))
     }
 
     /// Converts batches for a client of format `magic` that wants `from` on.
     pub(crate) fn down(&mut self, magic: u8, from: Offset, batches: &[u8]) -> Verdict {
-        verdict(&self.0.ask(&format!("down {magic} {from} {}", hex(batches))))
+        verdict(&self.0.call(&format!("down {magic} {from} {}", hex(batches))))
     }
 
     /// What a client reads: offset, timestamp, timestamp type, key and value of each record.
     pub(crate) fn read(&mut self, messages: &[u8]) -> String {
-        self.0.ask(&format!("read {}", hex(messages)))
+        self.0.call(&format!("read {}", hex(messages)))
     }
 
     /// What a client of format `magic` sends.
@@ -186,7 +186,7 @@ impl LegacyJudge {
         for (timestamp, key, value) in records {
             let _ = write!(line, " {timestamp}:{}:{}", text(key), text(value));
         }
-        match verdict(&self.0.ask(&line)) {
+        match verdict(&self.0.call(&line)) {
             Verdict::Bytes(_, bytes) => bytes,
             Verdict::Refused(code) => panic!("the judge cannot write: {code}"),
         }

@@ -22,7 +22,7 @@ const EPOCHS: &str = "leader-epoch-checkpoint";
 #[test]
 fn the_same_is_left_of_a_damaged_log() {
     let Some(mut judge) = Judge::start("recovery") else { return };
-    let (mut whole, mut cut) = (0, 0);
+    let (mut whole, mut truncated) = (0, 0);
     for seed in 0..80 {
         let mut random = Random::new(seed);
         let rules = Rules {
@@ -60,9 +60,9 @@ fn the_same_is_left_of_a_damaged_log() {
         }
         let is_log = |name: &&String| name.ends_with(".log");
         assert!(ours.keys().filter(is_log).eq(theirs.keys().filter(is_log)), "seed {seed}: segments");
-        if ours.get(&hurt) == before.get(&hurt) { whole += 1 } else { cut += 1 }
+        if ours.get(&hurt) == before.get(&hurt) { whole += 1 } else { truncated += 1 }
     }
-    assert!(whole > 5 && cut > 30, "{whole} whole, {cut} cut");
+    assert!(whole > 5 && truncated > 30, "{whole} whole, {truncated} cut");
 }
 
 /// A tear, zeros behind it, or a changed byte that the checksum or the structure shows.
@@ -120,7 +120,7 @@ fn recover(files: BTreeMap<String, Vec<u8>>, rules: &Rules) -> (Offset, BTreeMap
                 producers.replay(header, marker);
             });
         }
-        let is_cut = scan.step() != ScanStep::Done(ScanEnd::Whole);
+        let is_truncated = scan.step() != ScanStep::Done(ScanEnd::Whole);
         let good = usize::try_from(scan.good_end().0).expect("in the file");
         left.insert(name(SegmentFileKind::Log), log[..good].to_vec());
         end = scan.next_offset();
@@ -128,7 +128,7 @@ fn recover(files: BTreeMap<String, Vec<u8>>, rules: &Rules) -> (Offset, BTreeMap
         index.finish();
         left.insert(name(SegmentFileKind::OffsetIndex), index.offsets().bytes().to_vec());
         left.insert(name(SegmentFileKind::TimeIndex), index.times().bytes().to_vec());
-        if is_cut {
+        if is_truncated {
             break;
         }
     }

@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_the_same_however_the_stream_was_cut() {
+    fn frames_are_the_same_however_the_stream_was_split() {
         let frames: Vec<Vec<u8>> = (0..40_u8).map(|index| vec![index; usize::from(index) * 7 % 19]).collect();
         let size = |frame: &Vec<u8>| u32::try_from(frame.len()).unwrap().to_be_bytes();
         let stream: Vec<u8> = frames.iter().flat_map(|frame| [&size(frame)[..], frame].concat()).collect();

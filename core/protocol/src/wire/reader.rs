@@ -242,9 +242,9 @@ impl Reader {
             return Err(self.error(DecodeErrorKind::StringTooLong { length }));
         }
         let bytes = self.take(length)?;
-        let place = bytes.as_ptr();
+        let address = bytes.as_ptr();
         let text = KafkaString::from_utf8_lossy(bytes);
-        if text.as_bytes().as_ptr() != place {
+        if text.as_bytes().as_ptr() != address {
             // A copy, because it was not UTF-8. It may have grown to twice its size.
             self.take_memory(text.len() * 2)?;
         }
@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_field_the_place_and_the_lack() {
+    fn an_error_names_the_field_the_position_and_the_missing_bytes() {
         let mut reader = reader(&[0, 1, 2, 3, 4]);
         assert_eq!(reader.field("Thing.first").i32().unwrap(), 0x0001_0203);
         let error = reader.field("Thing.second").i16().unwrap_err();
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn integers_are_big_endian_and_cut_ones_are_refused() {
+    fn integers_are_big_endian_and_truncated_ones_are_refused() {
         assert_eq!(reader(&[0xff, 0xfe]).i16(), Ok(-2));
         assert_eq!(reader(&[0xff, 0xfe]).u16(), Ok(0xfffe));
         assert_eq!(reader(&[0x80, 0, 0, 0]).u32(), Ok(1 << 31));
@@ -520,7 +520,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_an_error_only_to_who_asks() {
+    fn trailing_bytes_are_an_error_only_when_checked() {
         let mut reader = reader(&[1, 2]);
         reader.i8().unwrap();
         assert_eq!(kind(reader.finish()), Some(DecodeErrorKind::TrailingBytes { count: 1 }));

@@ -106,11 +106,11 @@ impl Writer {
     fn into_pieces(self) -> Vec<WrittenPiece> {
         let mut rest = self.small.freeze();
         let mut pieces = Vec::with_capacity(2 * self.spliced.len() + 1);
-        let mut cut = 0;
+        let mut split_position = 0;
         for (position, payload) in self.spliced {
-            if position > cut {
-                pieces.push(WrittenPiece::Bytes(rest.split_to(position - cut)));
-                cut = position;
+            if position > split_position {
+                pieces.push(WrittenPiece::Bytes(rest.split_to(position - split_position)));
+                split_position = position;
             }
             pieces.push(if is_stand_in(&payload) {
                 WrittenPiece::StandIn { length: payload.len() }
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stand_in_keeps_its_place_and_its_length_in_the_frame() {
+    fn a_stand_in_keeps_its_position_and_its_length_in_the_frame() {
         let mut writer = Writer::frame();
         writer.i16(7);
         for length in [1, SPLICE_BYTES_MIN] {

@@ -67,16 +67,16 @@ fn text_that_is_not_utf8_is_read_as_kafka_reads_it() {
 }
 
 /// Message, struct, and field without underscores.
-type Place = (String, String, String);
+type FieldPath = (String, String, String);
 
-fn place(words: &[String]) -> Place {
+fn field_path(words: &[String]) -> FieldPath {
     (words[1].clone(), words[2].clone(), words[3].clone())
 }
 
-fn our_fields() -> BTreeMap<Place, Field> {
-    let place = |field: &Field| (field.message.to_owned(), field.owner.to_owned(), field.name.replace('_', ""));
+fn our_fields() -> BTreeMap<FieldPath, Field> {
+    let field_path = |field: &Field| (field.message.to_owned(), field.owner.to_owned(), field.name.replace('_', ""));
     let judged = fields().into_iter().filter(|field| !SINCE_4_4.contains(&field.message));
-    judged.map(|field| (place(&field), field)).collect()
+    judged.map(|field| (field_path(&field), field)).collect()
 }
 
 #[test]
@@ -87,20 +87,20 @@ fn fields_are_there_null_dropped_or_refused_in_the_versions_that_kafka_says() {
     let ours = our_fields();
     let codecs: BTreeMap<_, _> = codecs().into_iter().map(|codec| (codec.name, codec)).collect();
     let mut unjudged = BTreeSet::new();
-    for (place, field) in &ours {
-        unjudged.extend(field.versions.clone().map(|version| (place.clone(), version)));
+    for (field_path, field) in &ours {
+        unjudged.extend(field.versions.clone().map(|version| (field_path.clone(), version)));
     }
     // The older release speaks for the versions and fields that only it knows.
     let new_versions: BTreeSet<_> = new.iter().map(|words| (words[1].clone(), words[4].clone())).collect();
-    let new_places: BTreeSet<_> = new.iter().map(|words| place(words)).collect();
+    let new_paths: BTreeSet<_> = new.iter().map(|words| field_path(words)).collect();
     let is_new = |words: &[String]| new_versions.contains(&(words[1].clone(), words[4].clone()));
-    let only_old = |words: &[String]| !is_new(words) || !new_places.contains(&place(words));
+    let only_old = |words: &[String]| !is_new(words) || !new_paths.contains(&field_path(words));
     for words in new.iter().chain(old.iter().filter(|words| only_old(words))) {
         let version = number(&words[4]);
         if !codecs.get(words[1].as_str()).is_some_and(|codec| codec.versions.contains(&version)) {
             continue; // The vectors know why.
         }
-        let Some(field) = ours.get(&place(words)) else {
+        let Some(field) = ours.get(&field_path(words)) else {
             // Or had it under an older name.
             let absent = words[5] == "dropped" || words[5] == "refused";
             assert!(absent || is_new(words), "Kafka has a field that we lack: {words:?}");
@@ -117,7 +117,7 @@ fn fields_are_there_null_dropped_or_refused_in_the_versions_that_kafka_says() {
             (false, _, false) => "refused",
         };
         assert_eq!(words[5], state, "{words:?}");
-        unjudged.remove(&(place(words), version));
+        unjudged.remove(&(field_path(words), version));
     }
     assert_eq!(unjudged, BTreeSet::new(), "fields that Kafka does not have");
 }
@@ -130,7 +130,7 @@ fn defaults_are_kafkas() {
     let mut ours = our_fields();
     for words in new.iter().chain(&old) {
         // The newer release comes first and takes the field away.
-        if let Some(field) = ours.remove(&place(words)) {
+        if let Some(field) = ours.remove(&field_path(words)) {
             if field.default.contains("b\"\"") && words[4] == "null" {
                 continue; // Kafka's classes begin with null for records, which its broker never sends; ours with none.
             }

@@ -59,15 +59,15 @@ fn noise(source: &mut Source) -> Bytes {
 fn mutated(codec: &Codec, version: i16, source: &mut Source) -> Bytes {
     let mut bytes = (codec.sample)(source, version).to_vec();
     for _ in 0..=source.below(3) {
-        let place = source.below(bytes.len() + 1);
+        let position = source.below(bytes.len() + 1);
         match source.below(5) {
-            0 => bytes.truncate(place),
-            1 => overwrite(&mut bytes, place, &[source.next_u64() as u8]),
-            2 => overwrite(&mut bytes, place, EXTREMES[source.below(EXTREMES.len())]),
-            3 => drop(bytes.splice(place..place, EXTREMES[source.below(EXTREMES.len())].iter().copied())),
+            0 => bytes.truncate(position),
+            1 => overwrite(&mut bytes, position, &[source.next_u64() as u8]),
+            2 => overwrite(&mut bytes, position, EXTREMES[source.below(EXTREMES.len())]),
+            3 => drop(bytes.splice(position..position, EXTREMES[source.below(EXTREMES.len())].iter().copied())),
             _ => {
                 let length = source.below(8);
-                bytes = [&bytes[..place], &bytes[(place + length).min(bytes.len())..]].concat();
+                bytes = [&bytes[..position], &bytes[(position + length).min(bytes.len())..]].concat();
             }
         }
     }
@@ -87,8 +87,8 @@ const EXTREMES: &[&[u8]] = &[
     &[0x00, 0x00, 0x03, 0xe8],
 ];
 
-fn overwrite(bytes: &mut [u8], place: usize, with: &[u8]) {
-    for (old, new) in bytes.iter_mut().skip(place).zip(with) {
+fn overwrite(bytes: &mut [u8], position: usize, with: &[u8]) {
+    for (old, new) in bytes.iter_mut().skip(position).zip(with) {
         *old = *new;
     }
 }
@@ -100,8 +100,9 @@ fn the_densest_messages_stay_within_the_bound() {
         for version in codec.versions.clone() {
             for filler in [0, 1, 2, 3] {
                 for length in [64, 4096, 65536] {
-                    for claim in [&[0xff, 0xff, 0x03][..], &[0x00, 0x00, 0x3f, 0xff], &[0x7f]] {
-                        let bytes: Bytes = claim.iter().copied().chain(std::iter::repeat_n(filler, length)).collect();
+                    for count_prefix in [&[0xff, 0xff, 0x03][..], &[0x00, 0x00, 0x3f, 0xff], &[0x7f]] {
+                        let bytes: Bytes =
+                            count_prefix.iter().copied().chain(std::iter::repeat_n(filler, length)).collect();
                         judge(&codec, version, bytes);
                     }
                 }

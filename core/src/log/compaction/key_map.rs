@@ -119,8 +119,8 @@ impl KeyMap {
 
     fn put(&mut self, slot: Slot) {
         let at = self.find(slot.high, slot.low);
-        if let Some(place) = self.slots.get_mut(at) {
-            *place = slot;
+        if let Some(target) = self.slots.get_mut(at) {
+            *target = slot;
         }
     }
 

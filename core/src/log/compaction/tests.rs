@@ -203,10 +203,10 @@ impl Log {
                 untouched.retain(|each| each.last_offset < *base || each.last_offset >= next_of(*base));
             }
             aborted.extend(copying.take_aborted());
-            let place = self.segments.iter().position(|(base, _)| *base == group[0]).unwrap();
+            let group_index = self.segments.iter().position(|(base, _)| *base == group[0]).unwrap();
             let bytes: Vec<u8> = batches.iter().flat_map(|copied| copied.bytes.to_vec()).collect();
             let parsed = Batches::new(Bytes::from(bytes)).map(Result::unwrap).collect();
-            self.segments.splice(place..place + group.len(), [(group[0], parsed)]);
+            self.segments.splice(group_index..group_index + group.len(), [(group[0], parsed)]);
         }
         aborted.extend(untouched);
         aborted.sort_by_key(|each| each.last_offset);

@@ -195,11 +195,11 @@ impl ProducerEntry {
 
     /// Puts a batch in its place among those that are remembered, of which the last five stay.
     fn restore(&mut self, batch: StoredBatch) {
-        let place = self.batches.partition_point(|known| known.last_offset < batch.last_offset);
-        if place == self.batches.len() || self.batches.iter().any(|known| known.last_offset == batch.last_offset) {
+        let index = self.batches.partition_point(|known| known.last_offset < batch.last_offset);
+        if index == self.batches.len() || self.batches.iter().any(|known| known.last_offset == batch.last_offset) {
             return;
         }
-        self.batches.insert(place, batch);
+        self.batches.insert(index, batch);
         if self.batches.len() > PRODUCER_BATCHES_MAX {
             self.batches.remove(0);
         }
@@ -348,15 +348,15 @@ impl ProducerStates {
         adds: bool,
         fresh: VerificationGuard,
     ) -> Option<VerificationGuard> {
-        let asked = self.verification(producer, epoch)?;
-        asked.adds |= adds;
-        Some(*asked.guard.get_or_insert(fresh))
+        let verification = self.verification(producer, epoch)?;
+        verification.adds |= adds;
+        Some(*verification.guard.get_or_insert(fresh))
     }
 
     /// The guard of the transaction that is being verified for this generation of a producer.
     #[must_use]
     pub fn guard(&self, producer: ProducerId, epoch: ProducerEpoch) -> Option<VerificationGuard> {
-        self.verifications.get(&producer).filter(|asked| asked.epoch == epoch)?.guard
+        self.verifications.get(&producer).filter(|verification| verification.epoch == epoch)?.guard
     }
 
     /// Checks that the guard which was taken before the coordinator was asked is still in place.
@@ -373,7 +373,7 @@ impl ProducerStates {
             return Ok(());
         }
         let written = self.entries.get(&producer).map(|entry| entry.epoch);
-        let latest = written.max(self.verifications.get(&producer).map(|asked| asked.epoch));
+        let latest = written.max(self.verifications.get(&producer).map(|verification| verification.epoch));
         Err(if latest > Some(epoch) { ErrorCode::INVALID_PRODUCER_EPOCH } else { ErrorCode::INVALID_TXN_STATE })
     }
 
@@ -382,17 +382,17 @@ impl ProducerStates {
         if batch.base_sequence() < Sequence(0) {
             return;
         }
-        if let Some(asked) = self.verification(batch.producer_id(), batch.producer_epoch()) {
-            asked.adds |= adds;
-            asked.lowest = asked.lowest.min(batch.base_sequence());
+        if let Some(verification) = self.verification(batch.producer_id(), batch.producer_epoch()) {
+            verification.adds |= adds;
+            verification.lowest = verification.lowest.min(batch.base_sequence());
         }
     }
 
     /// Lets the transaction of a producer begin here. A coordinator's answer must pass [`check_guard`](Self::check_guard)
     /// first.
     pub fn verify(&mut self, producer: ProducerId, epoch: ProducerEpoch) {
-        if let Some(asked) = self.verification(producer, epoch) {
-            asked.is_verified = true;
+        if let Some(verification) = self.verification(producer, epoch) {
+            verification.is_verified = true;
         }
     }
 
@@ -432,14 +432,17 @@ impl ProducerStates {
     /// were refused and come again. `is_new` says that no batch of the producer is remembered.
     fn check_beginning(&self, batch: &BatchHeader, is_new: bool) -> Result<(), ProducerRejection> {
         let found = batch.base_sequence();
-        let asked = self.verifications.get(&batch.producer_id()).filter(|asked| asked.epoch == batch.producer_epoch());
-        match asked {
+        let verification = self
+            .verifications
+            .get(&batch.producer_id())
+            .filter(|verification| verification.epoch == batch.producer_epoch());
+        match verification {
             _ if !batch.attributes().is_transactional() || found == NO_SEQUENCE => Ok(()),
-            Some(asked) if asked.adds && is_new && found != Sequence(0) => {
+            Some(verification) if verification.adds && is_new && found != Sequence(0) => {
                 Err(ProducerRejection::OutOfOrderSequence { expected: Sequence(0), found })
             }
-            Some(asked) if found > asked.lowest => {
-                Err(ProducerRejection::OutOfOrderSequence { expected: asked.lowest, found })
+            Some(verification) if found > verification.lowest => {
+                Err(ProducerRejection::OutOfOrderSequence { expected: verification.lowest, found })
             }
             _ => Ok(()),
         }
@@ -491,7 +494,7 @@ impl ProducerStates {
 
     /// Forgets the verification of a transaction that a marker with this epoch ends.
     pub fn end_verification(&mut self, producer: ProducerId, epoch: ProducerEpoch) {
-        if self.verifications.get(&producer).is_some_and(|asked| asked.is_ended_by(epoch)) {
+        if self.verifications.get(&producer).is_some_and(|verification| verification.is_ended_by(epoch)) {
             self.verifications.remove(&producer);
         }
     }
@@ -595,7 +598,7 @@ impl ProducerStates {
         let mut entry = match self.remove(id) {
             Some(entry) => entry,
             None => {
-                self.make_room();
+                self.evict_excess();
                 ProducerEntry::new(epoch)
             }
         };
@@ -603,7 +606,7 @@ impl ProducerStates {
         self.insert(id, entry);
     }
 
-    fn make_room(&mut self) {
+    fn evict_excess(&mut self) {
         while self.entries.len() >= PARTITION_PRODUCERS_MAX {
             let Some((_, oldest)) = self.idle.first().copied() else { return };
             self.remove(oldest);

@@ -85,7 +85,7 @@ impl ProducerStates {
             if states.entries.contains_key(&id) {
                 return Err(SnapshotError::DuplicateProducer(id));
             }
-            states.make_room();
+            states.evict_excess();
             states.insert(id, entry);
         }
         Ok(states)

@@ -132,7 +132,7 @@ fn a_marker_removes_the_guard_of_the_transaction_that_it_ends() {
 }
 
 #[test]
-fn producers_that_were_refused_long_ago_make_room_for_new_guards() {
+fn producers_that_were_refused_long_ago_are_evicted_for_new_guards() {
     let (mut states, epoch) = (ProducerStates::new(), ProducerEpoch(0));
     let mut before = None;
     for number in 1..3 * PARTITION_PRODUCERS_MAX as u64 {

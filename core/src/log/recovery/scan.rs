@@ -276,8 +276,8 @@ impl SegmentScan {
             checksum.add(piece);
         }
         if let Some(control) = &mut batch.control {
-            let room = EndMarker::PAYLOAD_BYTES_MAX.saturating_sub(control.len());
-            control.extend_from_slice(piece.get(..room.min(piece.len())).unwrap_or_default());
+            let free_bytes = EndMarker::PAYLOAD_BYTES_MAX.saturating_sub(control.len());
+            control.extend_from_slice(piece.get(..free_bytes.min(piece.len())).unwrap_or_default());
         }
         batch.position = batch.position.plus(piece.len() as u64);
         if batch.needs_payload() {

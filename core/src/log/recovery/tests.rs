@@ -162,25 +162,25 @@ fn a_whole_segment_is_kept_in_whatever_pieces_it_comes() {
 }
 
 #[test]
-fn a_file_cut_anywhere_keeps_its_whole_batches() {
+fn a_file_truncated_anywhere_keeps_its_whole_batches() {
     let (log, batches) = segment(&mut Random::new(1), 6);
     let mut ends = vec![0];
     ends.extend(batches.iter().scan(0, |end, batch| {
         *end += batch.bytes().len();
         Some(*end)
     }));
-    for cut in 0..=log.len() {
-        let good = *ends.iter().rfind(|end| **end <= cut).unwrap();
-        let expected = if good == cut { ScanEnd::Whole } else { ScanEnd::Damaged(DamageKind::Torn) };
-        let (end, scan, _) = run(&log[..cut], (MIN, MIN), (&[], &[]), 256);
-        assert_eq!((end, scan.good_end().0), (expected, good as u64), "cut at {cut}");
-        let mut padded = log[..cut].to_vec();
-        padded.resize(cut + 200, 0);
+    for boundary in 0..=log.len() {
+        let good = *ends.iter().rfind(|end| **end <= boundary).unwrap();
+        let expected = if good == boundary { ScanEnd::Whole } else { ScanEnd::Damaged(DamageKind::Torn) };
+        let (end, scan, _) = run(&log[..boundary], (MIN, MIN), (&[], &[]), 256);
+        assert_eq!((end, scan.good_end().0), (expected, good as u64), "cut at {boundary}");
+        let mut padded = log[..boundary].to_vec();
+        padded.resize(boundary + 200, 0);
         let (end, scan, _) = run(&padded, (MIN, MIN), (&[], &[]), 256);
         assert!(matches!(end, ScanEnd::Damaged(_)));
         // The last bytes of a batch may be zeros themselves.
         let good = *ends.iter().rfind(|end| log.get(..**end) == padded.get(..**end)).unwrap();
-        assert_eq!(scan.good_end().0, good as u64, "zeros from {cut}");
+        assert_eq!(scan.good_end().0, good as u64, "zeros from {boundary}");
     }
 }
 
@@ -264,14 +264,14 @@ fn even_segment() -> Vec<u8> {
     log
 }
 
-fn refusal(scope: CrashScope, log: &[u8], offset_index: &[u8], is_last: bool) -> Option<NotTorn> {
+fn why_not_torn(scope: CrashScope, log: &[u8], offset_index: &[u8], is_last: bool) -> Option<NotTorn> {
     let damage = run(log, (MIN, MIN), (offset_index, &[]), 256).1.damage().expect("the log is damaged");
     let examined = &log[damage.position.0 as usize..][..damage.examined_bytes()];
     scope.refusal(&damage, is_last, examined)
 }
 
 #[test]
-fn only_what_the_crash_can_have_torn_is_cut() {
+fn only_what_the_crash_can_have_torn_is_truncated() {
     use PreviousRun::{OtherBoot, SameBoot, Stopped};
     let changed = |change: fn(&mut Vec<u8>)| {
         let mut log = even_segment();
@@ -292,7 +292,7 @@ fn only_what_the_crash_can_have_torn_is_cut() {
         ("an offset that goes back", changed(|log| log[4_006] = 0), false),
     ] {
         let verdict = |previous, synced: i64, is_last| {
-            refusal(CrashScope::new(previous, BASE.plus(synced), Offset(0), None), &log, &[], is_last)
+            why_not_torn(CrashScope::new(previous, BASE.plus(synced), Offset(0), None), &log, &[], is_last)
         };
         assert_eq!(verdict(Stopped, 2, true), Some(NotTorn::CleanStop), "{name}");
         assert_eq!(verdict(SameBoot, 2, true), (!is_left_by_a_kill).then_some(NotTorn::Written), "{name}");
@@ -310,17 +310,17 @@ fn a_write_was_finished_if_the_index_lists_a_later_batch() {
     let index = run(&log, (MIN, MIN), (&[], &[]), 256).1.into_index();
     log[4_608..5_120].fill(0);
     let scope = CrashScope::new(PreviousRun::SameBoot, Offset(0), Offset(0), None);
-    assert_eq!(refusal(scope, &log, index.offsets().bytes(), true), Some(NotTorn::Written));
+    assert_eq!(why_not_torn(scope, &log, index.offsets().bytes(), true), Some(NotTorn::Written));
 }
 
 #[test]
-fn a_loss_of_power_may_damage_deleted_records_and_those_that_a_follower_cuts() {
+fn a_loss_of_power_may_damage_deleted_records_and_those_that_a_follower_truncates() {
     let log = &even_segment()[..5_000];
     let scope =
         |log_start, high_watermark| CrashScope::new(PreviousRun::OtherBoot, BASE.plus(4), log_start, high_watermark);
-    assert_eq!(refusal(scope(BASE.plus(4), None), log, &[], true), None);
-    assert_eq!(refusal(scope(BASE, Some(BASE.plus(2))), log, &[], true), None);
-    assert_eq!(refusal(scope(BASE, Some(BASE.plus(3))), log, &[], true), Some(NotTorn::Synced(BASE.plus(3))));
+    assert_eq!(why_not_torn(scope(BASE.plus(4), None), log, &[], true), None);
+    assert_eq!(why_not_torn(scope(BASE, Some(BASE.plus(2))), log, &[], true), None);
+    assert_eq!(why_not_torn(scope(BASE, Some(BASE.plus(3))), log, &[], true), Some(NotTorn::Synced(BASE.plus(3))));
 }
 
 #[test]
@@ -383,19 +383,19 @@ fn producers_come_back_from_a_snapshot_and_the_batches_behind_it() {
         let mut random = Random::new(seed);
         let (log, batches) = segment(&mut random, 12);
         let mut whole = ProducerStates::new();
-        let cut = batches[random.below(batches.len())].header().base_offset();
+        let boundary = batches[random.below(batches.len())].header().base_offset();
         let mut snapshot = whole.to_snapshot();
         for (header, marker) in run(&log, (MIN, MIN), (&[], &[]), 256).2 {
-            if header.base_offset() == cut {
+            if header.base_offset() == boundary {
                 snapshot = whole.to_snapshot();
             }
             whole.replay(&header, marker);
         }
-        let mut resumed = ProducerStates::from_snapshot(&snapshot, cut).unwrap();
+        let mut resumed = ProducerStates::from_snapshot(&snapshot, boundary).unwrap();
         let mut only_behind = resumed.clone();
         for (header, marker) in run(&log, (MIN, MIN), (&[], &[]), 256).2 {
             resumed.replay(&header, marker);
-            if header.base_offset() >= cut {
+            if header.base_offset() >= boundary {
                 only_behind.replay(&header, marker);
             }
         }

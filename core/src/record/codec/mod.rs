@@ -338,14 +338,14 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_or_changed_stream_is_refused_or_opened_but_never_more() {
+    fn a_truncated_or_changed_stream_is_refused_or_opened_but_never_more() {
         let mut random = Random::new(2);
         let plain = random.bytes(5_000);
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let compressed = with(codec, None, &plain);
-            for cut in 1..compressed.len() {
-                if let Ok(opened) = decompress(codec, &compressed[..cut], 10_000) {
-                    assert!(plain.starts_with(&opened), "{codec:?} cut at {cut}");
+            for length in 1..compressed.len() {
+                if let Ok(opened) = decompress(codec, &compressed[..length], 10_000) {
+                    assert!(plain.starts_with(&opened), "{codec:?} cut at {length}");
                 }
             }
             for _ in 0..2_000 {

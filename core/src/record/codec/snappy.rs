@@ -67,8 +67,8 @@ fn append_block(plain: &mut Vec<u8>, block: &[u8], limit_bytes: usize) -> Result
     }
     let start = plain.len();
     plain.resize(start.saturating_add(claimed), 0);
-    let room = plain.get_mut(start..).unwrap_or_default();
-    let made = snap::raw::Decoder::new().decompress(block, room).map_err(|_| CodecError::Corrupt)?;
+    let output = plain.get_mut(start..).unwrap_or_default();
+    let made = snap::raw::Decoder::new().decompress(block, output).map_err(|_| CodecError::Corrupt)?;
     if made == claimed { Ok(()) } else { Err(CodecError::Corrupt) }
 }
 

@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_that_is_cut_is_left_alone() {
+    fn a_truncated_header_is_left_alone() {
         for length in 0..=6 {
             let mut frame = vec![0xff; length];
             make_right(&mut frame);

@@ -108,8 +108,8 @@ impl<'a> Message<'a> {
             into.extend_from_slice(field.unwrap_or_default());
         }
         let checksum = into.get(checksum_start.saturating_add(CHECKSUM_BYTES)..).map_or(0, crc32);
-        if let Some(place) = into.get_mut(checksum_start..).and_then(|body| body.first_chunk_mut()) {
-            *place = checksum.to_be_bytes();
+        if let Some(checksum_field) = into.get_mut(checksum_start..).and_then(|body| body.first_chunk_mut()) {
+            *checksum_field = checksum.to_be_bytes();
         }
         debug_assert!(into.len() > start, "a message is never empty");
         true

@@ -201,12 +201,12 @@ fn a_checksum_is_checked_although_its_message_was_passed_on() {
 }
 
 #[test]
-fn the_rest_of_a_cut_message_is_nothing() {
+fn a_truncated_last_message_is_ignored() {
     let one = set_of(&[plain(0, 0, None, Some(b"a"))]);
-    for cut in 0..one.len() {
-        assert!(is_empty(&one[..cut]), "{cut} bytes");
-        let set = [&one[..], &one[..cut]].concat();
-        assert_eq!(validate(&set, &AppendRules::default()).map(|batch| flat(&batch).len()), Ok(1), "{cut} bytes");
+    for truncated in 0..one.len() {
+        assert!(is_empty(&one[..truncated]), "{truncated} bytes");
+        let set = [&one[..], &one[..truncated]].concat();
+        assert_eq!(validate(&set, &AppendRules::default()).map(|batch| flat(&batch).len()), Ok(1), "{truncated} bytes");
     }
     assert!(!is_empty(&one));
 }
@@ -337,7 +337,7 @@ fn compressed_batches_stay_compressed_and_whole() {
 }
 
 #[test]
-fn the_append_time_is_told_in_format_1() {
+fn format_1_carries_the_append_time() {
     for codec in [Codec::None, Codec::Gzip] {
         let batch = at(5, with_codec(codec, &[b"a", b"b"]).log_append_time(NOW + 77));
         let v1 = down(std::slice::from_ref(&batch), Format::V1, 0, 10_000);
@@ -379,9 +379,9 @@ fn what_cannot_be_converted_ends_the_messages_or_is_an_error() {
     assert_eq!(error(std::slice::from_ref(&zstd)), Err(ConversionError::UnknownToOldFormats));
     let before = error(&[plain.clone(), zstd]).unwrap();
     assert_eq!((read(&before.messages).len(), before.next), (1, Some(Offset(5))));
-    let mut cut = run_of(&[plain.clone(), at(5, builder(&[b"c"]))]).to_vec();
-    cut.pop();
-    let before = down_convert(&Bytes::from(cut), Format::V0, Offset(0), 10_000).unwrap();
+    let mut truncated = run_of(&[plain.clone(), at(5, builder(&[b"c"]))]).to_vec();
+    truncated.pop();
+    let before = down_convert(&Bytes::from(truncated), Format::V0, Offset(0), 10_000).unwrap();
     assert_eq!(read(&before.messages).len(), 1);
     let nothing = down_convert(&Bytes::new(), Format::V0, Offset(0), 10_000);
     assert_eq!(nothing, Ok(Converted::default()));

@@ -73,7 +73,7 @@ fn the_old_version_has_no_epochs() {
 }
 
 #[test]
-fn a_change_is_asked_for_until_it_is_decided() {
+fn a_change_is_sent_until_it_is_decided() {
     for (code, expected) in [
         (ErrorCode::INVALID_UPDATE_VERSION, Some(IsrAnswer::Undecided)),
         (ErrorCode::FENCED_LEADER_EPOCH, Some(IsrAnswer::Undecided)),
@@ -93,7 +93,7 @@ fn a_change_is_asked_for_until_it_is_decided() {
 }
 
 #[test]
-fn what_was_not_answered_is_asked_again_unless_a_newer_change_waits() {
+fn an_unanswered_change_is_sent_again_unless_a_newer_one_waits() {
     let mut requests = IsrRequests::default();
     requests.ask(key(0), change(7));
     requests.ask(key(1), change(7));

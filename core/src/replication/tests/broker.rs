@@ -232,7 +232,7 @@ impl Broker {
 
     /// Answers a follower's Fetch.
     pub(super) fn serve_fetch(&mut self, request: &FetchRequest, random: &mut Random, now: Monotonic) -> FetchResponse {
-        let asked = request.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| Wanted {
+        let requested = request.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| Wanted {
             offset: Offset(partition.fetch_offset),
             bytes_max: partition.partition_max_bytes,
             current_epoch: LeaderEpoch(partition.current_leader_epoch),
@@ -244,7 +244,7 @@ impl Broker {
             epoch: request.session_epoch,
             by_id: true,
             is_of_follower: true,
-            wanted: asked.map(|wanted| (PARTITION, wanted)).collect(),
+            wanted: requested.map(|wanted| (PARTITION, wanted)).collect(),
             forgotten: request.forgotten_topics_data.iter().map(|_| PARTITION).collect(),
         };
         let fetch = match self.sessions.begin(session, now) {
@@ -261,9 +261,9 @@ impl Broker {
             has_records: data.records.as_ref().is_some_and(|records| !records.is_empty()),
             must_report: !data.error_code.is_none() || data.diverging_epoch.epoch >= LeaderEpoch(0),
         };
-        let told = read.iter().map(|data| (&PARTITION, outcome(data)));
+        let outcomes = read.iter().map(|data| (&PARTITION, outcome(data)));
         let random_id = i32::try_from(random.below(1_000_000)).unwrap();
-        let Finished { id: session_id, mentioned, .. } = self.sessions.finish(&fetch, told, now, random_id);
+        let Finished { id: session_id, mentioned, .. } = self.sessions.finish(&fetch, outcomes, now, random_id);
         let partitions = read.into_iter().zip(mentioned).filter(|(_, mentioned)| *mentioned).map(|(data, _)| data);
         let topic = FetchableTopicResponse {
             topic_id: PARTITION.topic,
@@ -321,8 +321,8 @@ impl Broker {
         data
     }
 
-    fn check_epoch(&self, asked: LeaderEpoch) -> Result<(), ErrorCode> {
-        match asked.cmp(&self.view.partition.leader_epoch) {
+    fn check_epoch(&self, requested: LeaderEpoch) -> Result<(), ErrorCode> {
+        match requested.cmp(&self.view.partition.leader_epoch) {
             std::cmp::Ordering::Less => Err(ErrorCode::FENCED_LEADER_EPOCH),
             std::cmp::Ordering::Greater => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
             std::cmp::Ordering::Equal if self.is_leading() => Ok(()),
@@ -334,11 +334,11 @@ impl Broker {
     pub(super) fn serve_list_offsets(&self, request: &ListOffsetsRequest) -> ListOffsetsResponse {
         let mut topics = Vec::new();
         for topic in &request.topics {
-            let partitions = topic.partitions.iter().map(|asked| {
-                let error = self.check_epoch(LeaderEpoch(asked.current_leader_epoch)).err().unwrap_or_default();
-                let offset = if asked.timestamp == -1 { self.log.end } else { self.log.start };
+            let partitions = topic.partitions.iter().map(|requested| {
+                let error = self.check_epoch(LeaderEpoch(requested.current_leader_epoch)).err().unwrap_or_default();
+                let offset = if requested.timestamp == -1 { self.log.end } else { self.log.start };
                 ListOffsetsPartitionResponse {
-                    partition_index: asked.partition_index,
+                    partition_index: requested.partition_index,
                     error_code: error,
                     offset,
                     ..Default::default()

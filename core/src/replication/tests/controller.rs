@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::base::NodeId;
 use crate::metadata::{BrokerEpoch, BrokerRegistration, MetadataImage, Partition};
 use crate::protocol::ErrorCode;
-use crate::protocol::messages::alter_partition_request::PartitionData as Asked;
+use crate::protocol::messages::alter_partition_request::PartitionData as Proposal;
 use crate::protocol::messages::alter_partition_response::{PartitionData as Answer, TopicData};
 use crate::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
@@ -139,23 +139,23 @@ impl Controller {
         }
         let mut topics = Vec::new();
         for topic in request.topics {
-            let partitions = topic.partitions.iter().map(|asked| self.alter(broker, asked)).collect();
+            let partitions = topic.partitions.iter().map(|proposal| self.alter(broker, proposal)).collect();
             topics.push(TopicData { topic_id: topic.topic_id, partitions });
         }
         AlterPartitionResponse { topics, ..Default::default() }
     }
 
-    fn alter(&mut self, broker: NodeId, asked: &Asked) -> Answer {
-        let error = self.refusal(broker, asked);
+    fn alter(&mut self, broker: NodeId, proposal: &Proposal) -> Answer {
+        let error = self.validate(broker, proposal);
         if !error.is_none() {
-            return Answer { partition_index: asked.partition_index, error_code: error, ..Default::default() };
+            return Answer { partition_index: proposal.partition_index, error_code: error, ..Default::default() };
         }
-        let isr = asked.new_isr_with_epochs.iter().map(|member| member.broker_id).collect();
+        let isr = proposal.new_isr_with_epochs.iter().map(|member| member.broker_id).collect();
         let min_isr = self.min_isr;
         self.change_partition(|partition| set_isr(partition, isr, min_isr));
         let partition = &self.view().partition;
         Answer {
-            partition_index: asked.partition_index,
+            partition_index: proposal.partition_index,
             leader_id: broker,
             leader_epoch: partition.leader_epoch,
             isr: partition.isr.clone(),
@@ -164,20 +164,21 @@ impl Controller {
         }
     }
 
-    fn refusal(&self, broker: NodeId, asked: &Asked) -> ErrorCode {
+    fn validate(&self, broker: NodeId, proposal: &Proposal) -> ErrorCode {
         let View { image, partition } = &**self.view();
         let is_eligible = |id: NodeId, epoch: BrokerEpoch| {
             image
                 .broker(id)
                 .is_some_and(|broker| !broker.fenced && (epoch == BrokerEpoch::NONE || epoch == broker.broker_epoch))
         };
-        if asked.leader_epoch < partition.leader_epoch {
+        if proposal.leader_epoch < partition.leader_epoch {
             ErrorCode::FENCED_LEADER_EPOCH
         } else if partition.leader != Some(broker) {
             ErrorCode::INVALID_REQUEST
-        } else if asked.partition_epoch < partition.partition_epoch {
+        } else if proposal.partition_epoch < partition.partition_epoch {
             ErrorCode::INVALID_UPDATE_VERSION
-        } else if !asked.new_isr_with_epochs.iter().all(|member| is_eligible(member.broker_id, member.broker_epoch)) {
+        } else if !proposal.new_isr_with_epochs.iter().all(|member| is_eligible(member.broker_id, member.broker_epoch))
+        {
             ErrorCode::INELIGIBLE_REPLICA
         } else {
             ErrorCode::NONE

@@ -48,7 +48,7 @@ fn next_list(fetcher: &mut Fetcher) -> ListOffsetsRequest {
 }
 
 /// Partitions and offsets that a request asks for, and the partitions that it drops.
-fn asked(request: &FetchRequest) -> (Vec<(i32, i64)>, Vec<i32>) {
+fn requested(request: &FetchRequest) -> (Vec<(i32, i64)>, Vec<i32>) {
     let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| topic.partitions.clone());
     (partitions.map(|it| (it.partition, it.fetch_offset)).collect(), forgotten.collect())
@@ -95,7 +95,7 @@ fn a_session_names_only_what_changed() {
     let mut fetcher = fetcher(3);
     let first = next_fetch(&mut fetcher, NOW);
     assert_eq!((first.session_id, first.session_epoch), (0, 0));
-    assert_eq!(asked(&first), (vec![(0, 100), (1, 100), (2, 100)], vec![]));
+    assert_eq!(requested(&first), (vec![(0, 100), (1, 100), (2, 100)], vec![]));
     assert_eq!(fetcher.next_request(NOW), None, "one request at a time");
     let tasks = steps(fetcher.fetched(response(7, vec![with_records(0), quiet(1), quiet(2)]), NOW));
     let offsets = LeaderOffsets { high_watermark: Offset(100), log_start: Offset(10) };
@@ -107,14 +107,14 @@ fn a_session_names_only_what_changed() {
     fetcher.performed(key(2), EPOCH, log(100));
     let second = next_fetch(&mut fetcher, NOW);
     assert_eq!((second.session_id, second.session_epoch), (7, 1));
-    assert_eq!(asked(&second), (vec![(0, 120)], vec![]));
+    assert_eq!(requested(&second), (vec![(0, 120)], vec![]));
     assert!(fetcher.fetched(response(7, vec![]), NOW).is_empty());
 
     fetcher.unfollow(key(1));
-    assert_eq!(asked(&next_fetch(&mut fetcher, NOW)), (vec![], vec![1]));
+    assert_eq!(requested(&next_fetch(&mut fetcher, NOW)), (vec![], vec![1]));
     fetcher.fetched(response(7, vec![with_records(2)]), NOW);
     let without = next_fetch(&mut fetcher, NOW);
-    assert_eq!((without.session_epoch, asked(&without)), (3, (vec![], vec![2])), "its step is not reported yet");
+    assert_eq!((without.session_epoch, requested(&without)), (3, (vec![], vec![2])), "its step is not reported yet");
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn after_any_failure_a_new_session_begins() {
     let evicted = FetchResponse { error_code: ErrorCode::FETCH_SESSION_ID_NOT_FOUND, ..Default::default() };
     fetcher.fetched(evicted.clone(), NOW);
     let again = next_fetch(&mut fetcher, NOW);
-    assert_eq!((again.session_id, again.session_epoch, asked(&again).0.len()), (0, 0, 2), "at once");
+    assert_eq!((again.session_id, again.session_epoch, requested(&again).0.len()), (0, 0, 2), "at once");
     fetcher.fetched(evicted, NOW);
     assert_eq!(fetcher.next_request(NOW), None, "a request that opens a session has none that could be evicted");
     let later = fetcher.retry_at().unwrap();
@@ -142,11 +142,11 @@ fn after_any_failure_a_new_session_begins() {
 }
 
 #[test]
-fn without_sessions_all_partitions_get_their_turn() {
+fn without_sessions_no_partition_starves() {
     let mut fetcher = fetcher(3);
     let mut first = Vec::new();
     for _ in 0..6 {
-        let order = asked(&next_fetch(&mut fetcher, NOW)).0;
+        let order = requested(&next_fetch(&mut fetcher, NOW)).0;
         assert_eq!(order.len(), 3);
         // The response has room for one partition.
         let served = order[0].0;
@@ -159,7 +159,7 @@ fn without_sessions_all_partitions_get_their_turn() {
 }
 
 #[test]
-fn an_answer_counts_only_for_what_was_asked() {
+fn a_response_counts_only_for_what_was_requested() {
     let mut fetcher = fetcher(3);
     next_fetch(&mut fetcher, NOW);
     apply(&mut fetcher, response(7, vec![quiet(0), quiet(1), quiet(2)]), NOW);
@@ -172,7 +172,7 @@ fn an_answer_counts_only_for_what_was_asked() {
     let late = response(7, vec![with_records(0), with_records(1), with_records(2), with_records(3)]);
     assert_eq!(fetcher.fetched(late, NOW), []);
     let next = next_fetch(&mut fetcher, NOW);
-    assert_eq!((next.session_epoch, asked(&next).0), (0, vec![(0, 100), (1, 90)]));
+    assert_eq!((next.session_epoch, requested(&next).0), (0, vec![(0, 100), (1, 90)]));
     assert_eq!(next.topics[0].partitions[0].current_leader_epoch, 6);
 }
 
@@ -180,27 +180,27 @@ fn an_answer_counts_only_for_what_was_asked() {
 fn errors_stop_one_partition_and_no_other() {
     let mut fetcher = fetcher(3);
     next_fetch(&mut fetcher, NOW);
-    let refusals =
+    let errors =
         vec![refused(0, ErrorCode::FENCED_LEADER_EPOCH), refused(1, ErrorCode::UNKNOWN_LEADER_EPOCH), with_records(2)];
-    let tasks = steps(fetcher.fetched(response(7, refusals), NOW));
+    let tasks = steps(fetcher.fetched(response(7, errors), NOW));
     assert_eq!(tasks[0], (0, FollowerStep::Refused(ErrorCode::FENCED_LEADER_EPOCH)));
     assert_eq!(tasks[1], (1, FollowerStep::Refused(ErrorCode::UNKNOWN_LEADER_EPOCH)));
     assert_eq!(fetcher.next_request(NOW), None);
     fetcher.performed(key(2), EPOCH, log(150));
-    assert_eq!(asked(&next_fetch(&mut fetcher, NOW)), (vec![(2, 150)], vec![0, 1]));
+    assert_eq!(requested(&next_fetch(&mut fetcher, NOW)), (vec![(2, 150)], vec![0, 1]));
     fetcher.fetched(response(7, vec![]), NOW);
     let later = fetcher.retry_at().unwrap();
-    assert_eq!(asked(&next_fetch(&mut fetcher, later)).0, [(1, 100)]);
+    assert_eq!(requested(&next_fetch(&mut fetcher, later)).0, [(1, 100)]);
     fetcher.fetched(response(7, vec![]), later);
     fetcher.follow(key(0), "orders".into(), EPOCH, log(100));
-    assert!(asked(&next_fetch(&mut fetcher, later)).0.is_empty(), "the same epoch");
+    assert!(requested(&next_fetch(&mut fetcher, later)).0.is_empty(), "the same epoch");
     fetcher.fetched(response(7, vec![]), later);
     fetcher.follow(key(0), "orders".into(), LeaderEpoch(6), log(100));
-    assert_eq!(asked(&next_fetch(&mut fetcher, later)).0, [(0, 100)]);
+    assert_eq!(requested(&next_fetch(&mut fetcher, later)).0, [(0, 100)]);
 }
 
 #[test]
-fn a_log_that_differs_is_cut_before_anything_else() {
+fn a_diverging_log_is_truncated_before_anything_else() {
     let mut fetcher = fetcher(2);
     next_fetch(&mut fetcher, NOW);
     let differs = |epoch, end| PartitionData {
@@ -211,7 +211,7 @@ fn a_log_that_differs_is_cut_before_anything_else() {
     assert_eq!(tasks[0], (0, FollowerStep::Truncate(EpochEnd { epoch: LeaderEpoch(3), end_offset: Offset(50) })));
     fetcher.performed(key(0), EPOCH, log(50));
     let next = next_fetch(&mut fetcher, NOW);
-    assert_eq!((next.session_epoch, asked(&next).0), (0, vec![(0, 50)]), "the high watermark must be told again");
+    assert_eq!((next.session_epoch, requested(&next).0), (0, vec![(0, 50)]), "the high watermark must be told again");
     let tasks = steps(fetcher.fetched(response(7, vec![differs(3, -1)]), NOW));
     assert_eq!(tasks, [(0, FollowerStep::Refused(ErrorCode::UNKNOWN_SERVER_ERROR))], "nothing is cut at no offset");
 }
@@ -222,8 +222,8 @@ fn out_of_range(start: i64, end: i64) -> Option<FollowerStep> {
     next_fetch(&mut fetcher, NOW);
     assert_eq!(fetcher.fetched(response(7, vec![refused(0, ErrorCode::OFFSET_OUT_OF_RANGE)]), NOW), []);
     for (timestamp, offset) in [(-1, end), (-2, start)] {
-        let asked = next_list(&mut fetcher);
-        assert_eq!((asked.replica_id, asked.topics[0].partitions[0].timestamp), (2, timestamp));
+        let requested = next_list(&mut fetcher);
+        assert_eq!((requested.replica_id, requested.topics[0].partitions[0].timestamp), (2, timestamp));
         let partition = ListOffsetsPartitionResponse { offset: Offset(offset), ..Default::default() };
         let topic = ListOffsetsTopicResponse { name: "orders".into(), partitions: vec![partition] };
         let tasks = fetcher.listed(ListOffsetsResponse { topics: vec![topic], ..Default::default() }, NOW);
@@ -232,14 +232,14 @@ fn out_of_range(start: i64, end: i64) -> Option<FollowerStep> {
         }
     }
     let later = fetcher.retry_at().unwrap();
-    assert_eq!(asked(&next_fetch(&mut fetcher, later)), (vec![], vec![]), "the session still has what was asked");
+    assert_eq!(requested(&next_fetch(&mut fetcher, later)), (vec![], vec![]), "the session still has what was asked");
     None
 }
 
 #[test]
 fn an_offset_out_of_range_is_compared_with_both_ends_of_the_leader() {
-    let cut = EpochEnd { epoch: LeaderEpoch::NONE, end_offset: Offset(80) };
-    assert_eq!(out_of_range(0, 80), Some(FollowerStep::Truncate(cut)));
+    let leader_end = EpochEnd { epoch: LeaderEpoch::NONE, end_offset: Offset(80) };
+    assert_eq!(out_of_range(0, 80), Some(FollowerStep::Truncate(leader_end)));
     assert_eq!(out_of_range(150, 200), Some(FollowerStep::TruncateFullyAndStartAt(Offset(150))));
     assert_eq!(out_of_range(0, 200), None);
 }
@@ -267,12 +267,12 @@ fn a_slow_step_delays_only_its_partition() {
     let usual_wait_ms = next_fetch(&mut fetcher, NOW).max_wait_ms;
     apply(&mut fetcher, response(7, vec![with_records(0), quiet(1)]), NOW);
     let without = next_fetch(&mut fetcher, NOW);
-    assert_eq!(asked(&without), (vec![], vec![0]));
+    assert_eq!(requested(&without), (vec![], vec![0]));
     assert!(without.max_wait_ms < usual_wait_ms, "the partition must not wait long for the next request");
     fetcher.performed(key(0), EPOCH, log(120));
     apply(&mut fetcher, response(7, vec![]), NOW);
     let with = next_fetch(&mut fetcher, NOW);
-    assert_eq!((asked(&with), with.max_wait_ms), ((vec![(0, 120)], vec![]), usual_wait_ms));
+    assert_eq!((requested(&with), with.max_wait_ms), ((vec![(0, 120)], vec![]), usual_wait_ms));
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn a_new_connection_waits_for_nothing_of_the_last_one() {
     let mut fetcher = fetcher(1);
     next_fetch(&mut fetcher, NOW);
     fetcher.disconnected();
-    assert_eq!(asked(&next_fetch(&mut fetcher, NOW)), (vec![(0, 100)], vec![]), "its request was in flight");
+    assert_eq!(requested(&next_fetch(&mut fetcher, NOW)), (vec![(0, 100)], vec![]), "its request was in flight");
     fetcher.failed(NOW, 0);
     assert_eq!(fetcher.next_request(NOW), None);
     fetcher.disconnected();

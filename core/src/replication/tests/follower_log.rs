@@ -51,7 +51,8 @@ fn records_are_taken_as_far_as_they_follow_the_log() {
         "our start is inside of a batch"
     );
     assert_eq!(split(run(&[batch(50, 5)]), log(0, 51)), Ok((vec![50], Some(50))), "the leader's is");
-    let expected = |expected, found| Err(RecordsFault::OutOfPlace { expected: Offset(expected), found: Offset(found) });
+    let expected =
+        |expected, found| Err(RecordsFault::UnexpectedOffset { expected: Offset(expected), found: Offset(found) });
     assert_eq!(split(run(&[batch(100, 5)]), log(0, 101)), expected(101, 100));
     assert_eq!(split(run(&[batch(100, 5), batch(101, 5)]), log(0, 100)), expected(102, 101));
 }
@@ -88,7 +89,7 @@ fn the_high_watermark_follows_the_leader_within_the_log() {
 }
 
 #[test]
-fn a_log_is_cut_where_the_epochs_part() {
+fn a_log_is_truncated_where_the_epochs_diverge() {
     let mut epochs = LeaderEpochs::default();
     for (epoch, start) in [(2, 10), (4, 20), (7, 35)] {
         epochs.assign(LeaderEpoch(epoch), Offset(start));

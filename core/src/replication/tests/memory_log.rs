@@ -61,7 +61,7 @@ impl MemoryLog {
     /// Whether this very batch is here, or was deleted as too old.
     pub(super) fn has(&self, batch: &Batch) -> bool {
         let (base, last) = (batch.header().base_offset(), batch.header().last_offset());
-        let place = self.batches.partition_point(|batch| batch.header().base_offset() < base);
-        last < self.start || self.batches.get(place).is_some_and(|own| own.bytes() == batch.bytes())
+        let index = self.batches.partition_point(|batch| batch.header().base_offset() < base);
+        last < self.start || self.batches.get(index).is_some_and(|own| own.bytes() == batch.bytes())
     }
 }
