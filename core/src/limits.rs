@@ -17,27 +17,26 @@ pub const METADATA_QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Records in one batch of a metadata snapshot.
 pub const SNAPSHOT_BATCH_RECORDS_MAX: usize = 1_000;
 
-/// Time between two looks whether old snapshots of the metadata log, and the log below them, can go; Kafka's too.
+/// Interval of the check for old metadata snapshots and segments to delete, as in Kafka.
 pub const METADATA_CLEAN_INTERVAL_MS: u64 = 60_000;
 
-/// Partitions whose in-sync replicas one AlterPartition request changes; Kafka's controller writes no more records at once.
+/// Partitions in one AlterPartition request. Kafka's controller writes no more records at once.
 pub const ALTER_PARTITION_CHANGES_MAX: usize = METADATA_CHANGE_RECORDS_MAX;
 
-/// Wait before such a change is asked for again, as in Kafka.
+/// Backoff before an ISR change is sent again, as in Kafka.
 pub const ALTER_PARTITION_RETRY_MS: u64 = 50;
 
 /// Bytes of the cluster's metadata log, or of a snapshot of it, in one answer of a controller.
 pub const METADATA_FETCH_BYTES_MAX: i32 = 1024 * 1024;
 
-/// Milliseconds that a controller waits for news before it answers that there are none.
+/// Time that a controller holds a metadata fetch while there are no new records.
 pub const METADATA_FETCH_WAIT_MS: i32 = 500;
 
-/// Largest snapshot of a cluster's metadata, which is held in memory while it is fetched. A million partitions take about
-/// 100 MB.
+/// Largest snapshot of a cluster's metadata, which is held in memory while it is fetched. A million partitions take
+/// about 100 MB.
 pub const METADATA_SNAPSHOT_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
-/// Milliseconds after which a controller that does not answer is given up, beyond what it may wait for news
-/// (`controller.quorum.request.timeout.ms` in Kafka).
+/// Timeout of a metadata fetch, in addition to its long poll (`controller.quorum.request.timeout.ms` in Kafka).
 pub const METADATA_FETCH_TIMEOUT_MS: u64 = 2_000;
 
 /// Milliseconds between two attempts to reach a controller: at first, and after many failures.
@@ -45,30 +44,30 @@ pub const CONTROLLER_BACKOFF_MS_MIN: u64 = 20;
 /// See [`CONTROLLER_BACKOFF_MS_MIN`].
 pub const CONTROLLER_BACKOFF_MS_MAX: u64 = 500;
 
-/// Milliseconds after which a controller's answer is no longer waited for, and the request is sent again.
+/// Timeout of a request to a controller, after which it is sent again.
 pub const CONTROLLER_ANSWER_MS_MAX: u64 = 30_000;
 
-/// Milliseconds that a controller has at least for TLS and a login, however little patience there is for the request behind
-/// them: a heartbeat would never get in to one that is busy. Two of these fit into a broker's session (9 s).
+/// Minimum time for TLS and SASL with a controller, however short the request's timeout is. Otherwise a heartbeat would
+/// never reach a busy controller. Two attempts fit into a broker's session (9 s).
 pub const CONTROLLER_LOGIN_MS_MIN: u64 = 3_000;
 
-/// Partitions whose data directories one request names to the controllers.
+/// Partitions in one AssignReplicasToDirs request.
 pub const ASSIGNMENTS_AT_ONCE_MAX: usize = 2_250;
 
-/// Milliseconds after which the controllers are told again in which data directories partitions are.
+/// Backoff before directory assignments are sent to the controllers again.
 pub const ASSIGNMENT_RETRY_MS: u64 = 1_000;
 
 /// Milliseconds for which a request to a coordinator waits for replicas (`offsets.commit.timeout.ms` in Kafka).
 pub const COORDINATOR_ANSWER_MS_MAX: u64 = 5_000;
 
-/// Milliseconds after which the answer of another broker to a coordinator is no longer waited for.
+/// Timeout of a coordinator's request to another broker.
 pub const PEER_ANSWER_MS_MAX: u64 = 10_000;
 
 /// Milliseconds for which WriteTxnMarkers waits for replicas.
 pub const MARKER_WAIT_MS_MAX: u64 = 8_000;
 const _: () = assert!(MARKER_WAIT_MS_MAX < PEER_ANSWER_MS_MAX && COORDINATOR_ANSWER_MS_MAX < PEER_ANSWER_MS_MAX);
 
-/// The same if a coordinator has sent it. The other markers of the request wait that long for a slow partition.
+/// The same wait if a coordinator sent the request. A slow partition delays the request's other markers this long.
 pub const COORDINATOR_MARKER_WAIT_MS: u64 = 200;
 
 /// Milliseconds for which the result of a marker that took longer is kept for the coordinator's next request.
@@ -83,24 +82,24 @@ pub const PEER_LANE_REQUESTS_MAX: usize = 4;
 /// Markers or verifications that are merged into one request.
 pub const PEER_BATCH_MAX: usize = 256;
 
-/// Milliseconds after which an unused one of those connections is not trusted to be open.
+/// Idle time after which such a connection is no longer assumed to be open.
 pub const PEER_IDLE_MS_MAX: u64 = 60_000;
 
-/// Milliseconds between two questions to a coordinator that is ending the transaction before
+/// Backoff of a verification while the coordinator is still ending the previous transaction
 /// (`add.partitions.to.txn.retry.backoff.ms`).
 pub const VERIFICATION_RETRY_MS: u64 = 20;
 
-/// Milliseconds for which a client's request is offered to the controllers.
+/// Time for which a broker tries to forward a client's request to the controllers.
 pub const FORWARDED_MS_MAX: u64 = 60_000;
 
-/// Milliseconds for which clients wait for a topic or producer ids that the broker has asked the controllers for. Later requests
-/// on their connections wait too.
+/// Time that a client waits for a topic or for producer ids that the broker has requested from the controllers. Later
+/// requests on its connection wait too.
 pub const CONTROLLER_WAIT_MS_MAX: u64 = 1_000;
 
-/// Topics that a broker has asked the controllers to create, without an answer yet.
+/// Topic creations that a broker has in flight to the controllers.
 pub const TOPIC_CREATIONS_MAX: usize = 10_000;
 
-/// Milliseconds without a leader of the controllers after which a broker warns.
+/// Time without an active controller after which a broker logs a warning.
 pub const LEADERLESS_WARNING_MS: u64 = 5_000;
 
 /// Different reasons that a broker logs while it cannot follow the metadata log.
@@ -112,37 +111,35 @@ pub const CONNECT_ATTEMPT_DELAY_MS: u64 = 250;
 /// Host names that a shard looks up at the same time, each on a thread.
 pub const NAME_LOOKUPS_MAX: usize = 16;
 
-/// Milliseconds between heartbeats while something that the broker wishes is not granted yet.
+/// Heartbeat interval while the controller has not granted the broker's desired state.
 pub const HEARTBEAT_URGENT_MS: u64 = 20;
 
-/// Milliseconds between two looks whether the partition of a new coordinator has its high watermark.
+/// Interval at which a new coordinator checks whether its partition has a high watermark.
 pub const COORDINATOR_LOOK_MS: u64 = 5;
 
-/// Milliseconds between two looks for followers that have lagged behind for too long.
+/// Interval of the check for followers that have lagged for too long.
 pub const ISR_LOOK_MS: u64 = 500;
 
-/// Milliseconds after which the answer of another broker to a fetch is no longer waited for (`replica.socket.timeout.ms` in
-/// Kafka).
+/// Timeout of a fetch from another broker (`replica.socket.timeout.ms` in Kafka).
 pub const REPLICA_ANSWER_MS_MAX: u64 = 30_000;
 
-/// Milliseconds that a follower waits for the steps of one response, such as syncs and cuts, before it fetches the other
-/// partitions without them. While a step lasts, the leader holds a fetch no longer than this either.
+/// Time that a follower waits for the steps of one response, such as syncs and truncations, before it fetches the other
+/// partitions without them. It also caps the fetch's long poll while a step runs.
 pub const REPLICA_STEP_WAIT_MS_MAX: u16 = 10;
 
-/// Responses of one leader, of the largest size, that a shard may hold for appends which have not ended. From there on it
-/// fetches no more.
+/// Maximum-size responses of one leader that a shard may hold for unfinished appends. At this limit it stops fetching.
 pub const REPLICA_UNSTORED_RESPONSES_MAX: usize = 3;
 
-/// Bytes that the responses to all fetchers of a broker may ask for together. They share it evenly.
+/// Response bytes that all fetchers of a broker may request together. They share it evenly.
 pub const REPLICA_FETCH_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Bytes that one fetcher may ask for, however many there are.
+/// Response bytes that each fetcher may request, however many fetchers there are.
 pub const REPLICA_RESPONSE_BYTES_MIN: usize = 128 * 1024;
 
 /// Milliseconds that controllers get to move the leaderships of a broker that stops.
 pub const CONTROLLED_SHUTDOWN_MS_MAX: u64 = 300_000;
 
-/// Producer ids that a broker draws at once; as many as Kafka's controller gives out.
+/// Producer ids that a broker allocates at once, as with Kafka's controller.
 pub const PRODUCER_ID_BLOCK: i64 = 1_000;
 
 /// Producer ids that a shard has left when it asks for the next block.
@@ -157,8 +154,8 @@ pub const DESCRIBE_PARTITIONS_MAX: usize = 2_000;
 /// Batches of one producer that are remembered in a partition to recognise a repeated one.
 pub const PRODUCER_BATCHES_MAX: usize = 5;
 
-/// Bytes before the end of a log in which a start after a crash looks for the batches that a producer may repeat and
-/// that its snapshot does not list.
+/// Bytes at the end of a log that crash recovery scans for batches that a producer may retry and that the snapshot does
+/// not list.
 pub const PRODUCER_SCAN_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// Producers that one partition remembers; one more makes it forget the one that wrote least recently.
@@ -167,29 +164,29 @@ pub const PARTITION_PRODUCERS_MAX: usize = 10_000;
 /// Length of a topic name in bytes.
 pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 
-/// Bytes of a topic's name that an error message repeats for each partition. A name that is cut is still too long for a topic.
+/// Bytes of a topic name that an error message repeats for each partition. A truncated name is still too long to be
+/// valid.
 pub const QUOTED_NAME_BYTES_MAX: usize = TOPIC_NAME_BYTES_MAX + 7;
 
-/// Bytes that one positioned write of a shard's own to the page cache covers, up to a multiple of them in the file; larger
-/// appends are cut.
-/// The kernel looks for as much memory in one piece as a write is long, and where free memory is in small pieces it moves
-/// others together first, in the middle of the write (decision 0009).
+/// Size and file alignment of one write that a shard itself makes to the page cache; larger appends are split. The
+/// kernel looks for contiguous memory of the write's size, and compacts fragmented memory in the middle of the write
+/// (decision 0009).
 pub const APPEND_BYTES_MAX: usize = 64 * 1024;
 
-/// Bytes that a compressed batch of an internal topic may open to: coordinators open it whole.
+/// Decompressed size of a batch in an internal topic. Coordinators decompress it whole.
 pub const COORDINATOR_BATCH_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Bytes up to which messages of format 0 or 1 are converted at once, either way, and not on a helper thread.
+/// Size up to which messages are converted to or from format 0 or 1 inline, rather than on a helper thread.
 pub const LEGACY_INLINE_BYTES_MAX: usize = 4 * 1024;
 
 /// Bytes that stored batches may become in format 0 or 1, where each record has 34 bytes of its own.
 pub const LEGACY_CONVERTED_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Milliseconds behind the broker's clock up to which the largest timestamp of a compressed batch is believed of clients that
-/// may name one that is too early.
+/// Some clients report too early a maximum timestamp for a compressed batch. It is trusted if it is at most this far
+/// behind the broker's clock.
 pub const BELIEVED_TIMES_MS: i64 = 10_000;
 
-/// Records at fault that the answer to one refused batch lists.
+/// Invalid records that the response lists for one rejected batch.
 pub const RECORD_ERRORS_MAX: usize = 1_000;
 
 /// Messages that a mailbox between two shards holds; a full one stops reading the sockets that feed it.
@@ -207,21 +204,21 @@ pub const SHARDS_MAX: usize = 1_024;
 /// Requests of one connection that may be in progress; one more is not read until the oldest is answered.
 pub const PIPELINE_REQUESTS_MAX: usize = 64;
 
-/// Bytes of batches that are gathered for one write each of their partitions, while more is known to be at hand. Less than
-/// what a client usually has on its way, five requests of 128 KiB: else it and the broker wait for each other in turn.
+/// Bytes of batches that are collected for one write per partition while more input is available. This is less than a
+/// client usually has in flight (five requests of 128 KiB); otherwise client and broker would wait for each other.
 pub const GATHERED_BYTES_MAX: usize = 256 * 1024;
 
 /// Time that a client has for logging in. Kafka gives it as much as `connections.max.idle.ms`.
 pub const LOGIN_MS_MAX: u64 = 10_000;
 
-/// Time between two beginnings of logging in anew on one connection, as in Kafka.
+/// Minimum time between two re-authentications on one connection, as in Kafka.
 pub const LOGIN_RENEWAL_MS_MIN: u64 = 1_000;
 
-/// Bytes that the large frames of logins hold on one shard. One frame may go beyond it. They have a budget of their own, so
-/// that clients who have not logged in take nothing from those who have.
+/// Memory for large login frames on one shard. One frame may exceed it. The separate budget keeps unauthenticated
+/// clients from taking memory from authenticated ones.
 pub const LOGIN_MEMORY_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Missing bytes from which the rest of a frame is received straight into its own buffer instead of through a shared one.
+/// Missing bytes from which the rest of a frame is received directly into its own buffer, not through a shared one.
 pub const EXACT_RECEIVE_BYTES_MIN: usize = 32 * 1024;
 
 /// Bytes of small requests that are received at once: about five batches of the default size.
@@ -233,17 +230,17 @@ pub const READ_AHEAD_REQUEST_BYTES_MIN: usize = 4 * 1024;
 /// Unanswered requests from which a connection does not read ahead. This bounds the buffers that they keep.
 pub const READ_AHEAD_REQUESTS_MAX: usize = 8;
 
-/// Plain bytes that are encrypted at once. A connection whose client takes nothing holds as much, and a little more.
+/// Plaintext bytes that are encrypted at once. A connection whose client does not read holds slightly more than this.
 pub const TLS_SEND_BYTES: usize = 64 * 1024;
 
 /// Encrypted bytes of a large request that are received at once.
 pub const TLS_RECEIVE_BYTES: usize = 64 * 1024;
 
-/// Bytes of records that a TLS session makes by itself, as answers to its client, before somebody sends them. The
-/// longest is the server's part of a handshake, with its certificates.
+/// Unsent bytes that a TLS session may generate by itself in reply to its client. The largest case is the server's part
+/// of a handshake, with its certificates.
 pub const TLS_OUTGOING_BYTES_MAX: usize = 256 * 1024;
 
-/// Bytes of the document with the keys by which bearer tokens are signed.
+/// Size of the JWKS document, which holds the signing keys of bearer tokens.
 pub const KEY_DOCUMENT_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Time for one attempt to download it.
@@ -252,7 +249,7 @@ pub const KEY_DOWNLOAD_MS_MAX: u64 = 5_000;
 /// Time after which it is read again if it is a file.
 pub const KEY_FILE_LOOK_MS: u64 = 5_000;
 
-/// Time between two looks for a key that tokens name and that is not there. Anybody can send such a token.
+/// Minimum time between two reloads for an unknown key id. Anybody can send a token with such an id.
 pub const KEY_RENEWAL_MS_MIN: u64 = 5_000;
 
 /// Bytes of a key store or a trust store that is read while the broker runs.
@@ -264,58 +261,58 @@ pub const TLS_HANDSHAKE_MS_MAX: u64 = 10_000;
 /// Time for the last record of a TLS session to reach its client.
 pub const TLS_FAREWELL_MS_MAX: u64 = 1_000;
 
-/// Rounds in which the key of a key store is made of its password. Today's tools write 10,000 or less.
+/// Iterations of a key store's key derivation. Current tools use 10,000 or fewer.
 pub const KEY_STORE_ITERATIONS_MAX: u32 = 10_000_000;
 
-/// What a pattern of `ssl.principal.mapping.rules` may take when it is compiled, in bytes.
+/// Compiled size of a pattern in `ssl.principal.mapping.rules`.
 pub const MAPPING_RULE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Bytes of the largest answer that our own client takes; above what any broker sends with Kafka's bounds.
 pub const CLIENT_FRAME_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Time for which our own client goes on asking for a topic that the cluster says is not there.
+/// Time for which our own client retries a topic that the cluster reports as unknown.
 pub const UNKNOWN_TOPIC_MS_MAX: u64 = 10_000;
 
-/// Time after which our own consumer says that it cannot read a partition, and still tries.
+/// Time after which our own consumer reports a partition as unavailable. It keeps trying.
 pub const UNAVAILABLE_PARTITION_MS: u64 = 5_000;
 
 /// Bytes that the large requests of all shards together hold in memory while they are received and served, unless
 /// `queued.max.request.bytes` says otherwise. One request may go beyond it.
 pub const REQUEST_MEMORY_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// The part of that memory which only requests get that come quickly: one of so many.
+/// One part in this many of that memory is reserved for requests that arrive quickly.
 pub const QUICK_MEMORY_DIVISOR: usize = 4;
 
-/// Bytes that a request may take while it is served, beside its frame, before it needs memory of the same budget: a fetch of a
-/// thousand partitions.
+/// Memory beyond its frame that a request may use without charging that budget. It suffices for a fetch of a thousand
+/// partitions.
 pub const SERVED_BYTES_FREE: usize = 1024 * 1024;
 
-/// Questions about groups or transactions that one request puts to coordinators at the same time.
+/// Group or transaction lookups that one request has in flight to coordinators.
 pub const REQUESTED_AT_ONCE_MAX: usize = 256;
 
-/// Names in one request that are answered although they stand there before.
+/// Duplicate names in one request that still get a result.
 pub const REPEATS_ANSWERED_MAX: usize = 100;
 
-/// Bytes that each part of a request takes until it is answered, beside its own: its part of the answer, and of what shards tell
-/// each other. tests/hostile measures them for every API.
+/// Extra memory for each part of a request until it is answered: its part of the response and of the messages between
+/// shards. tests/hostile measures this for every API.
 pub const SERVED_PART_BYTES: usize = 768;
 
-/// Bytes of a large request that must have come to tell whether it comes quickly,
+/// Bytes of a large request that must arrive before it can count as quick.
 pub const QUICK_PROOF_BYTES: usize = 32 * 1024;
 
-/// the time after which it does not if fewer have come,
+/// Time within which those bytes must arrive.
 pub const QUICK_PROOF_MS: u64 = 100;
 
-/// and the pace that it needs.
+/// Minimum rate of a quick request.
 pub const QUICK_BYTES_PER_MS_MIN: u64 = QUICK_PROOF_BYTES as u64 / QUICK_PROOF_MS;
 
-/// Time between two looks of a shard on which requests wait whether others have given memory back.
+/// Interval at which a shard with waiting requests checks whether other shards have freed memory.
 pub const MEMORY_LOOK_MS: u64 = 10;
 
-/// Bytes that answers to fetches hold in memory until their readers take them; beyond it each gets a little.
+/// Memory for fetch responses that clients have not read yet. Beyond it, each fetch gets only a small response.
 pub const ANSWER_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The least part of that for one shard. Beyond 16 shards, the whole grows with them.
+/// One shard's minimum share of that memory. Beyond 16 shards, the total grows with the shard count.
 pub const SHARD_ANSWER_MEMORY_BYTES_MIN: usize = 4 * 1024 * 1024;
 
 /// Logs of a node that are cleaned at the same time. They share `log.cleaner.dedupe.buffer.size`.
@@ -330,36 +327,38 @@ pub const FETCH_SESSION_ENTRY_BYTES: usize = 448;
 /// Fetch sessions of followers on one shard. They come on top of those that the settings allow.
 pub const FOLLOWER_SESSIONS_MAX: usize = 1_024;
 
-/// Partitions in the subscriptions that one shard keeps for consumers, and as many for followers. Each takes some 600
-/// bytes there and at its owner. A reader whose subscription does not fit has each request ask about all partitions.
+/// Partitions in the subscriptions that one shard keeps for consumers, and as many for followers. Each takes about 600
+/// bytes there and at its owner. If a subscription does not fit, each fetch queries all its partitions.
 pub const SUBSCRIPTION_ROWS_MAX: usize = 128 * 1024;
 
-/// Rows that a subscription may have beyond twice those that it uses. One with more is made anew.
+/// Rows that a subscription may have beyond twice those in use. A larger one is rebuilt.
 pub const SUBSCRIPTION_FREE_ROWS_MAX: usize = 1_024;
 
-/// Milliseconds without a request after which a subscription gives way to another.
+/// Idle time after which a subscription may be evicted for another.
 pub const SUBSCRIPTION_IDLE_MS: u64 = 10_000;
 
 /// Notices with a result that an owner sends for one partition between two requests of its reader.
 pub const NOTICES_PER_FETCH_MAX: u8 = 3;
 
-/// Partitions with an error in one response, beyond which its fetch session ends. Each further request of a few bytes would
-/// have all of them answered again.
+/// Partitions with an error in one response, beyond which the fetch session is closed. Otherwise each further request
+/// of a few bytes would have all of them reported again.
 pub const FETCH_SESSION_ERRORS_MAX: usize = SERVED_BYTES_FREE / SERVED_PART_BYTES;
 
-/// Partitions of a fetch session that may serve several requests at once. No budget knows what these requests take.
+/// Partitions of a fetch session that may serve several requests at once. No budget covers the memory of these
+/// requests.
 pub const FETCH_SESSION_SHARED_ENTRIES_MAX: usize = SERVED_BYTES_FREE / SERVED_PART_BYTES;
 
-/// Bytes of a large request that must have come before it gets room for all of it.
+/// Bytes of a large request that must arrive before its whole buffer is allocated.
 pub const FRAME_PART_BYTES: usize = 1024 * 1024;
 
-/// Time that a large request may take beyond its slowest pace while others wait for the memory that it holds,
+/// Grace time of a large request beyond [`FRAME_BYTES_PER_MS_MIN`], while others wait for the memory that it holds.
 pub const FRAME_WAIT_MS: u64 = 5_000;
 
-/// and that pace. A client that sends 500 KB more slowly gives up itself after 30 s (`request.timeout.ms`).
+/// Minimum rate of such a request. A client that sends 500 KB more slowly times out itself after 30 s
+/// (`request.timeout.ms`).
 pub const FRAME_BYTES_PER_MS_MIN: u64 = 16;
 
-/// Time between two looks for requests that are slower.
+/// Interval of the check for requests below that rate.
 pub const FRAME_LOOK_MS: u64 = 500;
 
 /// Batches that one write to a partition takes together.
@@ -368,41 +367,40 @@ pub const APPEND_GROUP_BATCHES_MAX: usize = 256;
 /// Bytes from which a write to a partition takes no further batch.
 pub const APPEND_GROUP_BYTES_MAX: usize = 1024 * 1024;
 
-/// Room on the disk that a partition whose write has failed waits for before it takes records again: as much as one
-/// write takes.
+/// Free disk space that a partition needs to accept records again after a failed write: the size of one write.
 pub const RESUME_FREE_BYTES: u64 = APPEND_GROUP_BYTES_MAX as u64;
 
-/// Time between two looks of such a partition whether it can take records again.
+/// Interval at which such a partition checks whether it can accept records again.
 pub const RESUME_INTERVAL_MS: u64 = 1_000;
 
-/// Bytes of a block: a write past the page cache begins at the bounds of one and is a number of them.
+/// Block size of direct I/O. The position and length of a direct write are multiples of it.
 pub const BLOCK_BYTES: usize = 4 * 1024;
 
-/// Zeros that are put on the device at once, behind a log whose appends go past the page cache.
+/// Zeros that are written at once past the end of a log that uses direct I/O.
 pub const ZEROED_BYTES: u64 = 1024 * 1024;
 
-/// Zeros that such a log has ahead of it, at least: as many as its segment has bytes,
+/// Such a log keeps as many zeroed bytes ahead as its segment has bytes, but at least this many.
 pub const ZEROED_AHEAD_BYTES_MIN: u64 = 64 * 1024;
 
-/// and at most. With less than half of that more are made.
+/// The upper bound of those zeroed bytes. More are written when less than half of the target is left.
 pub const ZEROED_AHEAD_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
-/// Bytes written to a partition after which the device is started on them.
+/// Bytes written to a partition after which writeback is started.
 pub const WRITEBACK_BYTES: u64 = 4 * 1024 * 1024;
 
-/// Bytes of a page of the page cache, where it has the largest.
+/// The largest page size of the page cache on any platform.
 pub const PAGE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Bytes written to a partition after which they are synced in the background, which moves its recovery point.
 pub const UNSYNCED_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// Batches at the end of a log whose places its owner remembers.
+/// Batches at the end of a log whose positions its owner remembers.
 pub const RECENT_BATCHES_MAX: usize = 16;
 
 /// Index entries that wait in memory before they are written to their files.
 pub const UNWRITTEN_INDEX_ENTRIES_MAX: usize = 512;
 
-/// Bytes of an index file that a search reads at once, when it has come near enough: a page.
+/// Bytes of an index file that a search reads at once when its range is small enough: one page.
 pub const INDEX_WINDOW_BYTES: u64 = 4 * 1024;
 
 /// Bytes of a segment that a walk over batch headers reads at a time.
@@ -417,22 +415,23 @@ pub const RECOVERY_CHUNK_BYTES: usize = 1024 * 1024;
 pub const DAMAGE_EXAMINED_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The smallest unit that a device writes whole or not at all.
 pub const SECTOR_BYTES: usize = 512;
-/// Bytes of a log that a cleaner looks at at once, if its batches are not larger.
+/// Bytes of a log that the cleaner reads at once, unless a batch is larger.
 pub const CLEANER_PIECE_BYTES: usize = 1024 * 1024;
 
 /// Logs that a shard opens or closes at the same time, each with some files of its own.
 pub const LOGS_AT_ONCE_MAX: usize = 64;
 
-/// Milliseconds for which new metadata wait for slow logs that change their roles or are deleted. These then go on by themselves.
+/// Time that a metadata update waits for slow logs that change role or are deleted. These then finish in the
+/// background.
 pub const SLOW_LOG_WAIT_MS_MAX: u64 = 2_000;
 
 /// Time between two writes of the checkpoint files.
 pub const CHECKPOINT_INTERVAL_MS: u64 = 60_000;
 
-/// Time between two looks at what has waited long enough: unsynced records, silent producers.
+/// Interval of the check for unsynced records and idle producers.
 pub const HOUSEKEEPING_INTERVAL_MS: u64 = 100;
 
-/// Time between two looks for idempotent producers that are silent, in each partition.
+/// Interval at which each partition expires idle idempotent producers.
 pub const PRODUCER_EXPIRY_INTERVAL_MS: u64 = 600_000;
 
 /// How long a start waits for a port that is in use. On an idle machine a killed broker holds its own for about 10 ms.
@@ -441,10 +440,10 @@ pub const PORT_WAIT_MS_MAX: u64 = 2_000;
 /// Time that requests in progress get to end when the node stops.
 pub const STOP_WAIT_MS_MAX: u64 = 5_000;
 
-/// Time between two looks of a shard for questions of the admin plane.
+/// Interval at which a shard polls for queries of the admin plane.
 pub const METRICS_POLL_MS: u64 = 50;
 
-/// Questions of the admin plane that wait for one shard. More are refused: it stands still.
+/// Queries of the admin plane that may wait for one shard. More are refused, because the shard is stalled.
 pub const METRICS_QUERIES_MAX: usize = 8;
 
 /// Clients whose telemetry a shard remembers; Kafka's limit for a broker.
@@ -453,13 +452,13 @@ pub const TELEMETRY_CLIENTS_MAX: usize = 16_384;
 /// Milliseconds for which a silent client is remembered at least, as in Kafka.
 pub const TELEMETRY_MEMORY_MS_MIN: u64 = 60_000;
 
-/// Pushes of clients that wait for the admin plane. More are refused, and come again.
+/// Telemetry pushes that may wait for the admin plane. More are refused, and their clients retry.
 pub const TELEMETRY_PUSHES_MAX: usize = 64;
 
 /// Attributes of a resource, and of a point, in a push. Values with more are left out.
 pub const TELEMETRY_ATTRIBUTES_MAX: usize = 32;
 
-/// Bytes of a name or a label in a push. Values with a longer name are left out, and a longer label is cut.
+/// Bytes of a name or a label in a push. Values with a longer name are dropped, and a longer label is truncated.
 pub const TELEMETRY_TEXT_BYTES_MAX: usize = 256;
 
 /// Memory that the values of one client may take. It also bounds the work on one push.
@@ -471,25 +470,25 @@ pub const TELEMETRY_VALUES_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Longest name or version of a client's software that a connection remembers.
 pub const SOFTWARE_NAME_BYTES_MAX: usize = 255;
 
-/// Time between two questions of the admin plane how a shard is.
+/// Interval of the admin plane's health check of each shard.
 pub const HEALTH_INTERVAL_MS: u64 = 250;
 
-/// Time after which a shard that does not answer counts as stuck, and the process as one that had better be restarted.
+/// Time after which an unresponsive shard counts as stuck, and the process as in need of a restart.
 pub const SHARD_ANSWER_MS_MAX: u64 = 10_000;
 
 /// Connections to the admin plane; one more waits until another has ended.
 pub const ADMIN_CONNECTIONS_MAX: usize = 64;
 
-/// Time that a client of the admin plane has for the next request,
+/// Time that a client of the admin plane has to send its next request.
 pub const ADMIN_REQUEST_MS_MAX: u64 = 10_000;
 
-/// and time after which its connection ends with the response that is being sent.
+/// Age at which an admin connection is closed after its current response.
 pub const ADMIN_CONNECTION_MS_MAX: u64 = 60_000;
 
 /// Bytes of large responses that wait to be sent. The admin plane, the console and the registry each have this budget.
 pub const ADMIN_RESPONSES_BYTES_MAX: u32 = 128 * 1024 * 1024;
 
-/// Bytes of a response that needs no room in that budget.
+/// Size up to which a response is not charged to that budget.
 pub const ADMIN_SMALL_RESPONSE_BYTES_MAX: usize = 128 * 1024;
 
 /// Threads that each of the three may have for long computations and for resolving names.
@@ -504,7 +503,7 @@ pub const PANIC_MESSAGE_CHARACTERS_MAX: usize = 400;
 /// Time that a scrape of metrics waits for the shards.
 pub const SCRAPE_MS_MAX: u64 = 8_000;
 
-/// Age up to which what the shards said serves another scrape too.
+/// Age up to which the shards' reports are reused for another scrape.
 pub const REPORT_AGE_MS_MAX: u64 = 500;
 
 /// Partitions of a broker that have series of their own among the metrics, about twenty each.
@@ -519,22 +518,22 @@ pub const METRICS_GROUP_NAME_BYTES_MAX: usize = 512;
 /// Pairs of a consumer group and a partition that have series of their own, two each.
 pub const METRICS_GROUP_PARTITIONS_MAX: usize = 5_000;
 
-/// Partitions of a shard in which a scrape looks up how old the first record is that a group has not read.
+/// Partitions of a shard for which a scrape looks up the age of a group's first unread record.
 pub const LAGGING_PARTITIONS_MAX: usize = 1_000;
 
 /// Time that a task may hold a shard before it yields, in microseconds.
 pub const TASK_BUDGET_US: u64 = 300;
 
-/// Questions of one connection in a row that all went to one other shard, after which the connection moves there.
+/// Consecutive requests of a connection for one other shard, after which the connection moves there.
 pub const MOVE_AFTER_REQUESTS: u32 = 16;
 
-/// Time over which a shard looks how busy it is.
+/// Window over which a shard measures its load.
 pub const LOAD_WINDOW_MS: u64 = 1_000;
 
-/// Share of its time, in thousandths, from which on a shard takes no connections over.
+/// Load, in thousandths of its time, from which a shard accepts no connections from other shards.
 pub const BUSY_PERMILLE: u64 = 500;
 
-/// Share of its time, in thousandths, from which on a shard gives connections away to one that is not busy.
+/// Load, in thousandths of its time, from which a shard hands connections to one that is not busy.
 pub const OVERLOADED_PERMILLE: u64 = 900;
 const _: () = assert!(BUSY_PERMILLE < OVERLOADED_PERMILLE && OVERLOADED_PERMILLE <= 1_000);
 
@@ -556,31 +555,31 @@ pub const PATTERN_MATCHES_AT_ONCE_MAX: usize = 8;
 /// Microseconds for which one job of a helper thread should run such steps.
 pub const PATTERN_JOB_US: u64 = 2_000;
 
-/// Milliseconds that a heartbeat waits for the patterns of its group, unless it brings a new one. Its session runs meanwhile.
+/// Milliseconds that a heartbeat waits for the patterns of its group, unless it brings a new one. Its session runs
+/// meanwhile.
 pub const PATTERN_WAIT_MS_MAX: u64 = 1_000;
 
-/// Committed offsets of one coordinator, those of open transactions and of commits on their way included.
+/// Committed offsets of one coordinator, including those of open transactions and of commits in flight.
 pub const GROUP_OFFSETS_MAX: usize = 256 * 1024;
 
 /// Bytes of groups, members, subscriptions, assignments and offsets that one coordinator holds.
 pub const GROUP_STATE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// How many times as much state as it may add to a coordinator loads from its log before it gives up: the log holds what
-/// was admitted within [`GROUP_STATE_BYTES_MAX`], by this or an earlier release, or by Kafka, which has no such bound.
+/// A coordinator gives up loading at this multiple of [`GROUP_STATE_BYTES_MAX`]. Its log may have been written by an
+/// earlier release, or by Kafka, which has no such bound.
 pub const GROUP_LOAD_FACTOR: usize = 4;
 
-/// Longest part of a client's name or address that a group keeps, in bytes. What is kept must fit into a record and into
-/// the answers to others.
+/// Bytes of a client's name or address that a group keeps. They must fit into a record and into responses to other
+/// clients.
 pub const CLIENT_NAME_BYTES_MAX: usize = 16 * 1024;
 
-/// What a pattern of clients may take when it is compiled, in bytes.
+/// Compiled size of a pattern that matches clients.
 pub const CLIENT_PATTERN_BYTES_MAX: usize = 1024 * 1024;
 
 /// Length of a pattern of topics or of transactional ids in a request, in bytes.
 pub const REQUEST_PATTERN_BYTES_MAX: usize = 4 * 1024;
 
-/// What such a pattern may take when it is compiled, in bytes. The time of a match grows with it. A class of Unicode, as
-/// `\pL`, takes some 45 KiB.
+/// Compiled size of such a pattern. Matching time grows with it. A Unicode class such as `\pL` takes about 45 KiB.
 pub const REQUEST_PATTERN_COMPILED_BYTES_MAX: usize = 256 * 1024;
 
 /// Large classes of characters in such a pattern. Each takes memory before the compiled size is known.
@@ -589,11 +588,11 @@ pub const REQUEST_PATTERN_CLASSES_MAX: usize = 32;
 /// The same in a pattern that ignores case. Folding the case of one takes up to 10 ms.
 pub const REQUEST_PATTERN_FOLDED_CLASSES_MAX: usize = 2;
 
-/// Changes of topics that a coordinator remembers for its groups. One that has not looked for longer matches its patterns
+/// Topic changes that a coordinator remembers for its groups. A group that is further behind matches its patterns
 /// against all topics.
 pub const GROUP_TOPIC_CHANGES_MAX: usize = 1024;
 
-/// Appends of one coordinator that are on their way; commits are put off while there are so many.
+/// Appends of one coordinator in flight. Commits are deferred at this limit.
 pub const GROUP_APPENDS_MAX: usize = 4 * 1024;
 
 /// Transactional ids of one coordinator, which is one partition of `__transaction_state`.
@@ -605,24 +604,23 @@ pub const TRANSACTION_STATE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// As [`GROUP_LOAD_FACTOR`], for [`TRANSACTION_STATE_BYTES_MAX`].
 pub const TRANSACTION_LOAD_FACTOR: usize = 4;
 
-/// Changes of transactional ids of one coordinator that are on their way; more are put off while there are so many.
+/// Changes of transactional ids that one coordinator has in flight. More are deferred.
 pub const TRANSACTION_APPENDS_MAX: usize = 4 * 1024;
 
-/// Partitions that wait at one coordinator until their transactions can begin; more are told to come again.
+/// Partitions that wait at one coordinator until their transactions can begin. More get a retriable error.
 pub const TRANSACTION_VERIFICATIONS_MAX: usize = 16 * 1024;
 
-/// Bytes of a batch of `__transaction_state` where nothing is said of it (Kafka's default of `max.message.bytes`).
+/// Default size limit of a batch in `__transaction_state` (Kafka's default of `max.message.bytes`).
 pub const TRANSACTION_BATCH_BYTES_MAX: usize = OFFSETS_BATCH_BYTES_MAX;
 
 /// Time after which a marker that a partition could not take, or a record that could not be written, is tried again.
 pub const TRANSACTION_RETRY_MS: u64 = 100;
 
-/// Bytes of one batch of `__consumer_offsets` where nothing is said of it (Kafka's default of `max.message.bytes`). The topic's
-/// own setting may allow more, up to what a coordinator holds ([`GROUP_STATE_BYTES_MAX`]).
+/// Default size limit of a batch in `__consumer_offsets` (Kafka's default of `max.message.bytes`). The topic's setting
+/// may allow more, up to [`GROUP_STATE_BYTES_MAX`].
 pub const OFFSETS_BATCH_BYTES_MAX: usize = 1024 * 1024 + 12;
 
-/// Groups and offsets that one look for expired offsets takes before others get their turn; the last group is looked at
-/// whole.
+/// Groups and offsets that one pass of offset expiry examines before it yields. The last group is examined whole.
 pub const EXPIRY_LOOK_MAX: usize = 4_096;
 
 /// Time after which a new member that waits in JoinGroup is given up: it has no id yet and cannot send heartbeats.
@@ -630,26 +628,27 @@ pub const NEW_MEMBER_JOIN_MS_MAX: u64 = 300_000;
 
 const _: () = assert!(EXACT_RECEIVE_BYTES_MIN <= READ_AHEAD_BYTES);
 const _: () = assert!(QUICK_PROOF_BYTES <= EXACT_RECEIVE_BYTES_MIN);
-/// Bytes of records that one partition may have in the wrong place: what a coordinator would load of them.
+/// Bytes of misplaced records that one partition may have: as much as a coordinator would load.
 pub const RELOCATION_BYTES_MAX: usize = GROUP_STATE_BYTES_MAX * GROUP_LOAD_FACTOR;
 
 /// Bytes at which a batch of moved records is closed.
 pub const RELOCATION_BATCH_BYTES: usize = 256 * 1024;
 
-/// Bytes of a compressed payload that are opened at once.
+/// Bytes of a payload that are decompressed at once.
 pub const OPENED_PIECE_BYTES: usize = 64 * 1024;
 
 /// Bytes of a compressed record that must be in memory whole, because a client of format 0 or 1 wants it.
 pub const OPENED_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Bytes of a compressed record's key in a compacted topic, or in a message of format 0 or 1. It must be in memory whole.
+/// Bytes of a compressed record's key in a compacted topic, or in a message of format 0 or 1. It must be in memory
+/// whole.
 pub const OPENED_KEY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Bytes that one payload may open to. No batch without compression is longer, because its length is an `i32`: more is an
+/// Decompressed size of one payload. An uncompressed batch cannot be longer, because its length is an `i32`; more is an
 /// attempt to keep a helper thread busy.
 pub const OPENED_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Bytes of an opened payload that are kept in memory, so that the usual batch is opened once.
+/// Decompressed bytes that are kept in memory, so that a typical batch is decompressed only once.
 pub const OPENED_KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Bytes of records that are compressed at once.
@@ -661,31 +660,31 @@ pub const LEGACY_PIECE_BYTES: usize = 64 * 1024;
 /// Bytes of one block of snappy. It must be in memory whole, because its elements may refer to any byte before them.
 pub const SNAPPY_BLOCK_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Tries of DeleteRecords to write down where the logs begin,
+/// Attempts of DeleteRecords to checkpoint the log start offsets.
 pub const DELETE_RECORDS_TRIES_MAX: u32 = 30;
 
-/// and the wait between two of them.
+/// Backoff between those attempts.
 pub const DELETE_RECORDS_RETRY_MS: u64 = 100;
 
-/// Room on the disk that the metadata log keeps for changes that give room again: some thousand deletions of topics.
+/// Disk space that the metadata log reserves for changes that free space: a few thousand topic deletions.
 pub const METADATA_RESERVE_BYTES: u64 = 256 * 1024;
 
-/// Time between two looks whether the records of coordinators are where they belong, at the one start that moves them.
+/// Interval of the check whether coordinator records have been relocated, during the one start that moves them.
 pub const RELOCATION_LOOK_MS: u64 = 1;
 
-/// Logs of ended segments that are not on the device yet, of all shards together.
+/// Rolled segments that are not synced yet, over all shards.
 pub const ENDED_LOGS_MAX: usize = 2048;
 
-/// Such logs that each of many shards may have, at least.
+/// One shard's minimum share of those segments.
 pub const ENDED_LOGS_OF_A_SHARD_MIN: usize = 64;
 
-/// Segments of a shard that end at the same time, and syncs that open files.
+/// Segments that a shard rolls at the same time, and syncs that open files.
 pub const FILES_AT_ONCE_MAX: usize = 32;
 
-/// Segments whose files were opened for a while, of all shards together.
+/// Segments whose files are temporarily open, over all shards.
 pub const OPENED_SEGMENTS_MAX: usize = 256;
 
-/// Such segments that each of many shards may have, at least.
+/// One shard's minimum share of those segments.
 pub const OPENED_SEGMENTS_OF_A_SHARD_MIN: usize = 16;
 
 /// Longest wait between two tries to open a file while the process has no descriptor left. The first waits are shorter.
@@ -694,8 +693,8 @@ pub const OPEN_RETRY_MS_MAX: u64 = 100;
 /// Time after which a file that cannot be opened for lack of descriptors is an error.
 pub const OPEN_WAIT_MS_MAX: u64 = 5_000;
 
-/// Refusals of the authorizer that a shard logs in a second. A client that is refused again and again must not fill the log,
-/// nor have the shard wait for it.
+/// Authorization denials that a shard logs per second. A client that is denied repeatedly must not fill the log or
+/// block the shard on it.
 pub const LOGGED_REFUSALS_MAX: u32 = 100;
 
 /// Bytes of a client's or a resource's name in a line of the log: any topic's name fits.
@@ -713,10 +712,11 @@ pub const KNOWN_RIGHTS_MAX: usize = 64 * 1024;
 /// Accounts of clients with quotas that a shard keeps.
 pub const QUOTA_ACCOUNTS_MAX: usize = 16 * 1024;
 
-/// Refused connections that are kept for a while, so that their clients do not come back at once. Further ones are closed.
+/// Refused connections that are held open for a while, so that their clients do not reconnect at once. Further ones are
+/// closed.
 pub const HELD_CONNECTIONS_MAX: usize = 1024;
 
-/// The log names one refused connection in so many milliseconds.
+/// At most one refused connection is logged in this interval.
 pub const LOGGED_CONNECTIONS_MS: u64 = 1_000;
 
 const _: () = assert!(ZEROED_BYTES.is_multiple_of(BLOCK_BYTES as u64));

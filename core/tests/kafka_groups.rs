@@ -33,7 +33,7 @@ fn batches() -> Vec<Batch> {
     Batches::new(Bytes::from(log)).map(|batch| batch.unwrap()).collect()
 }
 
-/// The records of one group, each with what it says.
+/// The records of one group, raw and decoded.
 fn records_of(group: &str) -> Vec<(LogRecord, DecodedRecord)> {
     let mut records = Vec::new();
     for batch in batches().iter().filter(|batch| !batch.header().attributes().is_control()) {
@@ -169,7 +169,7 @@ fn the_groups_of_a_kafka_broker_go_on_here() {
         assert_eq!((described.group_state.as_str(), described.members.len()), (state, members), "{group}");
         assert_eq!(described.protocol_data.as_str(), protocol);
     }
-    // A member of before goes on with the assignment that it had.
+    // An existing member keeps its assignment.
     let groups = records_of("live");
     let DecodedRecord::Group(_, Some(live)) = &groups[groups.len() - 2].1 else { panic!("not a group's record") };
     let member = &live.members[1];
@@ -183,7 +183,7 @@ fn the_groups_of_a_kafka_broker_go_on_here() {
     assert_eq!((answer.error_code, answer.assignment), (ErrorCode::NONE, member.assignment.clone()));
 }
 
-/// A conversation of one member, told again from the records that it left.
+/// Replays one member's requests from the records that they produced.
 struct Replay {
     broker: Broker,
     group: &'static str,
@@ -228,7 +228,7 @@ impl Replay {
         }
     }
 
-    /// The join is completed and the leader assigns, as the record at `record_index` tells.
+    /// Completes the join, and has the leader assign as in the record at `record_index`.
     fn assign(&mut self, record_index: usize) {
         self.assign_until(record_index, None);
     }
@@ -259,7 +259,7 @@ impl Replay {
         assert_eq!(answer.error_code, ErrorCode::NONE);
     }
 
-    /// Commits what the records at `record_range` tell, in one request.
+    /// Commits the offsets of the records at `record_range` in one request.
     fn commit(&mut self, member: &str, generation: i32, record_range: std::ops::Range<usize>) {
         let mut topics = Vec::new();
         let mut at = 0;
@@ -299,7 +299,7 @@ impl Replay {
         assert!(matches!(answer, Some(Answer::LeaveGroup(_))));
     }
 
-    /// What we wrote is what Kafka wrote.
+    /// Checks that we wrote the same records as Kafka.
     fn compare(self) {
         for (record_index, (ours, (kafkas, decoded))) in self.broker.written.iter().zip(&self.records).enumerate() {
             assert_eq!(ours, kafkas, "record {record_index} of {}: {decoded:?}", self.group);
@@ -336,7 +336,7 @@ fn a_static_member_that_comes_back_is_written_as_by_kafka() {
     replay.broker.at(replay.group_metadata(0).current_state_timestamp);
     assert_eq!(replay.join(1, false), None);
     let member = replay.group_metadata(1).members[0].member_id.clone();
-    // The group became stable when the assignment was written, which its next record tells.
+    // The group became stable when the assignment was written. Its next record has that time.
     let stable_at = Timestamp(replay.group_metadata(3).current_state_timestamp);
     replay.assign_until(1, Some(stable_at));
     replay.commit(&member, 1, 2..3);

@@ -1,4 +1,4 @@
-//! What Apache Kafka 4.3.1 wrote, as we understand it. `data/kafka-4.3.1-metadata` says what was done there.
+//! Reads metadata that Apache Kafka 4.3.1 wrote. `data/kafka-4.3.1-metadata` describes how it was produced.
 
 use std::path::Path;
 
@@ -76,8 +76,8 @@ fn the_log_of_a_kafka_broker_says_what_was_done() {
         ("q", "Gk9HBvjdQcictZrg7wcuow", 1),
     ];
     assert_eq!(topics, expected.map(|(name, topic_id, count)| (name.to_owned(), id(topic_id), count)));
-    // Stopped cleanly, with KIP-966 on: nobody leads and nobody is in sync, but the node is eligible. Each stop and each
-    // start of the four lives set a leader.
+    // After a clean stop with KIP-966, the partition has no leader and an empty ISR, but the node is eligible. Each
+    // start and stop of the four runs changed the leader.
     let alpha = image.topic_by_id(id("E8Cw20jSQduAZrD9FCc5Ug")).unwrap();
     let stopped = Partition {
         replicas: vec![NODE],

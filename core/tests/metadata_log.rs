@@ -44,7 +44,7 @@ struct Disk {
     log: MetadataLog,
     state: QuorumState,
     bytes: Vec<u8>,
-    /// End of each batch, and what the log said there.
+    /// End of each batch, and the image at that point.
     images: Vec<(usize, MetadataImage)>,
     now: i64,
     random: u128,
@@ -167,7 +167,7 @@ fn run(steps: &[Step]) -> Disk {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 20, ..ProptestConfig::default() })]
 
-    /// A crash leaves some prefix of the bytes. Whatever it is, what was synced whole is there and nothing else.
+    /// A crash leaves a prefix of the bytes. Replay must yield exactly the complete batches in it.
     #[test]
     fn every_prefix_of_the_log_is_an_image_that_was(steps in steps()) {
         let disk = run(&steps);
@@ -188,7 +188,7 @@ proptest! {
     fn a_snapshot_stands_for_the_log_before_it(steps in steps(), at in any::<prop::sample::Index>()) {
         let disk = run(&steps);
         let (_, image) = &disk.images[at.index(disk.images.len())];
-        // The first batch alone is no cluster yet: it only tells the voters.
+        // The first batch alone is no cluster yet: it only lists the voters.
         prop_assume!(!image.features.is_empty());
         let name = format!("{:020}-{:010}.checkpoint", image.position.end_offset.0, image.position.epoch.0);
         let snapshot = Bytes::from(encode_snapshot(image, disk.log.voters(), Timestamp(5)).unwrap().concat());

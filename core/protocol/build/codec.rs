@@ -14,7 +14,7 @@ pub(crate) fn functions(out: &mut String, message: &Message, item: &Struct) {
     out.push_str("}\n");
 }
 
-/// What of the surroundings decides how a field is coded.
+/// The message and struct that determine how a field is encoded.
 struct Context<'a> {
     message: &'a Message,
     item: &'a Struct,

@@ -200,7 +200,7 @@ fn default_value(field: &Field) -> String {
     if field.nullable.is_some() { format!("Some({value})") } else { value }
 }
 
-/// An expression that compares `value`, a place of the field's type, with the default: are they the same, or not?
+/// An expression that compares `value` with the field's default: for equality if `same`, else for inequality.
 pub(crate) fn default_test(field: &Field, value: &str, same: bool) -> String {
     let (not, equals) = if same { ("", "==") } else { ("!", "!=") };
     let default = field.default.as_deref();

@@ -1,8 +1,8 @@
-//! Indents what was generated, so that it reads like code when an error or a debugger leads there.
+//! Indents generated code, so that it is readable in error messages and debuggers.
 
-/// Rust whose lines are indented by the lines before them that have left brackets open.
+/// Indents each line by the number of earlier lines that left brackets open.
 ///
-/// Brackets within string literals count too; those that are generated have none that are not closed.
+/// Brackets in string literals count too; the generated literals are all balanced.
 pub(crate) fn indented(code: &str) -> String {
     let mut out = String::with_capacity(2 * code.len());
     // For each line that is still open, how many brackets it left open.

@@ -1,4 +1,4 @@
-//! What a schema file says.
+//! The parsed form of a schema file.
 
 use std::fmt;
 
@@ -40,7 +40,6 @@ pub(crate) struct Message {
     pub(crate) structs: Vec<Struct>,
 }
 
-/// What a message is for.
 pub(crate) enum Kind {
     Request { api: Api },
     Response { api: Api },

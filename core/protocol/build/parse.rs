@@ -37,7 +37,7 @@ impl Line<'_> {
     }
 }
 
-/// What the first line of a block says.
+/// The first line of a block.
 struct Heading {
     name: String,
     key: Option<i16>,
@@ -106,7 +106,7 @@ fn content(text: &str) -> Result<Vec<Line<'_>>, ParseError> {
     Ok(lines)
 }
 
-/// `api 0 Produce, versions 0-13, flexible 9+` and its sisters.
+/// Parses a heading such as `api 0 Produce, versions 0-13, flexible 9+`.
 fn heading(line: &Line<'_>) -> Result<Heading, ParseError> {
     let mut parts = line.text.split(", ");
     let mut words = parts.next().unwrap_or_default().split(' ').skip(1).peekable();
@@ -279,7 +279,7 @@ fn element(ty: &Type) -> Option<&str> {
     }
 }
 
-/// What can only be said of a whole message.
+/// Checks the rules that need the whole message.
 fn check(line: &Line<'_>, message: &Message) -> Result<(), ParseError> {
     for owner in &message.structs {
         for field in &owner.fields {

@@ -1,5 +1,5 @@
-//! Writes what the tests need of every message: how to draw a random value that a version can carry, a list of all
-//! messages, and one of all fields with what the schema says of them.
+//! Generates test support: a random sampler for each message, a list of all messages, and a list of all fields with
+//! their schema attributes.
 
 use std::fmt::Write;
 

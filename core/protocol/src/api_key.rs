@@ -7,7 +7,7 @@ macro_rules! api_keys {
        throttled from $throttled:literal;)*) => {
         /// An API, with the key that requests name it by.
         ///
-        /// What the codec knows, not what a broker offers: the old versions that Kafka 4 dropped are here too.
+        /// This lists what the codec supports, not what a broker offers. It includes old versions that Kafka 4 dropped.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         pub enum ApiKey {
@@ -89,7 +89,7 @@ impl ApiKey {
 
     /// The version of [`ResponseHeader`](crate::messages::ResponseHeader) before a response of this version.
     ///
-    /// ApiVersions stays at 0 for ever: its client does not know yet what the broker speaks (KIP-511).
+    /// ApiVersions always uses 0, because its client does not know the broker's versions yet (KIP-511).
     #[must_use]
     pub const fn response_header_version(self, version: i16) -> i16 {
         if self.is_flexible(version) && !matches!(self, Self::ApiVersions) { 1 } else { 0 }

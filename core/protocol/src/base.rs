@@ -58,8 +58,8 @@ integer_newtype!(
     NodeId(i32)
 );
 integer_newtype!(
-    /// Offset of the record in the metadata log that registered a broker; a request that carries an older one comes from
-    /// an earlier life of the broker.
+    /// Offset of the metadata record that registered a broker. A request with an older epoch comes from an earlier
+    /// incarnation of the broker.
     BrokerEpoch(i64)
 );
 integer_newtype!(

@@ -1,4 +1,4 @@
-//! The error codes that answers carry, with Kafka's names and words of our own.
+//! The protocol's error codes, with Kafka's names and our own descriptions.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ impl ErrorCode {
         self.row().map_or("UNKNOWN", |row| row.name)
     }
 
-    /// What the code means, in a sentence without a full stop.
+    /// A description of the code, without a full stop.
     #[must_use]
     pub fn message(self) -> &'static str {
         self.row().map_or("the error code is not known to this release", |row| row.message)
@@ -91,7 +91,7 @@ macro_rules! error_codes {
     };
 }
 
-// `retry` where Kafka's clients treat the error as one that may pass by itself.
+// `retry` marks the errors that Kafka's clients treat as retriable.
 #[rustfmt::skip]
 error_codes! {
     -1  UNKNOWN_SERVER_ERROR                  fatal "the broker met an error that it has no code for"

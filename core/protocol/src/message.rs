@@ -1,4 +1,4 @@
-//! What all messages have in common.
+//! The traits that generated messages implement.
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
@@ -41,7 +41,7 @@ pub trait Message: Clone + Debug + Default + PartialEq + Sized {
         Ok(reader.measured())
     }
 
-    /// That `version` exists, before anything is read.
+    /// Checks that `version` exists, before anything is read.
     #[doc(hidden)]
     fn check_decoded_version(reader: &mut Reader, version: i16) -> Result<(), DecodeError> {
         if Self::VERSIONS.contains(&version) {
@@ -50,7 +50,7 @@ pub trait Message: Clone + Debug + Default + PartialEq + Sized {
         Err(reader.field(Self::NAME).error(DecodeErrorKind::UnsupportedVersion { version }))
     }
 
-    /// That `version` exists, before anything is written.
+    /// Checks that `version` exists, before anything is written.
     #[doc(hidden)]
     fn check_encoded_version(writer: &mut Writer, version: i16) -> Result<(), EncodeError> {
         if Self::VERSIONS.contains(&version) {
@@ -60,11 +60,10 @@ pub trait Message: Clone + Debug + Default + PartialEq + Sized {
     }
 }
 
-/// A message that asks.
+/// A request message.
 pub trait Request: Message {
-    /// The message that answers it, in the same version.
+    /// The response, which uses the request's version.
     type Response: Message;
-    /// The API.
     const API: ApiKey;
 
     /// The response that refuses the whole request; none if the API has an error code only for each part.

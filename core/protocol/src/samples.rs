@@ -1,6 +1,6 @@
 //! Random values of every message, drawn from a seed, for tests; the part that knows the messages is generated.
 
-// A draw is cut to whatever size is wanted.
+// Random numbers are truncated to the size that is needed.
 #![allow(
     clippy::indexing_slicing,
     clippy::cast_possible_truncation,
@@ -18,13 +18,13 @@ use crate::wire::{DecodeError, Reader, Writer};
 use crate::{KafkaString, Message};
 use bytes::Bytes;
 
-/// A stream of pseudo-random values (SplitMix64), or of the least ones with one long list among them.
+/// A stream of pseudo-random values (SplitMix64), or of minimal values with one long list among them.
 pub struct Source {
     state: u64,
     crowd: Option<Crowd>,
 }
 
-/// The long list of a value that is small otherwise.
+/// The one long list in an otherwise minimal value.
 struct Crowd {
     /// Its number among the lists of the value, in their order. Lists before it have one element, and later ones none.
     number: usize,
@@ -48,12 +48,13 @@ pub struct Names {
     pub long: KafkaString,
     /// All other texts.
     pub short: KafkaString,
-    /// The elements differ from each other, and other numbers are what clients usually send. Otherwise all numbers are 0.
+    /// The elements differ from each other, and other numbers are what clients usually send. Otherwise all numbers are
+    /// 0.
     pub is_varied: bool,
 }
 
 impl Source {
-    /// The least values, but list `number` has `length` elements.
+    /// A source of minimal values, in which list `number` has `length` elements.
     pub fn of_crowd(number: usize, length: usize) -> Self {
         Self { state: 0, crowd: Some(Crowd { number, length, lists: 0, element: None, names: None, texts: 0 }) }
     }
@@ -69,7 +70,7 @@ impl Source {
         self.crowd.as_ref().map_or(0, |crowd| crowd.texts)
     }
 
-    /// The next text, if [`Names`] say what it is.
+    /// The next text, if [`Names`] are set.
     fn name(&mut self) -> Option<KafkaString> {
         let crowd = self.crowd.as_mut()?;
         let names = crowd.names.as_ref()?;
@@ -96,7 +97,7 @@ impl Source {
         })
     }
 
-    /// Whether the long list is in what was drawn.
+    /// Whether the sampled value contains the long list.
     pub fn was_crowded(&self) -> bool {
         self.crowd.as_ref().is_some_and(|crowd| crowd.lists > crowd.number)
     }
@@ -241,7 +242,7 @@ impl Sample for Bytes {
     }
 }
 
-/// What can be done with a message whose type is not known here.
+/// The operations on a message, with its type erased.
 pub struct Codec {
     /// The message's name.
     pub name: &'static str,
@@ -249,16 +250,15 @@ pub struct Codec {
     pub versions: RangeInclusive<i16>,
     /// A random value, encoded.
     pub sample: fn(&mut Source, i16) -> Bytes,
-    /// Decodes, and encodes again what came out.
+    /// Decodes, then encodes the result again.
     pub recode: fn(Bytes, i16) -> Result<Bytes, DecodeError>,
-    /// Decodes, and drops what came out.
+    /// Decodes and drops the result.
     pub decode: fn(Bytes, i16) -> Result<(), DecodeError>,
     /// Bytes of memory that decoding takes beside the frame.
     pub decoded_bytes: fn(&Reader, i16) -> Result<usize, DecodeError>,
 }
 
 impl Codec {
-    /// That of a message.
     pub fn of<T: Message + Sample>() -> Self {
         Self {
             name: T::NAME,
@@ -277,15 +277,13 @@ impl Codec {
     }
 }
 
-/// What a schema says of one field.
+/// The schema attributes of one field.
 pub struct Field {
-    /// The message that it is in.
     pub message: &'static str,
-    /// The struct around it.
+    /// The struct that contains it.
     pub owner: &'static str,
     /// Versions that have that struct.
     pub owner_versions: RangeInclusive<i16>,
-    /// Its name.
     pub name: &'static str,
     /// Versions that have it.
     pub versions: RangeInclusive<i16>,
@@ -293,7 +291,7 @@ pub struct Field {
     pub nullable: Option<RangeInclusive<i16>>,
     /// Versions that lack it may drop its value.
     pub ignorable: bool,
-    /// What the struct's `Default` has, in the form of `Debug`.
+    /// The field's value in the struct's `Default`, formatted with `Debug`.
     pub default: String,
 }
 
@@ -311,7 +309,7 @@ pub fn encode<T: Message>(value: &T, version: i16) -> Bytes {
     bytes
 }
 
-/// Decodes a message that must be all there is.
+/// Decodes a message that must fill `bytes` exactly.
 ///
 /// # Errors
 /// It is malformed, or something follows it.

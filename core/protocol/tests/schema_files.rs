@@ -1,6 +1,6 @@
-//! The schema files themselves: their names, and what the parser says of mistakes.
+//! Tests the names of the schema files and the parser's error messages.
 
-// What the build script uses beyond parsing stays unused here.
+// These tests use only the parsing part of the build script.
 #[allow(dead_code)]
 #[path = "../build/model.rs"]
 mod model;

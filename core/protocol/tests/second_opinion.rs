@@ -1,8 +1,7 @@
 //! A second opinion on the codec: the `kafka-protocol` crate, which was generated from Kafka's definitions by others.
 //!
-//! It decodes what we encode, encodes it again, and the bytes must be the same; what it makes of them must mean to us
-//! what we meant. It knows less than we do: only versions that both know are compared. LeaderChangeMessage and
-//! VotersRecord are left out, because it mixes up the voters of the two.
+//! The crate decodes our bytes and encodes them again, and the result must be identical. Only versions that both sides
+//! know are compared. LeaderChangeMessage and VotersRecord are left out, because the crate mixes up their voters.
 
 use bytes::{Bytes, BytesMut};
 use corelane_protocol::samples::{Sample, Source, decode_all, encode};

@@ -21,7 +21,7 @@ mod sync {
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence},
     };
 
-    /// std's cell with loom's way of reaching into it.
+    /// std's cell with loom's interface.
     #[cfg(not(loom))]
     pub(super) struct UnsafeCell<T>(std::cell::UnsafeCell<T>);
 
@@ -97,10 +97,10 @@ impl<T> Shared<T> {
 }
 
 impl<T: Send> Producer<T> {
-    /// Puts `message` behind all others.
+    /// Appends `message` to the queue.
     ///
     /// # Errors
-    /// Gives it back if the queue is full.
+    /// Returns the message if the queue is full.
     pub fn push(&mut self, message: T) -> Result<(), T> {
         if self.is_full() {
             return Err(message);
@@ -115,12 +115,12 @@ impl<T: Send> Producer<T> {
         Ok(())
     }
 
-    /// Whether it takes no message now. This looks at the consumer's side only once in a round.
+    /// Whether the queue is full. This reads the consumer's index only when the cached one says so.
     pub fn is_full(&mut self) -> bool {
         self.tail.wrapping_sub(self.head_seen) == self.shared.slots.len() && self.room() == 0
     }
 
-    /// How many more messages it takes now; the consumer can only make it more.
+    /// The number of free slots. The consumer can only increase it.
     pub fn room(&mut self) -> usize {
         self.head_seen = self.shared.head.0.load(Ordering::Acquire);
         self.shared.slots.len() - self.tail.wrapping_sub(self.head_seen)
@@ -201,11 +201,11 @@ impl Flags {
     }
 }
 
-/// Tells those who publish something whether the one who waits for it has to be woken.
+/// Tells publishers whether the waiting thread must be woken.
 ///
-/// The waiter: [`arm`](Self::arm), look once more, and sleep only if there is still nothing. The others: publish,
-/// [`strike`](Self::strike), and wake the waiter if that says so. Whoever looks second sees what the first one did,
-/// so no wake-up is lost, and a waiter that is awake costs the others no system call.
+/// The waiter calls [`arm`](Self::arm), checks once more, and sleeps only if there is still no work. A publisher
+/// publishes, calls [`strike`](Self::strike), and wakes the waiter if that returns true. The side that checks second
+/// sees the other's write, so no wake-up is lost. A waiter that is awake costs publishers no system call.
 pub struct Bell {
     armed: AtomicBool,
 }
@@ -225,9 +225,9 @@ impl Bell {
 
     /// Announces that the waiter is about to sleep; it must look for work once more after this.
     pub fn arm(&self) {
-        // An exchange, so that it comes after any `strike` that already took the bell down, in every order of events.
+        // A swap, so that it is always ordered after any `strike` that has already disarmed the bell.
         self.armed.swap(true, Ordering::Relaxed);
-        // Orders the exchange before the last look; pairs with the fence in `strike`.
+        // Orders the swap before the waiter's last check; pairs with the fence in `strike`.
         fence(Ordering::SeqCst);
     }
 
@@ -314,7 +314,7 @@ mod loom_tests {
 
     use super::*;
 
-    /// What an eventfd does for a shard: a wake-up that is kept until the sleeper takes it.
+    /// Models a shard's eventfd: a wake-up is kept until the sleeper consumes it.
     struct Eventfd {
         signals: Mutex<u32>,
         changed: Condvar,
@@ -448,7 +448,7 @@ mod loom_tests {
         });
     }
 
-    /// The same in the other direction: a producer that waits for room.
+    /// The other direction: a producer waits for a free slot.
     #[test]
     fn ring_producer_that_waits_for_a_free_slot_is_always_woken() {
         loom::model(|| {

@@ -1,8 +1,8 @@
-//! Aborted transactions of a segment, as its `.txnindex` has them: what a reader of committed data has to leave out.
+//! The `.txnindex` of a segment: the aborted transactions that a `read_committed` consumer must skip.
 //!
-//! A record of 34 bytes stands for each transaction whose abort marker lies in the segment, in the order of the markers.
-//! The transaction itself may begin in an earlier segment, so a reader looks through the segments from its own on until one
-//! says that nothing before its end was open any more.
+//! Each transaction whose abort marker lies in the segment has a 34-byte entry, in marker order. The transaction may
+//! begin in an earlier segment. A reader therefore searches from its own segment on, until an entry's last stable
+//! offset reaches the end of its range.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
@@ -15,25 +15,24 @@ const VERSION: i16 = 0;
 /// A transaction of one partition that was aborted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Whose.
     pub producer: ProducerId,
-    /// Its first record here.
+    /// Offset of its first record in this partition.
     pub first_offset: Offset,
-    /// Its marker.
+    /// Offset of its abort marker.
     pub last_offset: Offset,
-    /// Nothing below this was open any more when the marker was written.
+    /// No transaction below this offset was open when the marker was written.
     pub last_stable_offset: Offset,
 }
 
 impl AbortedTransaction {
-    /// Whether its records can be among those from `from` to before `end`.
+    /// Whether it can have records in `from..end`.
     #[must_use]
     pub fn concerns(&self, from: Offset, end: Offset) -> bool {
         self.last_offset >= from && self.first_offset < end
     }
 }
 
-/// The records as they stand in the file.
+/// Encodes entries in the file's format.
 #[must_use]
 pub fn to_bytes(aborted: &[AbortedTransaction]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(aborted.len().saturating_mul(ABORTED_BYTES));
@@ -47,8 +46,8 @@ pub fn to_bytes(aborted: &[AbortedTransaction]) -> Bytes {
     bytes.freeze()
 }
 
-/// The records of a piece of a file that begins with one; a part of one at the end is left out, as a kill can leave it.
-/// Ends at the first that is none: of another version, or out of order.
+/// Parses a part of the file that starts at an entry. Ignores a partial last entry, which a kill can leave. Stops at
+/// the first entry that has another version or is out of order.
 pub fn parse(file: &[u8]) -> impl Iterator<Item = AbortedTransaction> {
     let (records, _) = file.as_chunks::<ABORTED_BYTES>();
     let mut last = Offset(-1);
@@ -67,8 +66,8 @@ pub fn parse(file: &[u8]) -> impl Iterator<Item = AbortedTransaction> {
     })
 }
 
-/// Bytes of the records at the start of a file that are good and whose markers lie below `end`: what is kept of it when the
-/// log behind is walked again.
+/// Length of the leading valid entries whose markers lie below `end`. This part is kept when the log is scanned again
+/// from `end`.
 #[must_use]
 pub fn good_bytes(file: &[u8], end: Offset) -> u64 {
     let good = parse(file).take_while(|aborted| aborted.last_offset < end).count();

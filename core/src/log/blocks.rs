@@ -1,8 +1,8 @@
-//! The end of a log that is written in whole blocks, past the page cache.
+//! The tail of a log that is written in whole blocks with direct I/O.
 //!
-//! Such a write begins and ends at a block's bounds, so the block in which the log ends is written again with every
-//! append: what it held comes first and is the same bytes, then what is new, then zeros. A device that is cut off within a
-//! block leaves sectors of the old one and of the new one, and what both have in common stands in either.
+//! A direct write is block-aligned, so every append rewrites the log's last block: first its existing bytes, then the
+//! new ones, then zeros. A power cut within a block leaves a mix of old and new sectors, and the existing bytes are the
+//! same in both.
 
 use bytes::Bytes;
 use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout};
@@ -10,14 +10,14 @@ use zerocopy::{FromBytes, FromZeros, Immutable, IntoBytes, KnownLayout};
 use crate::base::FilePosition;
 use crate::limits::BLOCK_BYTES;
 
-/// A piece of memory that the device takes as it is: aligned as it wants it, and as long as what it writes.
+/// A buffer with the size and alignment that direct I/O requires.
 #[derive(Clone, FromBytes, IntoBytes, Immutable, KnownLayout)]
 #[repr(C, align(4096))]
 pub struct Block([u8; BLOCK_BYTES]);
 
 const _: () = assert!(align_of::<Block>() == BLOCK_BYTES);
 
-/// The bytes of blocks that lie one behind the other.
+/// Views consecutive blocks as bytes.
 #[must_use]
 pub fn bytes_of(blocks: &[Block]) -> &[u8] {
     blocks.as_bytes()
@@ -29,13 +29,13 @@ pub fn block_start(position: FilePosition) -> FilePosition {
     FilePosition(position.0 - position.0 % BLOCK_BYTES as u64)
 }
 
-/// The first block's bound at or behind `position`.
+/// The first block boundary at or after `position`.
 #[must_use]
 pub fn block_end(position: FilePosition) -> FilePosition {
     FilePosition(position.0.next_multiple_of(BLOCK_BYTES as u64))
 }
 
-/// Blocks of zeros, for so many bytes.
+/// Enough zeroed blocks for `bytes`.
 #[must_use]
 pub fn zeros(bytes: u64) -> Vec<Block> {
     let count = usize::try_from(bytes.div_ceil(BLOCK_BYTES as u64)).unwrap_or(0);
@@ -43,7 +43,7 @@ pub fn zeros(bytes: u64) -> Vec<Block> {
     Block::new_vec_zeroed(count).expect("there is memory for what is written")
 }
 
-/// Where a log ends, and what its last block holds up to there.
+/// The end position of a log, and the contents of its partial last block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockTail {
     end: FilePosition,
@@ -51,20 +51,19 @@ pub struct BlockTail {
 }
 
 impl BlockTail {
-    /// A log that ends at `end`; `held` is what lies between [`block_start`] of it and there. `None` if it is not as long.
+    /// `held` is the log's contents from the [`block_start`] of `end` to `end`. Returns `None` if its length differs.
     #[must_use]
     pub fn new(end: FilePosition, held: &[u8]) -> Option<Self> {
         let expected = end.0 - block_start(end).0;
         (held.len() as u64 == expected).then(|| Self { end, held: held.to_vec() })
     }
 
-    /// Where the log ends.
     #[must_use]
     pub fn end(&self) -> FilePosition {
         self.end
     }
 
-    /// Moves the end behind `slices`, and gives what is to be written, and where.
+    /// Advances the end past `slices`. Returns the position and the blocks to write.
     pub fn append(&mut self, slices: &[Bytes]) -> (FilePosition, Vec<Block>) {
         let position = block_start(self.end);
         let held = self.held.len();
@@ -108,7 +107,7 @@ mod tests {
             assert_eq!(file.len() as u64, block_end(tail.end()).0);
             assert_eq!(file[..log.len()], log);
             assert!(file[log.len()..].iter().all(|byte| *byte == 0));
-            // Whatever of a block is from before, what the log had there still is.
+            // The rewritten block still has the log's earlier bytes.
             let kept = unchanged.len().min(log.len() - bytes - at);
             assert_eq!(unchanged[..kept], file[at..][..kept]);
         }

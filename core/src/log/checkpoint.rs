@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 use crate::base::{Offset, PartitionIndex};
 
-/// A line of a small text file that is not what it should be.
+/// An invalid line in a small text file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}")]
 pub struct TextError {
@@ -105,8 +105,8 @@ impl OffsetCheckpoint {
     }
 }
 
-/// Hands the fields of each line to `line`, having checked version and count. An empty text has no lines: so Kafka
-/// creates a file that it has nothing to write to.
+/// Checks the version and the count, and passes the fields of each line to `line`. An empty text has no lines: Kafka
+/// creates such a file when it has nothing to write.
 pub(crate) fn parse_lines(
     text: &str,
     mut line: impl FnMut(&[&str]) -> Result<(), TextProblem>,

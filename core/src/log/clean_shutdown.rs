@@ -1,7 +1,7 @@
 //! `.kafka_cleanshutdown`: everything in the data directory was synced, a start may skip recovery.
 //!
-//! Written last at a stop, removed before the first write after a start. A file that cannot be read says nothing, and
-//! nothing means that the stop was not clean.
+//! The file is written last at shutdown, and removed before the first write after a start. An unreadable file counts as
+//! an unclean shutdown.
 
 /// Content of `.kafka_cleanshutdown`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

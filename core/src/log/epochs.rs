@@ -1,6 +1,6 @@
-//! Where each leadership of a partition began in its log (KIP-101), and the file that remembers it.
+//! The leader epoch cache: the start offset of each leader epoch in a log (KIP-101), and its checkpoint file.
 //!
-//! A follower or consumer that knows an epoch asks where it ended, and so finds what it must forget.
+//! A follower or consumer looks up where its last epoch ended to find the offset to truncate to.
 
 use crate::base::{LeaderEpoch, Offset};
 use crate::log::checkpoint::{TextError, TextProblem, format_lines, parse_lines, parse_number};
@@ -8,13 +8,11 @@ use crate::log::checkpoint::{TextError, TextProblem, format_lines, parse_lines, 
 /// The first offset that was appended under an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEntry {
-    /// Leadership.
     pub epoch: LeaderEpoch,
-    /// Its first offset.
     pub start_offset: Offset,
 }
 
-/// Where an epoch ended: what OffsetForLeaderEpoch answers.
+/// The end of an epoch, as OffsetForLeaderEpoch returns it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
     /// The epoch asked for, or the largest known one below it.
@@ -42,9 +40,8 @@ impl LeaderEpochs {
         self.entries.last().copied()
     }
 
-    /// Notes that `epoch` begins at `start_offset`. Entries that this contradicts are dropped: a log that was cut
-    /// back may begin a new epoch below an older one. Returns whether anything changed, that is, whether the file
-    /// must be written.
+    /// Records that `epoch` begins at `start_offset`, and drops conflicting entries: after a truncation, a new epoch
+    /// may begin below an older one. Returns whether the checkpoint must be written.
     pub fn assign(&mut self, epoch: LeaderEpoch, start_offset: Offset) -> bool {
         if epoch < LeaderEpoch(0) || start_offset < Offset(0) {
             return false;
@@ -59,8 +56,8 @@ impl LeaderEpochs {
         true
     }
 
-    /// Takes note of a stored batch of `epoch` at `base_offset`, met on a walk that may begin anywhere: only an epoch
-    /// above all known ones is news. What is known beyond the end of the log is for [`truncate_to`](Self::truncate_to).
+    /// Replays a stored batch during a scan that may start anywhere. Only an epoch above all known ones is added.
+    /// Entries beyond the log end are left to [`truncate_to`](Self::truncate_to).
     pub fn replay(&mut self, epoch: LeaderEpoch, base_offset: Offset) {
         if self.latest().is_none_or(|last| epoch > last.epoch) {
             self.assign(epoch, base_offset);
@@ -89,15 +86,15 @@ impl LeaderEpochs {
         Some(self.entries.get(above.checked_sub(1)?)?.epoch)
     }
 
-    /// Forgets what began at or after `log_end`, to which the log was cut back. Returns whether anything changed.
+    /// Removes the epochs that begin at or after `log_end`. Returns whether anything changed.
     pub fn truncate_to(&mut self, log_end: Offset) -> bool {
         let before = self.entries.len();
         self.entries.retain(|entry| entry.start_offset < log_end);
         self.entries.len() != before
     }
 
-    /// Forgets what ended before `log_start`; the epoch of that offset begins there now. Returns whether anything
-    /// changed.
+    /// Removes the epochs that ended before `log_start`, and moves the start of the current one there. Returns whether
+    /// anything changed.
     pub fn advance_to(&mut self, log_start: Offset) -> bool {
         let above = self.entries.partition_point(|entry| entry.start_offset <= log_start);
         let Some(current) = above.checked_sub(1) else { return false };
@@ -206,7 +203,7 @@ mod tests {
         let stored = [(1, 0), (1, 5), (3, 10), (3, 15), (7, 20), (7, 25)];
         let all = [(1, 0), (3, 10), (7, 20)];
         for known in 0..=all.len() {
-            // The walk begins where something is still known of, or at the first batch of what is not.
+            // The scan starts within the known epochs, or at the first batch after them.
             for from in 0..=(2 * known).min(stored.len() - 1) {
                 let mut epochs = epochs(&all[..known]);
                 for (epoch, base) in &stored[from..] {

@@ -15,7 +15,7 @@ const OPTIONS: IndexOptions = IndexOptions { interval_bytes: 300, file_bytes_max
 /// the segment.
 ///
 /// # Panics
-/// If a scan does not end, keeps what a second one would not, or if the same bytes in other pieces give another end.
+/// If a scan does not end, keeps bytes that a second scan rejects, or depends on the size of its reads.
 pub fn fuzz_recovery(data: &[u8]) {
     let Some((&[index_bytes, chunk_bytes], rest)) = data.split_first_chunk() else { return };
     let (index, log) = rest.split_at(rest.len().min(usize::from(index_bytes)));
@@ -28,7 +28,7 @@ pub fn fuzz_recovery(data: &[u8]) {
     let (again, second) = scan(good, all, chunk_bytes, &[]);
     assert_eq!((again, second.next_offset()), (ScanEnd::Whole, whole.next_offset()));
 
-    // Headers alone reach at least as far, and a damaged index is found out or does no harm.
+    // A scan of headers alone gets at least as far. A damaged index is detected or harmless.
     let (_, headers) = scan(log, (Offset(i64::MIN), Offset(i64::MAX)), chunk_bytes, &[]);
     assert!(headers.good_end() >= whole.good_end());
     let _ = scan(log, (Offset(i64::MAX), Offset(0)), chunk_bytes, index);
@@ -72,7 +72,7 @@ fn length(position: FilePosition) -> usize {
     usize::try_from(position.0).unwrap_or(usize::MAX)
 }
 
-/// Every batch of a good log is found by its last offset from where the index says, and reads end with a batch.
+/// Checks that the index leads to every batch by its last offset, and that reads end at batch boundaries.
 fn walk_reads(log: &[u8], index: &IndexBuilder) {
     let mut ends = vec![FilePosition(0)];
     for batch in HeaderWalk::new(log, FilePosition(0)).flatten() {
@@ -94,7 +94,7 @@ fn walk_reads(log: &[u8], index: &IndexBuilder) {
     }
 }
 
-/// The small files, from bytes that are none of them.
+/// Feeds arbitrary bytes to the parsers of the small files.
 fn read_texts(data: &[u8]) {
     let _ = ProducerStates::from_snapshot(data, Offset(0)).map(|states| states.to_snapshot());
     let offsets = OffsetIndex::new(Offset(0), data);

@@ -1,12 +1,12 @@
 //! Offset index and time index of a segment: entries, when one is due, and search.
 //!
-//! An offset entry names the **last** offset of the batch that starts at its position; kafka-dump-log checks that. A
-//! time entry names the largest timestamp so far and the last offset of the batch that brought it. Both files are
-//! only shortcuts: a search ends with a walk over batches, so an entry too few costs time and nothing else.
+//! An offset entry holds the **last** offset of the batch that starts at its position; kafka-dump-log checks that. A
+//! time entry holds the largest timestamp so far and the last offset of the batch that has it. A search always ends
+//! with a walk over batches, so a missing entry only costs time.
 //!
-//! The indexes of an active segment are kept in memory whole, because every search in it begins there. They take 20 bytes for
-//! each `index.interval.bytes` appended: 5 MiB for a full segment of 1 GiB with Kafka's defaults, and never more than twice
-//! `segment.index.bytes`. A roll frees them.
+//! The indexes of an active segment are kept in memory whole, because every search in it begins there. They take 20
+//! bytes for each `index.interval.bytes` appended: 5 MiB for a full segment of 1 GiB with Kafka's defaults, and never
+//! more than twice `segment.index.bytes`. A roll frees them.
 
 use bytes::Bytes;
 use zerocopy::byteorder::big_endian::{I32, I64};
@@ -54,12 +54,12 @@ struct RawTimeEntry {
     relative_offset: I32,
 }
 
-/// Distance of `offset` from the first one of its segment; `None` where an entry cannot say it.
+/// `offset` relative to the segment's base; `None` if it does not fit into an entry.
 fn relative(offset: Offset, base: Offset) -> Option<I32> {
     offset.0.checked_sub(base.0).and_then(|delta| i32::try_from(delta).ok()).filter(|delta| *delta >= 0).map(I32::new)
 }
 
-/// The entries of an offset index, searched where they lie.
+/// A zero-copy view of an offset index.
 #[derive(Clone, Copy, Debug)]
 pub struct OffsetIndex<'a> {
     base: Offset,
@@ -67,16 +67,15 @@ pub struct OffsetIndex<'a> {
 }
 
 impl<'a> OffsetIndex<'a> {
-    /// The whole entries in `bytes`, of a segment that begins at `base`. They are taken to ascend;
-    /// [`ascending_prefix`](Self::ascending_prefix) makes sure.
+    /// Views the whole entries in `bytes`, for a segment that begins at `base`. They are assumed to ascend;
+    /// [`ascending_prefix`](Self::ascending_prefix) checks that.
     #[must_use]
     pub fn new(base: Offset, bytes: &'a [u8]) -> Self {
         let (entries, _) = bytes.as_chunks::<OFFSET_ENTRY_BYTES>();
         Self { base, entries: <[RawOffsetEntry]>::ref_from_bytes(entries.as_flattened()).unwrap_or_default() }
     }
 
-    /// The entries up to the first that does not lie above the one before it, such as those of a zero tail, or that
-    /// points behind the end of a log of `log_bytes`.
+    /// The leading entries that ascend strictly and point into a log of `log_bytes`. This drops a zeroed tail.
     #[must_use]
     pub fn ascending_prefix(self, log_bytes: FilePosition) -> Self {
         let mut last = (0, 0);
@@ -90,13 +89,11 @@ impl<'a> OffsetIndex<'a> {
         Self { base: self.base, entries: self.entries.get(..count).unwrap_or_default() }
     }
 
-    /// Number of entries.
     #[must_use]
     pub fn len(self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is none.
     #[must_use]
     pub fn is_empty(self) -> bool {
         self.entries.is_empty()
@@ -148,12 +145,12 @@ impl<'a> OffsetIndex<'a> {
     }
 }
 
-/// A negative position, which only a damaged file has, is taken for one behind every log.
+/// A negative position, which only a damaged file has, counts as beyond the end of any log.
 fn position_of(entry: &RawOffsetEntry) -> FilePosition {
     FilePosition(u64::try_from(entry.position.get()).unwrap_or(u64::MAX))
 }
 
-/// The entries of a time index, searched where they lie.
+/// A zero-copy view of a time index.
 #[derive(Clone, Copy, Debug)]
 pub struct TimeIndex<'a> {
     base: Offset,
@@ -161,21 +158,21 @@ pub struct TimeIndex<'a> {
 }
 
 impl<'a> TimeIndex<'a> {
-    /// The whole entries in `bytes`, of a segment that begins at `base`. They are taken to ascend;
-    /// [`ascending_prefix`](Self::ascending_prefix) makes sure.
+    /// Views the whole entries in `bytes`, for a segment that begins at `base`. They are assumed to ascend;
+    /// [`ascending_prefix`](Self::ascending_prefix) checks that.
     #[must_use]
     pub fn new(base: Offset, bytes: &'a [u8]) -> Self {
         let (entries, _) = bytes.as_chunks::<TIME_ENTRY_BYTES>();
         Self { base, entries: <[RawTimeEntry]>::ref_from_bytes(entries.as_flattened()).unwrap_or_default() }
     }
 
-    /// The entries up to the first that does not lie above the one before it, or whose offset is above `last_offset`.
+    /// The leading entries that ascend and whose offsets are at most `last_offset`.
     #[must_use]
     pub fn ascending_prefix(self, last_offset: Offset) -> Self {
         let mut last = (Timestamp::NONE.0, 0);
         let good = self.entries.iter().take_while(|entry| {
             let this = (entry.timestamp.get(), entry.relative_offset.get());
-            // All zero is a tail that was reserved and never written. A real entry of 1970 is no loss.
+            // An all-zero entry is preallocated space. Losing a real entry from 1970 does no harm.
             let ascends = this.0 > last.0 && this.1 >= last.1 && this != (0, 0);
             last = this;
             ascends && self.base.plus(i64::from(this.1)) <= last_offset
@@ -184,13 +181,11 @@ impl<'a> TimeIndex<'a> {
         Self { base: self.base, entries: self.entries.get(..count).unwrap_or_default() }
     }
 
-    /// Number of entries.
     #[must_use]
     pub fn len(self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there is none.
     #[must_use]
     pub fn is_empty(self) -> bool {
         self.entries.is_empty()
@@ -226,7 +221,7 @@ impl<'a> TimeIndex<'a> {
     }
 }
 
-/// What of a topic's configuration decides about its indexes.
+/// The topic settings that control indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IndexOptions {
     /// An entry is due when more than this was appended since the last (`index.interval.bytes`).
@@ -262,12 +257,12 @@ pub struct IndexBuilder {
     since_entry_bytes: u64,
     /// Largest timestamp so far and the last offset of the first batch that has it.
     largest: TimeEntry,
-    /// Entries that [`take_unwritten`](Self::take_unwritten) has given away.
+    /// Numbers of offset and time entries that [`take_unwritten`](Self::take_unwritten) has returned.
     written: (usize, usize),
 }
 
-/// Entries to be written behind those that are in the files already, those of the time index first: after a kill
-/// between the two writes [`IndexBuilder::resume`] knows a time entry too many, but not one too few.
+/// Entries to append to the index files. Write the time index first: after a kill between the two writes,
+/// [`IndexBuilder::resume`] detects an extra time entry, but not a missing one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnwrittenEntries {
     /// Where in the offset index `offset_entries` go.
@@ -316,7 +311,7 @@ impl IndexBuilder {
         self.offsets().last().map_or(FilePosition(0), |entry| entry.position)
     }
 
-    /// Takes note of a batch of `bytes` that was appended at `position`.
+    /// Records a batch of `bytes` that was appended at `position`.
     pub fn add_batch(&mut self, position: FilePosition, bytes: u64, last_offset: Offset, max_timestamp: Timestamp) {
         if max_timestamp > self.largest.timestamp {
             self.largest = TimeEntry { timestamp: max_timestamp, offset: last_offset };
@@ -334,16 +329,16 @@ impl IndexBuilder {
         self.add_time_entry();
     }
 
-    /// Whether the segment must be rolled before the next batch. The time index keeps a place for the entry that
-    /// [`finish`](Self::finish) makes.
+    /// Whether the segment must be rolled before the next batch. The time index reserves a slot for the entry that
+    /// [`finish`](Self::finish) adds.
     #[must_use]
     pub fn is_full(&self) -> bool {
         let (offsets_max, times_max) = self.entries_max();
         self.offsets.len() >= offsets_max || self.times.len() >= times_max.saturating_sub(1)
     }
 
-    /// Forgets what concerns `end` and later offsets, to which the log is cut back; batches from
-    /// [`resume_position`](Self::resume_position) to the cut must be added again.
+    /// Removes the entries for `end` and later offsets. The batches from [`resume_position`](Self::resume_position) up
+    /// to `end` must be added again.
     pub fn truncate_to(&mut self, end: Offset) {
         let keep = end - self.base;
         let offsets = self.offsets.partition_point(|entry| i64::from(entry.relative_offset.get()) < keep);
@@ -380,8 +375,8 @@ impl IndexBuilder {
         self.largest
     }
 
-    /// The entries made since the last call. The files end behind them: after
-    /// [`truncate_to`](Self::truncate_to) whatever lies there is to be cut off.
+    /// The entries added since the last call. After [`truncate_to`](Self::truncate_to), the files must be truncated at
+    /// the end of these entries.
     pub fn take_unwritten(&mut self) -> UnwrittenEntries {
         let (offsets, times) = std::mem::replace(&mut self.written, (self.offsets.len(), self.times.len()));
         let position = |entries: usize, bytes: usize| {
@@ -399,7 +394,7 @@ impl IndexBuilder {
         (self.options.file_bytes_max / OFFSET_ENTRY_BYTES, self.options.file_bytes_max / TIME_ENTRY_BYTES)
     }
 
-    /// No entry is made where none can be: the segment is rolled before that, and an entry less is no harm.
+    /// Skips an entry that does not fit. The segment is rolled before that happens, and a missing entry is harmless.
     fn add_offset_entry(&mut self, position: FilePosition, last_offset: Offset) {
         let Some(relative_offset) = relative(last_offset, self.base) else { return };
         let Ok(position) = i32::try_from(position.0) else { return };

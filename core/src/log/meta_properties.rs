@@ -1,4 +1,4 @@
-//! `meta.properties`: whose data directory this is.
+//! `meta.properties`: the cluster and node that own a data directory.
 //!
 //! A directory of another cluster or node must never be written to, so an unknown or missing field is an error.
 
@@ -63,8 +63,8 @@ impl MetaProperties {
     }
 }
 
-/// Whether an id stands for something else than a directory where a replica's directory is named: 0 for one that is being
-/// migrated, 1 for one that is not chosen yet, 2 for one that is lost. Kafka keeps the first hundred.
+/// Whether `id` is one of the first hundred directory ids, which Kafka reserves: 0 means migrating, 1 unassigned and 2
+/// lost.
 #[must_use]
 pub fn is_reserved_directory_id(id: Uuid) -> bool {
     u128::from_be_bytes(id.0) < 100

@@ -1,5 +1,4 @@
-//! The log of a partition as arithmetic: file names and formats, index entries, when to roll, what a producer may
-//! append, what a restart may trust.
+//! The logic of a partition's log: file names and formats, indexes, rolling, producer state and recovery.
 //!
 //! Files, formats and names are Apache Kafka's, so that either can start on the other's directory. Nothing here
 //! touches a file; the server reads and writes what these functions say.

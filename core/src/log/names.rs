@@ -3,7 +3,6 @@
 use crate::base::{LeaderEpoch, Offset, PartitionIndex};
 use crate::limits::TOPIC_NAME_BYTES_MAX;
 
-/// What a file of a segment holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SegmentFileKind {
     /// Record batches.
@@ -36,7 +35,7 @@ impl SegmentFileKind {
     }
 }
 
-/// What is being done with a file, as its last suffix says.
+/// The stage of a file's life cycle, given by its last suffix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum FileStage {
     /// In use.
@@ -46,7 +45,7 @@ pub enum FileStage {
     Deleted,
     /// Being written by compaction; worthless after a crash.
     Cleaned,
-    /// Complete result of a compaction, taking the place of its sources; a start finishes the exchange.
+    /// A complete result of compaction that is replacing its sources. Recovery finishes the swap.
     Swap,
 }
 
@@ -66,11 +65,9 @@ impl FileStage {
 /// A file of a segment, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SegmentFile {
-    /// First offset of the segment; of a producer snapshot, the offset up to which it speaks.
+    /// First offset of the segment. A producer snapshot covers the log below this offset.
     pub base_offset: Offset,
-    /// What it holds.
     pub kind: SegmentFileKind,
-    /// What is being done with it.
     pub stage: FileStage,
 }
 
@@ -139,15 +136,14 @@ fn parse_digits(text: &str, width: usize) -> Option<i64> {
 /// The folder of a partition, by its name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionDirectory {
-    /// Topic; may be cut short where `stage` is not [`DirectoryStage::Live`].
+    /// The topic; may be truncated unless `stage` is [`DirectoryStage::Live`].
     pub topic: String,
     /// Partition of the topic.
     pub partition: PartitionIndex,
-    /// What is being done with it.
     pub stage: DirectoryStage,
 }
 
-/// What is being done with the folder of a partition. The text tells two folders of one partition apart.
+/// The stage of a partition folder's life cycle. The string distinguishes two folders of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DirectoryStage {
     /// In use.
@@ -161,7 +157,7 @@ pub enum DirectoryStage {
     Stray(String),
 }
 
-/// File systems take no longer name.
+/// The longest name that file systems allow.
 const DIRECTORY_NAME_BYTES_MAX: usize = 255;
 
 const _: () = assert!(TOPIC_NAME_BYTES_MAX < DIRECTORY_NAME_BYTES_MAX);
@@ -173,8 +169,8 @@ impl PartitionDirectory {
         Self { topic: topic.to_owned(), partition, stage: DirectoryStage::Live }
     }
 
-    /// The name: `<topic>-<partition>`, and after it, of a folder not in use, `.<unique>-delete`, `-future` or
-    /// `-stray`. The topic is cut where the whole would be too long for a file system.
+    /// The name is `<topic>-<partition>`. A folder that is not live adds `.<unique>-delete`, `-future` or `-stray`. The
+    /// topic is truncated if the name would be too long for a file system.
     #[must_use]
     pub fn name(&self) -> String {
         let tail = match &self.stage {

@@ -1,6 +1,6 @@
 //! `partition.metadata`: which topic, by id, the folder of a partition belongs to (KIP-516).
 //!
-//! A folder left from a topic that was deleted and created again under its old name is told apart by this.
+//! The id identifies a folder left over from a deleted topic of the same name.
 
 use crate::base::{TopicId, Uuid};
 use crate::log::checkpoint::{TextError, TextProblem};

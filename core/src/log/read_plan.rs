@@ -16,16 +16,14 @@ pub struct BatchAt {
     pub end: FilePosition,
     /// Its first offset; of a wrapper of format 0 or 1, the last.
     pub base_offset: Offset,
-    /// Its last offset.
     pub last_offset: Offset,
     /// Its largest timestamp.
     pub max_timestamp: Timestamp,
 }
 
-/// What stands in a segment where a batch should begin is none.
+/// A segment has invalid bytes where a batch should begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DamagedBatch {
-    /// Where.
     pub position: FilePosition,
 }
 
@@ -83,9 +81,8 @@ impl Iterator for HeaderWalk<'_> {
 /// How far a walk has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Walked<T> {
-    /// There.
     Found(T),
-    /// The walk goes on with a chunk read at this position; at the end of the log there is nothing to be found.
+    /// The walk continues with a chunk read at this position. If that is the end of the log, there is no match.
     ReadAt(FilePosition),
 }
 
@@ -116,7 +113,7 @@ pub fn find_offset(chunk: &[u8], start: FilePosition, offset: Offset) -> Result<
     find_batch(chunk, start, |batch| batch.last_offset >= offset)
 }
 
-/// What a fetch may take of a segment.
+/// The limits of one fetch within a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
     /// Where the batch with the fetch offset starts.
@@ -140,11 +137,10 @@ impl ReadLimits {
         within.min(last_readable).max(self.start)
     }
 
-    /// Walks a chunk read at `from`, which [`walk_start`](Self::walk_start) or the last call named, towards the end
-    /// of the range: the end of its last whole batch, `start` if no batch may be taken.
+    /// Finds the end of the range: the end of its last whole batch, or `start` if no batch fits. `chunk` was read at
+    /// `from`, which comes from [`walk_start`](Self::walk_start) or from the previous call.
     ///
-    /// The end of the log is the end of the range too: where a read at the position asked for gives nothing, that
-    /// position is it.
+    /// If a read at the requested position returns nothing, the log ends there, and so does the range.
     ///
     /// # Errors
     /// The walk met something that is no batch.

@@ -1,15 +1,15 @@
 //! Which segments a log need not keep any longer.
 //!
-//! Only whole segments go, the oldest first, and never above the high watermark: what is not yet everybody's is not
-//! anybody's to delete. Three reasons are applied one after another, each to what the one before left.
+//! Only whole segments are deleted, oldest first, and never above the high watermark. The log start offset, the size
+//! and the age are applied in that order, each to the remaining segments.
 
 use crate::base::{Offset, Timestamp};
 
-/// What of a topic's configuration decides about retention.
+/// The topic settings that control retention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionRules {
-    /// Whether size and age count (`cleanup.policy` contains `delete`). What lies before the log start goes in any
-    /// case.
+    /// Whether size and age apply (`cleanup.policy` contains `delete`). Segments below the log start are always
+    /// deleted.
     pub deletes: bool,
     /// Size that the log may have (`retention.bytes`); `None` is any.
     pub bytes_max: Option<u64>,
@@ -31,23 +31,19 @@ pub struct RetainedSegment {
     pub base_offset: Offset,
     /// Size of its `.log`.
     pub bytes: u64,
-    /// Largest timestamp of its records; of records without, when its file was last written. One in the future keeps
+    /// Largest timestamp of its records, or the file's modification time if they have none. A future timestamp keeps
     /// the segment, as in Kafka.
     pub largest_timestamp: Timestamp,
 }
 
-/// The ends of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogEnds {
-    /// First offset that readers may have.
     pub log_start: Offset,
-    /// First offset that they may not have yet.
     pub high_watermark: Offset,
-    /// First offset not written.
     pub log_end: Offset,
 }
 
-/// What is to be deleted.
+/// The segments to delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expired {
     /// Number of segments, from the oldest.
@@ -59,7 +55,7 @@ pub struct Expired {
 }
 
 impl RetentionRules {
-    /// What of `segments`, which are all of the log in order, is to be deleted at `now`.
+    /// The segments to delete at `now`. `segments` is the whole log in order.
     #[must_use]
     pub fn decide(&self, segments: &[RetainedSegment], ends: &LogEnds, now: Timestamp) -> Option<Expired> {
         let mut left = Left { segments, total_bytes: segments.iter().map(|segment| segment.bytes).sum(), ends };
@@ -102,7 +98,7 @@ impl Left<'_> {
         while let Some((segment, rest)) = self.segments.split_first() {
             let is_active = rest.is_empty();
             let end = rest.first().map_or(self.ends.log_end, |next| next.base_offset);
-            // An empty active segment is what is left of a log of which all is deleted.
+            // A fully deleted log keeps an empty active segment.
             let is_kept = end > self.ends.high_watermark || (is_active && segment.bytes == 0);
             if is_kept || !is_expired(&Oldest { segment, end, is_active, total_bytes: self.total_bytes }) {
                 return;

@@ -13,15 +13,15 @@ pub fn segment_base_for(header: &BatchHeader) -> Offset {
     if is_wrapper { header.last_offset().plus(-WRAPPER_OFFSETS_MAX) } else { header.base_offset() }
 }
 
-/// What of a topic's configuration decides about rolling.
+/// The topic settings that control rolling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RollRules {
     /// Largest size of a `.log` (`segment.bytes`).
     pub segment_bytes: u64,
     /// Longest time that a segment spans (`segment.ms`).
     pub segment_ms: i64,
-    /// What is taken off that time for this segment, a random part of `segment.jitter.ms` drawn when it was made, so
-    /// that partitions made together do not roll together.
+    /// Subtracted from `segment_ms`, so that partitions created together do not roll together. It is a random part of
+    /// `segment.jitter.ms`, drawn when the segment is created.
     pub jitter_ms: i64,
 }
 
@@ -52,7 +52,6 @@ pub struct ActiveSegment {
 pub struct IncomingBatch {
     /// Its size.
     pub bytes: u64,
-    /// Its last offset.
     pub last_offset: Offset,
     /// Its largest timestamp, −1 if it has none.
     pub max_timestamp: Timestamp,
@@ -65,7 +64,6 @@ pub enum RollReason {
     Size,
     /// The segment spans too long a time.
     Time,
-    /// An index is full.
     IndexFull,
     /// The batch's last offset is too far from the segment's first for an index entry.
     OffsetRange,
@@ -73,7 +71,8 @@ pub enum RollReason {
 
 impl RollRules {
     /// Whether the segment ends before `incoming`; the next one begins at the end of the log. An empty segment ends
-    /// only if a replicated batch lies too far ahead for its indexes; the next one then [begins at the batch](segment_base_for).
+    /// only if a replicated batch lies too far ahead for its indexes; the next one then
+    /// [begins at the batch](segment_base_for).
     #[must_use]
     pub fn decide(&self, segment: &ActiveSegment, incoming: &IncomingBatch, now: Timestamp) -> Option<RollReason> {
         let is_far = i32::try_from(incoming.last_offset - segment.base_offset).is_err();

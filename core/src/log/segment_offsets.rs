@@ -1,5 +1,4 @@
-//! Offsets of a log by the times at which its segments were last written to: what ListOffsets 0 asked for before there
-//! was a time index.
+//! Looks up offsets by segment modification time, for ListOffsets version 0, which predates the time index.
 
 use crate::base::{Offset, Timestamp};
 
@@ -14,7 +13,7 @@ pub enum SegmentTime {
     AtOrBefore(Timestamp),
 }
 
-/// A log as far as it matters here.
+/// The state of a log that this lookup needs.
 #[derive(Clone, Debug)]
 pub struct SegmentTimes {
     /// First offset of each segment and when it was last written to, ascending.
@@ -28,7 +27,7 @@ pub struct SegmentTimes {
 }
 
 impl SegmentTimes {
-    /// At most `count_max` offsets, the largest first; one beyond the visible end becomes that.
+    /// At most `count_max` offsets, largest first, each capped at the high watermark.
     #[must_use]
     pub fn offsets(&self, time: SegmentTime, count_max: usize) -> Vec<Offset> {
         let starts = self.segments.iter().map(|(base, at)| ((*base).max(self.log_start), *at));

@@ -1,4 +1,4 @@
-//! One partition as its owner sees it: what is in the log, how far it got, and who may see it.
+//! The state machine of one partition: the contents of its log, their durability, and their visibility to readers.
 //!
 //! The machine decides; the server writes and syncs and comes back with what happened. Four offsets, each at most the
 //! one before it, say how far a record got:
@@ -10,14 +10,14 @@
 //! | `durable` | on the device | loss of power |
 //! | `high_watermark` | visible to readers | what the topic promises |
 //!
-//! The high watermark is a consequence, never set: it follows `written`, or `durable` where the topic is strict
-//! (`flush.messages=1`). So is what is acknowledged: as much as is written, less what `flush.messages` wants synced
-//! first. An answer that promises something is made from these and nothing else. `docs/reference/durability.md` walks through
-//! the crash at each step.
+//! The high watermark is derived, never set: it follows `written`, or `durable` in a strict topic (`flush.messages=1`).
+//! The acknowledged offset is derived too: `written`, minus the records that `flush.messages` requires to be synced
+//! first. Every guarantee in a response rests on these offsets alone. `docs/reference/durability.md` walks through a
+//! crash at each step.
 //!
-//! In a cluster one more thing limits the high watermark: what the other replicas have. Whoever knows them says so by
-//! [`set_replicated`](Partition::set_replicated). A follower takes batches as they stand in its leader's log, and may have
-//! to cut off what the leader does not have; the machine is then made anew from the files.
+//! In a cluster, the other replicas also limit the high watermark, through
+//! [`set_replicated`](Partition::set_replicated). A follower appends the leader's batches unchanged, and may have to
+//! truncate records that the leader lacks. The state is then rebuilt from the files.
 
 mod replica;
 #[cfg(test)]
@@ -43,7 +43,7 @@ use crate::log::roll::{ActiveSegment, IncomingBatch, RollRules};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::record::{EndMarker, ValidBatch};
 
-/// What of a topic's configuration the log follows.
+/// The topic settings that apply to the log.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogSettings {
     /// When a segment ends; the jitter of a segment is drawn when it is made.
@@ -62,7 +62,7 @@ pub struct LogSettings {
     pub retention: RetentionRules,
     /// Milliseconds that the files of a segment stay after it was deleted (`file.delete.delay.ms`).
     pub file_delete_delay_ms: u64,
-    /// How its log is cleaned, so that records may be missing between others (`cleanup.policy` has `compact`).
+    /// Set if `cleanup.policy` contains `compact`. The log may then have gaps in its offsets.
     pub compaction: Option<CompactionRules>,
     /// A producer that was silent for this long is forgotten.
     pub producer_expiration_ms: i64,
@@ -90,7 +90,7 @@ pub struct Segment {
     pub created: Timestamp,
     /// Largest timestamp of its first batch; −1 if that has none, or there is no batch.
     pub first_timestamp: Timestamp,
-    /// Its largest timestamp and where that is. Of the active segment, the index knows better.
+    /// Its largest timestamp and that record's offset. For the active segment, only the index is up to date.
     pub largest: TimeEntry,
 }
 
@@ -103,7 +103,7 @@ impl Segment {
     }
 }
 
-/// What becomes of a batch that wants to be appended.
+/// The decision on a batch that is to be appended.
 #[derive(Debug)]
 pub enum Admission {
     /// It is in the log already. Answered like the original, once `end` is visible.
@@ -123,7 +123,7 @@ pub enum Admission {
     Admitted(Admitted),
 }
 
-/// A batch that has its place in the log.
+/// A batch that has been assigned its offsets and file position.
 #[derive(Debug)]
 pub struct Admitted {
     /// Offset of its first record.
@@ -134,7 +134,7 @@ pub struct Admitted {
     pub log_append_time: Timestamp,
     /// Where it goes in the active segment's file: directly behind what was admitted before it.
     pub position: FilePosition,
-    /// Its bytes: what the leader stamps, and the rest as the client sent it.
+    /// Its bytes: the prefix that the leader stamps, and the rest as the client sent it.
     pub slices: [Bytes; 2],
 }
 
@@ -165,7 +165,7 @@ impl SyncTarget {
     }
 }
 
-/// A log position known both ways.
+/// A point in the log, as both an offset and a file position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
     offset: Offset,
@@ -200,7 +200,7 @@ pub struct Partition {
     unwritten_aborted: Vec<AbortedTransaction>,
 }
 
-/// What recovery found, from which the machine starts.
+/// The result of recovery, from which the state machine starts.
 #[derive(Debug)]
 pub struct Recovered {
     /// Segments, ascending, the last one active; at least one.
@@ -229,7 +229,7 @@ impl Partition {
         let active = segments.last().expect("a log has at least one segment");
         let written = Mark { offset: log_end, segment: active.base, bytes: active.bytes };
         assert!(log_start <= log_end, "a log starts before it ends");
-        // What is durable ends somewhere inside; only its offset is known, so nothing of the active segment counts.
+        // Only the durable offset is known, not its position, so no bytes of the active segment count as durable.
         let durable = if durable >= log_end {
             written
         } else {
@@ -259,11 +259,12 @@ impl Partition {
         this
     }
 
-    /// Goes on from the machine before, whose log was opened again from the same files: the settings, the log's start and
-    /// what is on the device are as they are there now, not as they were when the opening began. A sync may have ended
-    /// meanwhile, and readers may have seen what it covered.
+    /// Carries state over from `before`, whose log was reopened from the same files. It takes the current settings, log
+    /// start and durable offset, not those from when the reopening began: a sync may have finished meanwhile, and
+    /// readers may have seen its records.
     ///
-    /// A follower may have cut its log, or begun it anew further on. So each offset is kept within the files.
+    /// A follower may have truncated its log, or restarted it at a later offset, so each offset is clamped to the
+    /// files.
     pub fn go_on_from(&mut self, before: &Self) {
         self.settings = before.settings.clone();
         let first = self.log_start;
@@ -275,7 +276,6 @@ impl Partition {
         }
     }
 
-    /// Takes over changed settings.
     pub fn set_settings(&mut self, settings: LogSettings) {
         self.settings = settings;
     }
@@ -317,14 +317,14 @@ impl Partition {
         self.replicated.map_or(own_end, |replicated| replicated.min(own_end))
     }
 
-    /// Records below it are visible to readers of committed data: it is known how their transactions ended. A marker that
-    /// is not visible itself ends nothing yet.
+    /// The end for `read_committed` consumers: all transactions below it are decided. A marker counts only once it is
+    /// visible itself.
     #[must_use]
     pub fn last_stable_offset(&self) -> Offset {
         let high_watermark = self.high_watermark();
         let open = self.producers.first_open_transaction();
         let ended = self.ended.iter().find(|(_, marker)| **marker >= high_watermark).map(|(first, _)| *first);
-        // Where a transaction began may have been deleted.
+        // The start of a transaction may have been deleted.
         [open, ended].into_iter().flatten().fold(high_watermark, Offset::min).max(self.log_start)
     }
 
@@ -364,7 +364,7 @@ impl Partition {
         &self.index
     }
 
-    /// Indexes of the active segment, to take out what is to be written to their files.
+    /// Indexes of the active segment, for taking their unwritten entries.
     pub fn index_mut(&mut self) -> &mut IndexBuilder {
         &mut self.index
     }
@@ -375,8 +375,8 @@ impl Partition {
         if segment.base == self.active().base { self.index.largest() } else { segment.largest }
     }
 
-    /// The batch of `segment` that holds `offset`, if it is one of the log's last: readers at the end find theirs without a
-    /// search.
+    /// The batch of `segment` that holds `offset`, if it is one of the log's last: readers at the end find theirs
+    /// without a search.
     #[must_use]
     pub fn recent_batch(&self, segment: Offset, offset: Offset) -> Option<BatchAt> {
         if segment != self.active().base {
@@ -423,14 +423,14 @@ impl Partition {
         self.assign_offsets(batch, Some(marker), wall)
     }
 
-    /// Takes out what is to be written to the active segment's `.txnindex`, behind the log and before anything of it is
-    /// shown.
+    /// Takes the new entries for the active segment's `.txnindex`. Write them after the log, and before their batches
+    /// become visible.
     pub fn take_unwritten_aborted(&mut self) -> Vec<AbortedTransaction> {
         std::mem::take(&mut self.unwritten_aborted)
     }
 
-    /// Decides on a batch and, if it is admitted, takes it into the log's state at once: batches behind it in the same
-    /// write see it. If the write then fails the whole machine is thrown away and made anew from the disk.
+    /// Decides on a batch. An admitted batch changes the state at once, so that later batches of the same write see it.
+    /// If the write fails, the state is discarded and rebuilt from disk.
     pub fn admit(&mut self, batch: &ValidBatch, wall: Timestamp) -> Admission {
         match self.producers.check(batch.header()) {
             ProducerVerdict::Append => {}
@@ -444,14 +444,14 @@ impl Partition {
             }
         }
         if self.must_verify(batch.header(), false) {
-            // It was verified, and has ended since: what came too late must not begin another.
+            // The transaction was verified but has ended since. A late batch must not begin another one.
             let message = "the producer's transaction does not take part in this partition".to_owned();
             return Admission::Refused(ApiError { code: ErrorCode::INVALID_TXN_STATE, message });
         }
         self.assign_offsets(batch, None, wall)
     }
 
-    /// Gives a batch its place, if the segment has room for it.
+    /// Assigns a batch its offsets and position, unless the segment must be rolled first.
     fn assign_offsets(&mut self, batch: &ValidBatch, marker: Option<EndMarker>, wall: Timestamp) -> Admission {
         let log_append_time = if self.settings.log_append_time { wall } else { Timestamp::NONE };
         let max_timestamp = if self.settings.log_append_time { wall } else { batch.max_timestamp() };
@@ -525,11 +525,10 @@ impl Partition {
         is_visible
     }
 
-    /// What was admitted since the last [`wrote`](Self::wrote) is in no file, because its write has failed. The log ends
-    /// where it did before: a follower goes on from there, and a leader epoch begins there.
+    /// The write of everything admitted since the last [`wrote`](Self::wrote) has failed. The log end moves back, so
+    /// that a follower resumes there and a new leader epoch begins there.
     ///
-    /// The machine still remembers the batches as those of their producers. So it is made anew from the files before it
-    /// admits others.
+    /// The producer state still has those batches, so it must be rebuilt from the files before further appends.
     pub fn write_failed(&mut self) {
         self.log_end = self.written.offset;
         self.epochs.truncate_to(self.log_end);
@@ -538,7 +537,7 @@ impl Partition {
         }
     }
 
-    /// What has ended and is seen to have ended needs no memory.
+    /// Forgets the transactions whose markers are visible.
     fn forget_ended(&mut self) {
         if !self.ended.is_empty() {
             let high_watermark = self.high_watermark();
@@ -567,8 +566,7 @@ impl Partition {
         self.draw_jitter(random);
     }
 
-    /// Raises the log's start, at most to the high watermark. What lies below is not to be read any more; the segments
-    /// that do so wholly can be removed.
+    /// Raises the log start, at most to the high watermark. Segments wholly below it can then be removed.
     pub fn advance_log_start(&mut self, offset: Offset) {
         self.log_start = offset.min(self.high_watermark()).max(self.log_start);
         self.epochs.advance_to(self.log_start);
@@ -589,8 +587,8 @@ impl Partition {
         }
     }
 
-    /// What need not be kept any longer. `modified` says when the file of a segment was last written, which counts where its
-    /// records have no time.
+    /// The segments that retention allows to delete. `modified` has the modification times of the segment files, which
+    /// count for segments without timestamps.
     #[must_use]
     pub fn expired(&self, modified: &BTreeMap<Offset, Timestamp>, now: Timestamp) -> Option<Expired> {
         let log_end = self.written.offset;
@@ -603,7 +601,7 @@ impl Partition {
     fn retained(&self, segment: &Segment, modified: &BTreeMap<Offset, Timestamp>, now: Timestamp) -> RetainedSegment {
         let largest = self.largest(segment).timestamp;
         let written = || modified.get(&segment.base).copied().unwrap_or(now);
-        // Of one that compaction has emptied nothing is worth keeping, and it must not keep those behind it.
+        // A segment that compaction has emptied expires at once, so that it does not hold back later ones.
         let is_emptied = segment.bytes == 0 && segment.base != self.active().base;
         let largest_timestamp = match largest {
             _ if is_emptied => Timestamp(0),
@@ -614,8 +612,8 @@ impl Partition {
         RetainedSegment { base_offset: segment.base, bytes, largest_timestamp }
     }
 
-    /// The segments as their compaction sees them, and where the log stands that was cleaned up to `cleaned_to`. Nothing is
-    /// cleaned that may not be on the device: a start takes what it finds below the recovery point for what should be there.
+    /// The compaction view of a log that is clean up to `cleaned_to`. Unsynced segments are not cleaned, because
+    /// recovery trusts whatever it finds below the recovery point.
     #[must_use]
     pub fn compacted(&self, cleaned_to: Option<Offset>) -> (Vec<CompactedSegment>, CompactedLog) {
         let segment = |segment: &Segment| CompactedSegment {
@@ -634,7 +632,7 @@ impl Partition {
         self.producers.iter().map(|(id, entry)| (id, (entry.epoch, entry.last_data_offset()))).collect()
     }
 
-    /// A cleaned segment has taken the places of those at `replaced`, which are neighbours, ended and on the device.
+    /// Swaps in a cleaned segment for those at `replaced`, which are adjacent, rolled and synced.
     pub fn replace(&mut self, replaced: &[Offset], by: Segment) {
         let first = self.segments.iter().position(|segment| Some(&segment.base) == replaced.first());
         let first = first.expect("what is cleaned is a part of the log");
@@ -660,7 +658,7 @@ impl Partition {
         self.written.offset - self.durable.offset
     }
 
-    /// What a sync that begins now will make durable; `None` if everything is.
+    /// The point that a sync starting now will make durable; `None` if everything is durable.
     #[must_use]
     pub fn sync_target(&self) -> Option<SyncTarget> {
         let Mark { offset: end, segment, bytes } = self.written;
@@ -698,22 +696,21 @@ impl Partition {
         if offset < self.log_start || offset > self.log_end { Err(ErrorCode::OFFSET_OUT_OF_RANGE) } else { Ok(()) }
     }
 
-    /// The next segment that begins behind `offset` and has something visible: where a reader goes on whose offset lies in a
-    /// gap.
+    /// The next segment after `offset` that has visible records. A reader whose offset lies in a gap continues there.
     #[must_use]
     pub fn next_extent(&self, offset: Offset) -> Option<Extent> {
         let behind = self.segments.get(self.segments.partition_point(|segment| segment.base <= offset)..)?;
         behind.iter().find_map(|segment| self.extent(segment.base))
     }
 
-    /// What is visible of one segment; `None` if nothing is.
+    /// The visible part of one segment; `None` if it is empty.
     #[must_use]
     pub fn extent_of(&self, segment: Offset) -> Option<Extent> {
         self.extent(segment)
     }
 
-    /// Where the epoch that both know ends, if a reader that has records of `last_epoch` up to `offset` has some that
-    /// are not in this log (KIP-595).
+    /// The last common epoch and its end offset, if a reader whose log ends at `offset` in `last_epoch` has diverged
+    /// from this log (KIP-595).
     #[must_use]
     pub fn diverging(&self, last_epoch: LeaderEpoch, offset: Offset) -> Option<(LeaderEpoch, Offset)> {
         if last_epoch == LeaderEpoch::NONE {
@@ -736,11 +733,11 @@ impl Partition {
         (visible_bytes > 0).then_some(Extent { segment: segment.base, visible_bytes, active })
     }
 
-    /// Takes the records below `before` away from readers, or all below the high watermark. Answers the first offset
-    /// that is left, which is where it was if that is further on already.
+    /// Advances the log start to `before`, or to the high watermark if that is `None`. Returns the log start, which
+    /// never moves back.
     ///
     /// # Errors
-    /// OFFSET_OUT_OF_RANGE beyond the high watermark: nobody has read what would be gone.
+    /// OFFSET_OUT_OF_RANGE if `before` is negative or above the high watermark.
     pub fn delete_records(&mut self, before: Option<Offset>) -> Result<Offset, ErrorCode> {
         let high_watermark = self.high_watermark();
         let start = before.unwrap_or(high_watermark);

@@ -1,4 +1,4 @@
-//! A partition whose replicas lie on several brokers: who leads it, and what follows from that for its log here.
+//! The parts of the partition state machine that serve replication, on the leader and on followers.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::log::roll::IncomingBatch;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::record::{Batch, EndMarker};
 
-/// Who leads a partition, as a replica needs to know it.
+/// Whether this replica leads the partition, and in which epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leadership {
     /// This node, which stamps batches with the epoch.
@@ -28,8 +28,8 @@ impl Leadership {
 }
 
 impl Partition {
-    /// Takes over who leads. A new leadership of this node begins at the log's end, even if nothing is ever appended in it:
-    /// followers find by that where to cut their logs. The server has the epochs on disk before the first append.
+    /// Applies a leader change. A new epoch of this node begins at the log end even if it never gets a record, because
+    /// followers need it to find their truncation point. The server checkpoints the epochs before the first append.
     pub fn set_leadership(&mut self, leadership: Leadership) {
         self.leadership = leadership;
         if let Leadership::Ours(epoch) = leadership {
@@ -42,14 +42,13 @@ impl Partition {
         self.epochs.truncate_to(offset);
     }
 
-    /// Who leads.
     #[must_use]
     pub fn leadership(&self) -> Leadership {
         self.leadership
     }
 
-    /// Records below `offset` are on as many replicas as the cluster wants. True if the high watermark has moved, which may
-    /// be backwards on a follower.
+    /// Records below `offset` are on as many replicas as the cluster wants. True if the high watermark has moved, which
+    /// may be backwards on a follower.
     pub fn set_replicated(&mut self, offset: Offset) -> bool {
         let before = self.high_watermark();
         self.replicated = Some(offset);
@@ -60,14 +59,14 @@ impl Partition {
         has_moved
     }
 
-    /// Whether replicas keep readers from some of what this node would show them.
+    /// Whether other replicas hold the high watermark below this node's [own end](Self::own_end).
     #[must_use]
     pub fn awaits_replicas(&self) -> bool {
         self.high_watermark() < self.visible().offset
     }
 
-    /// Records below it are what this node can promise by itself: another replica may read them, and the high watermark rises
-    /// to there once the others have them.
+    /// The end of the records that this node can guarantee by itself. Other replicas may read up to here, and the high
+    /// watermark follows once they have.
     #[must_use]
     pub fn own_end(&self) -> Offset {
         self.visible().offset
@@ -79,9 +78,9 @@ impl Partition {
         self.replicated.map_or(self.acknowledged(), |replicated| replicated.min(self.acknowledged()))
     }
 
-    /// Gives a batch of the leader's log its place here, as it is: its offsets, epoch and times are the leader's, and nothing of
-    /// it is judged. `marker` is what a control batch says. `after` is where the batch before it ends in the leader's log: if
-    /// that one did not get into this log, neither must those that follow it.
+    /// Admits a batch of the leader unchanged and without validation. `marker` is the content of a control batch.
+    /// `after` is the end of the previous batch in the leader's log: if that batch was not appended here, this one must
+    /// not be either.
     pub fn admit_replicated(
         &mut self,
         batch: &Batch,
@@ -113,7 +112,8 @@ impl Partition {
         Admission::Admitted(Admitted { base_offset, end: last_offset.plus(1), log_append_time, position, slices })
     }
 
-    /// Moves the end of the log over a gap in the leader's offsets. The active segment is empty, and is [rolled](Self::roll) next.
+    /// Moves the end of the log over a gap in the leader's offsets. The active segment is empty, and is
+    /// [rolled](Self::roll) next.
     pub fn skip_to(&mut self, offset: Offset) {
         assert!(self.active().bytes == 0 && offset > self.log_end, "only an empty segment ends in a gap");
         self.log_end = offset;
@@ -126,7 +126,7 @@ impl Partition {
             || matches!(self.segments.as_slice(), [.., gap, active] if gap.base == offset && gap.bytes + active.bytes == 0)
     }
 
-    /// Where another replica finds the records from `offset` on: it reads above the high watermark, which rises by that.
+    /// Locates `offset` for a follower, which may read above the high watermark.
     ///
     /// # Errors
     /// OFFSET_OUT_OF_RANGE, as with [`locate`](Self::locate).

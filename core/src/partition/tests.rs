@@ -364,7 +364,7 @@ fn readers_of_committed_data_see_a_transaction_once_its_marker_is_visible() {
         assert!(partition.take_unwritten_aborted().is_empty(), "it was committed");
         show(&mut partition);
         assert_eq!(partition.last_stable_offset(), Offset(9));
-        // A marker of nothing takes an offset and changes nothing else.
+        // A marker without an open transaction takes an offset and changes nothing else.
         assert!(matches!(end(&mut partition, 0, false, false), Admission::Admitted(_)));
         assert!(partition.take_unwritten_aborted().is_empty());
     }
@@ -386,7 +386,7 @@ fn a_transaction_begins_where_its_coordinator_has_said_that_it_may() {
     assert!(!partition.must_verify(transactional(0, 1).header(), false), "it has begun");
     assert!(!partition.must_verify(first.header(), false), "it is there already");
     admitted(&mut partition, &transactional(0, 1));
-    // The end comes between what the coordinator says and the batch: it must not begin another transaction.
+    // The marker arrives between the verification and the batch. The batch must not begin another transaction.
     assert!(matches!(end(&mut partition, 1, true, true), Admission::Admitted(_)));
     partition.verify(ProducerId(9), ProducerEpoch(1));
     assert!(matches!(end(&mut partition, 2, false, true), Admission::Admitted(_)));

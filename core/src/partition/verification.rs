@@ -6,8 +6,8 @@ use crate::log::producers::VerificationGuard;
 use crate::record::BatchHeader;
 
 impl Partition {
-    /// Whether a transaction of its producer begins here with this batch, and the coordinator has not said that it may. With
-    /// `adds` the coordinator learns by being asked that the partition takes part: then it is asked whatever the settings say.
+    /// Whether this batch begins a transaction that the coordinator has not confirmed. With `adds`, the verification
+    /// also adds the partition to the transaction, so it is needed whatever the settings are.
     #[must_use]
     pub fn must_verify(&self, header: &BatchHeader, adds: bool) -> bool {
         (adds || self.settings.verifies_transactions)
@@ -15,7 +15,7 @@ impl Partition {
             && !self.producers.is_verified(header)
     }
 
-    /// The same for what a producer will write next, whatever that is.
+    /// Like [`must_verify`](Self::must_verify), for the producer's next batch.
     #[must_use]
     pub fn must_verify_producer(&self, producer: ProducerId, epoch: ProducerEpoch, adds: bool) -> bool {
         (adds || self.settings.verifies_transactions) && self.producers.may_begin_transaction(producer, epoch)
@@ -32,7 +32,7 @@ impl Partition {
         self.producers.guard_verification(producer, epoch, adds, fresh)
     }
 
-    /// The coordinator is being asked about a batch. None behind it may come first.
+    /// Records that a batch waits for verification. No later batch may overtake it.
     pub fn await_verification(&mut self, header: &BatchHeader, adds: bool) {
         self.producers.await_verification(header, adds);
     }

@@ -1,4 +1,4 @@
-//! A whole batch as a counted range of bytes, and cutting a run of bytes into such batches.
+//! A whole batch as reference-counted bytes, and the splitting of a run of bytes into batches.
 //!
 //! The run is the records field of a Produce request or a chunk of a segment file. Only the structure is checked
 //! here: that a header is there, that its magic is 2 and that the whole batch fits what is left.
@@ -60,16 +60,17 @@ impl Batch {
     /// The batch at the start of `run`, which is moved past it; on an error it stays where it was.
     ///
     /// # Errors
-    /// What is wrong with the bytes at its start.
+    /// The run does not start with a whole batch of format 2.
     pub fn split_from(run: &mut Bytes) -> Result<Self, BatchError> {
         Self::split_with(BatchHeader::parse(run), run)
     }
 
     /// As [`split_from`](Self::split_from), but also takes a message of format 0 or 1, with the header that
-    /// [stands for it](BatchHeader::parse_stored). Only [`upgraded`](Self::upgraded) reaches the records of such a message.
+    /// [stands for it](BatchHeader::parse_stored). Only [`upgraded`](Self::upgraded) reaches the records of such a
+    /// message.
     ///
     /// # Errors
-    /// What is wrong with the bytes at its start.
+    /// The run does not start with a whole batch or message.
     pub fn split_stored(run: &mut Bytes) -> Result<Self, BatchError> {
         match Self::split_from(run) {
             Err(BatchError::LegacyMagic(_)) => {}
@@ -88,7 +89,7 @@ impl Batch {
     /// As [`split_from`](Self::split_from), but converts a message of format 0 or 1 to a batch.
     ///
     /// # Errors
-    /// What is wrong with the bytes at its start. The run is moved past a message that cannot be converted.
+    /// The run does not start with a whole batch or message. It is advanced past a message that cannot be converted.
     pub fn split_readable(run: &mut Bytes) -> Result<Self, BatchError> {
         Self::split_stored(run)?.upgraded()
     }
@@ -121,7 +122,7 @@ impl Batch {
         Self::complete(header, bytes)
     }
 
-    /// A payload that lies behind room for the header; the header's length must be the payload's.
+    /// Writes `header` into the space reserved at the start of `bytes`. Its length field must match the payload.
     pub(crate) fn complete(header: BatchHeader, mut bytes: Vec<u8>) -> Self {
         if let Some(target) = bytes.first_chunk_mut() {
             *target = *header.bytes();
@@ -130,7 +131,6 @@ impl Batch {
         Self { header, bytes: bytes.into() }
     }
 
-    /// The header.
     #[must_use]
     pub fn header(&self) -> &BatchHeader {
         &self.header
@@ -168,7 +168,7 @@ impl Batch {
         self.bytes.get(CHECKSUM_START..).is_some_and(|covered| crc32c::crc32c(covered) == self.header.crc())
     }
 
-    /// The payload uncompressed; the very same bytes if it is.
+    /// The decompressed payload. An uncompressed one is not copied.
     ///
     /// # Errors
     /// The codec is unknown, the stream is broken, or it holds more than `limit_bytes`.
@@ -186,7 +186,7 @@ impl Batch {
         Records::new(opened, self.header.record_count())
     }
 
-    /// The same batch of another producer, copied, with its checksum made right.
+    /// A copy of the batch with other producer fields and an updated checksum.
     #[must_use]
     pub fn renumbered(&self, id: ProducerId, epoch: ProducerEpoch, base_sequence: Sequence) -> Self {
         let payload = self.payload();
@@ -196,7 +196,7 @@ impl Batch {
         Self::assemble(header, &payload)
     }
 
-    /// The same batch at another place, copied.
+    /// A copy of the batch with another base offset and leader epoch.
     #[must_use]
     pub fn stamped(&self, base_offset: Offset, leader_epoch: LeaderEpoch) -> Self {
         let mut header = self.header;
@@ -239,7 +239,8 @@ fn batch_bytes(run: &[u8]) -> Result<usize, BatchError> {
     if size > available { incomplete(size) } else { Ok(size) }
 }
 
-/// The batches of a run of bytes, in order. Ends after the first error; [`rest`](Self::rest) is what was not cut.
+/// The batches of a run of bytes, in order. Ends after the first error, and leaves the remainder in
+/// [`rest`](Self::rest).
 #[derive(Clone, Debug)]
 pub struct Batches {
     rest: Bytes,

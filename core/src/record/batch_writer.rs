@@ -7,7 +7,7 @@ use crate::record::batch::Batch;
 use crate::record::codec::{CodecError, Compression, Compressor};
 use crate::record::header::{BatchHeader, HEADER_BYTES};
 
-/// Compresses the records that are written to it, in pieces, behind room for a header.
+/// Compresses records in pieces, after space reserved for the header.
 pub(crate) struct BatchWriter(BufWriter<Compressor>);
 
 impl BatchWriter {

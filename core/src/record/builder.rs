@@ -6,27 +6,27 @@ use crate::record::codec::{self, Codec, CodecError, Compression};
 use crate::record::header::{Attributes, BatchHeader, HEADER_BYTES, TimestampType};
 use crate::record::records::{Header, put_varint, put_varlong, varint_bytes, varlong_bytes};
 
-/// Records have none yet; the format keeps a byte for them.
+/// No record attributes are defined yet; the format reserves a byte for them.
 const RECORD_ATTRIBUTES: u8 = 0;
 
-/// What a batch says of itself besides its records.
+/// The header fields of a new batch.
 #[derive(Clone, Copy, Debug)]
 pub struct BatchOptions {
     /// Offset of the first record; a client sends 0.
     pub base_offset: Offset,
-    /// Leadership of the append; a client sends −1.
+    /// Leader epoch of the append; a client sends −1.
     pub leader_epoch: LeaderEpoch,
     /// Codec and level of the payload.
     pub compression: Compression,
     /// Producer, −1 without idempotence.
     pub producer_id: ProducerId,
-    /// Generation of the producer, −1 without idempotence.
+    /// Producer epoch, −1 without idempotence.
     pub producer_epoch: ProducerEpoch,
     /// Sequence of the first record, −1 without idempotence.
     pub base_sequence: Sequence,
     /// Whether the records belong to a transaction.
     pub transactional: bool,
-    /// Whether the records are marks, hidden from applications.
+    /// Whether these are control records, which applications do not see.
     pub control: bool,
 }
 
@@ -49,7 +49,7 @@ impl Default for BatchOptions {
 #[derive(Clone, Debug)]
 pub struct BatchBuilder {
     options: BatchOptions,
-    /// Room for the header, and the records behind it.
+    /// Space for the header, followed by the records.
     bytes: Vec<u8>,
     count: i32,
     base_timestamp: Timestamp,
@@ -98,7 +98,7 @@ impl BatchBuilder {
         self.count = self.count.saturating_add(1);
     }
 
-    /// Sets the producer, its generation and the sequence of the first record, which are often known last.
+    /// Sets the producer id, epoch and base sequence, which are often known last.
     pub fn set_producer(&mut self, id: ProducerId, epoch: ProducerEpoch, base_sequence: Sequence) {
         self.options.producer_id = id;
         self.options.producer_epoch = epoch;
@@ -167,7 +167,7 @@ pub(crate) struct RecordDeltas {
     pub(crate) timestamp_ms: i64,
 }
 
-/// Puts one record behind others.
+/// Appends one record to `bytes`.
 pub(crate) fn put_record<'a>(
     bytes: &mut Vec<u8>,
     deltas: RecordDeltas,
@@ -195,8 +195,8 @@ pub(crate) fn put_record<'a>(
     debug_assert_eq!(bytes.len() - rest_start, rest_bytes, "a record is as long as it says");
 }
 
-/// Puts the fields of a record in front of its key. The key and all behind it have `rest_bytes`. False if the record would
-/// be longer than its length can say, and then nothing is put.
+/// Appends the fields that precede a record's key. `rest_bytes` is the size of the key and everything after it. Returns
+/// false, and appends nothing, if the record's length would overflow.
 #[must_use]
 pub(crate) fn put_record_start(bytes: &mut Vec<u8>, deltas: RecordDeltas, rest_bytes: usize) -> bool {
     let start_bytes =

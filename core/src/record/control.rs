@@ -1,4 +1,4 @@
-//! Control records: marks of the broker or the quorum among the records, hidden from applications.
+//! Control records, which the broker or the quorum writes and applications do not see.
 //!
 //! Each takes an offset, so the offsets that a consumer sees have gaps.
 
@@ -8,7 +8,7 @@ use crate::record::builder::{BatchBuilder, BatchOptions};
 use crate::record::codec::{CodecError, Compression};
 use crate::record::records::Records;
 
-/// What a control record marks: the second half of its key.
+/// The type of a control record: the second half of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlType {
     /// A transaction was aborted.
@@ -57,7 +57,6 @@ impl ControlType {
 /// The end of a transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndMarker {
-    /// Whether the transaction's records here count.
     pub committed: bool,
     /// Epoch of the coordinator that wrote it; an older one is fenced.
     pub coordinator_epoch: i32,
@@ -67,7 +66,7 @@ impl EndMarker {
     /// Bytes of a marker's payload that are enough for [`parse`](Self::parse); Kafka's has 16.
     pub const PAYLOAD_BYTES_MAX: usize = 64;
 
-    /// The marker in the payload of a control batch; `None` if that marks something else.
+    /// The marker in the payload of a control batch; `None` for other control records.
     #[must_use]
     pub fn parse(payload: &[u8]) -> Option<Self> {
         let record = Records::new(payload, 1).next()?.ok()?;
@@ -76,12 +75,12 @@ impl EndMarker {
             ControlType::Commit => true,
             _ => return None,
         };
-        // Version, which may grow fields behind the epoch, and the epoch.
+        // The value is a version and the epoch. Later versions may add fields after them.
         let coordinator_epoch = i32::from_be_bytes(*record.value?.get(2..6)?.first_chunk()?);
         Some(Self { committed, coordinator_epoch })
     }
 
-    /// The batch that says so, for the producer in `options`.
+    /// The control batch of this marker, for the producer in `options`.
     ///
     /// # Errors
     /// None in practice: the batch is small and not compressed.

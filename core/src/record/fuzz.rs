@@ -13,8 +13,8 @@ use crate::record::{
 
 const LIMIT_BYTES: usize = 1 << 20;
 
-/// Treats `data` as what a client sent: a byte that chooses the topic's rules, then the records. With its upper bit
-/// set the checksum is made right first, so that the checks behind it are reached too.
+/// Treats `data` as a client's input: a byte that chooses the topic's rules, then the records. If the byte's top bit is
+/// set, the checksum is repaired first, so that the later checks are reached too.
 ///
 /// # Panics
 /// If a batch is accepted and the bytes to be stored are not a sound batch of the same records.
@@ -50,11 +50,11 @@ pub fn fuzz_batch_validation(data: &[u8]) {
     }
 }
 
-/// Treats `data` as what an old client sent: a byte that chooses the topic's rules, then messages of format 0 or 1. With
-/// its upper bit set the checksums of the messages are made right first.
+/// Treats `data` as an old client's input: a byte that chooses the topic's rules, then messages of format 0 or 1. If
+/// the byte's top bit is set, the checksums are repaired first.
 ///
 /// # Panics
-/// If a set is accepted and what it becomes is not a sound batch.
+/// If a message set is accepted and converts to an invalid batch.
 pub fn fuzz_legacy_produce(data: &[u8]) {
     let Some((&choice, set)) = data.split_first() else { return };
     let mut set = set.to_vec();
@@ -76,11 +76,11 @@ pub fn fuzz_legacy_produce(data: &[u8]) {
     assert!(messages == 0 || messages == 1 || records == messages, "a record for each plain message");
 }
 
-/// Treats `data` as what lies in a segment, for an old client: a byte that chooses format and limit, then batches. With
-/// its upper bit set the checksum of the first one is made right first.
+/// Treats `data` as a byte that chooses the old format and the limit, then stored batches. If the byte's top bit is
+/// set, the checksum of the first batch is repaired first.
 ///
 /// # Panics
-/// If what an old client gets is not messages of its format, or there is nothing to go on from.
+/// If the output is not messages of that format, or does not let the client make progress.
 pub fn fuzz_down_conversion(data: &[u8]) {
     let Some((&choice, run)) = data.split_first() else { return };
     let format = if choice & 1 == 0 { Format::V0 } else { Format::V1 };
@@ -100,7 +100,7 @@ pub fn fuzz_down_conversion(data: &[u8]) {
     assert_eq!(bytes, converted.messages.len(), "nothing but whole messages");
 }
 
-/// Makes the checksum of each message in a set right, as far as there are messages.
+/// Repairs the checksum of each whole message in a set.
 pub fn make_message_checksums_right(mut set: &mut [u8]) {
     while let Some((prefix, rest)) = std::mem::take(&mut set).split_first_chunk_mut::<12>() {
         let size = prefix.last_chunk().map_or(-1, |size| i32::from_be_bytes(*size));

@@ -54,8 +54,9 @@ impl BatchHeader {
         Self::read_from_prefix(bytes).ok().map(|(header, _)| header)
     }
 
-    /// The header of what a log has at the start of `bytes`; `None` if they are too few. A message of format 0 or 1 gets the
-    /// header of a batch with one record at its offset, without a producer or a leader epoch. It keeps its length and its magic.
+    /// The header of the stored batch or message at the start of `bytes`; `None` if they are too few. A message of
+    /// format 0 or 1 gets the header of a one-record batch at its offset, without a producer or a leader epoch. It
+    /// keeps its length and its magic.
     #[must_use]
     pub fn parse_stored(bytes: &[u8]) -> Option<Self> {
         match bytes.get(MAGIC_AT)? {
@@ -75,7 +76,8 @@ impl BatchHeader {
         matches!(self.magic, 0 | 1)
     }
 
-    /// Bytes of the whole batch or message in a log, as the header claims; `None` if no format has this magic and length.
+    /// Bytes of the whole batch or message in a log, as the header claims; `None` if no format has this magic and
+    /// length.
     #[must_use]
     pub fn stored_bytes(&self) -> Option<usize> {
         if !self.is_legacy() {
@@ -125,7 +127,7 @@ impl BatchHeader {
         usize::try_from(self.length()).ok()?.checked_add(LENGTH_PREFIX_BYTES)
     }
 
-    /// Leadership under which the batch was appended.
+    /// Leader epoch in which the batch was appended.
     #[must_use]
     pub fn leader_epoch(&self) -> LeaderEpoch {
         LeaderEpoch(self.leader_epoch.get())
@@ -179,7 +181,7 @@ impl BatchHeader {
         ProducerId(self.producer_id.get())
     }
 
-    /// Generation of the producer, −1 without idempotence.
+    /// Producer epoch, −1 without idempotence.
     #[must_use]
     pub fn producer_epoch(&self) -> ProducerEpoch {
         ProducerEpoch(self.producer_epoch.get())
@@ -213,7 +215,7 @@ impl BatchHeader {
         self.producer_id() > ProducerId::NONE
     }
 
-    /// Stamps what the leader decides; the checksum stays right.
+    /// Sets the base offset and the leader epoch. The checksum does not cover them.
     pub fn set_position(&mut self, base_offset: Offset, leader_epoch: LeaderEpoch) {
         self.base_offset = I64::new(base_offset.0);
         self.leader_epoch = I32::new(leader_epoch.0);
@@ -242,7 +244,7 @@ impl BatchHeader {
         self.max_timestamp = I64::new(max.0);
     }
 
-    /// Sets producer, its generation and the first sequence; the checksum must be computed again.
+    /// Sets the producer id, epoch and base sequence; the checksum must be computed again.
     pub fn set_producer(&mut self, id: ProducerId, epoch: ProducerEpoch, base_sequence: Sequence) {
         self.producer_id = I64::new(id.0);
         self.producer_epoch = I16::new(epoch.0);
@@ -255,8 +257,7 @@ impl BatchHeader {
         self.last_offset_delta = I32::new(count.saturating_sub(1));
     }
 
-    /// Sets the number of records that compaction has left, at whatever offsets of the batch; the checksum must be computed
-    /// again.
+    /// Sets the record count after compaction, and keeps the offset range; the checksum must be computed again.
     pub fn set_retained_count(&mut self, count: i32) {
         self.record_count = I32::new(count);
     }
@@ -299,13 +300,13 @@ impl std::fmt::Debug for BatchHeader {
     }
 }
 
-/// Whose clock a batch's timestamps are of (`message.timestamp.type`).
+/// The source of a batch's timestamps (`message.timestamp.type`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum TimestampType {
-    /// The producer's, record by record.
+    /// The producer's clock, for each record.
     #[default]
     CreateTime,
-    /// The broker's at the append, one for the whole batch.
+    /// The broker's clock at the append, for the whole batch.
     LogAppendTime,
 }
 
@@ -326,7 +327,6 @@ impl Attributes {
         Codec::from_id(self.0 & Self::CODEC)
     }
 
-    /// Whose clock the timestamps are of.
     #[must_use]
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & Self::LOG_APPEND_TIME == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
@@ -338,13 +338,13 @@ impl Attributes {
         self.0 & Self::TRANSACTIONAL != 0
     }
 
-    /// Whether the records are marks of the broker or the quorum, hidden from applications.
+    /// Whether these are control records, which applications do not see.
     #[must_use]
     pub fn is_control(self) -> bool {
         self.0 & Self::CONTROL != 0
     }
 
-    /// Whether compaction has put the time after which tombstones go in place of the base timestamp (KIP-534).
+    /// Whether the base timestamp holds the delete horizon, after which tombstones are removed (KIP-534).
     #[must_use]
     pub fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0

@@ -1,8 +1,7 @@
 //! Record batches of message format v2: their header, their records, and what a broker accepts from a client.
 //!
-//! The bytes that a client sends are the bytes on disk and the bytes that a reader gets. So nothing here copies a
-//! payload unless the topic asks for another codec: a batch is a counted range of the received frame, looked at
-//! through its 61-byte header.
+//! The bytes that a client sends are the bytes on disk and the bytes that a reader gets. A payload is copied only if
+//! the topic demands another codec. A batch is a reference-counted range of the received frame, with a 61-byte header.
 
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
 #![cfg_attr(test, allow(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation))]

@@ -9,7 +9,7 @@ use crate::record::batch::Batch;
 use crate::record::codec::{self, Codec, CodecError};
 use crate::record::stream::RecordStream;
 
-/// An opened payload. A large one is not kept in memory, and each reader opens it again.
+/// A payload that is ready for reading. A large one is not kept decompressed; each reader decompresses it again.
 #[derive(Clone, Debug)]
 pub struct Opened<'a> {
     codec: Codec,
@@ -22,7 +22,7 @@ impl<'a> Opened<'a> {
     /// Opens the payload of a batch.
     ///
     /// # Errors
-    /// The codec is unknown or the stream is broken. Of a large payload, readers notice that.
+    /// The codec is unknown or the stream is broken. Damage in a large payload is found only by its readers.
     pub fn new(batch: &'a Batch) -> Result<Self, CodecError> {
         let codec = batch.header().attributes().codec().ok_or(CodecError::UnknownCodec)?;
         Self::of(codec, batch.payload_slice())
@@ -43,7 +43,7 @@ impl<'a> Opened<'a> {
     /// The `count` records of the payload, from the first one on.
     ///
     /// # Errors
-    /// The payload does not open.
+    /// The payload cannot be decompressed.
     pub fn records(&self, count: i32) -> Result<RecordStream<'_>, CodecError> {
         match &self.kept {
             Some(plain) => Ok(RecordStream::plain(plain, count)),

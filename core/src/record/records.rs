@@ -26,7 +26,7 @@ pub struct Header<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// Why a payload is not the records that its batch promises.
+/// Why a payload does not parse as the records that its header announces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The payload ends before the promised number of records is there.
@@ -52,7 +52,6 @@ pub enum RecordError {
     TooLarge {
         /// Index of the record in its batch.
         index: i32,
-        /// What may be.
         limit_bytes: usize,
     },
     /// The key of a record is too large to be in memory at once, where it is needed.
@@ -60,7 +59,6 @@ pub enum RecordError {
     KeyTooLarge {
         /// Index of the record in its batch.
         index: i32,
-        /// What may be.
         limit_bytes: usize,
     },
 }
@@ -205,7 +203,7 @@ impl<'a> Iterator for Headers<'a> {
     }
 }
 
-/// What is left to read. Varints are zigzag, as in Kafka; bits beyond the integer's width are dropped, as there.
+/// A cursor over a record's bytes. As in Kafka, varints are zigzag, and bits beyond the integer's width are dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Cursor<'a>(pub(super) &'a [u8]);
 

@@ -16,8 +16,8 @@ pub struct FoundRecord {
     pub timestamp: Timestamp,
 }
 
-/// The first record of `batch`, from offset `from` on, whose timestamp is at or after `target`. What the header says of
-/// timestamps does not count.
+/// The first record of `batch`, from offset `from` on, whose timestamp is at or after `target`. The header's maximum
+/// timestamp is not trusted.
 ///
 /// # Errors
 /// A compressed payload is damaged.

@@ -1,7 +1,7 @@
-//! AlterPartition: how changes of in-sync replicas (ISR) get to the controller, and what its answers mean.
+//! AlterPartition: sends changes of in-sync replicas (ISR) to the controller, and interprets its responses.
 //!
-//! One request of a broker is on its way at a time, with the changes of all partitions that wait. A change whose answer is
-//! lost is asked for again: the partition epoch in it keeps it from acting twice.
+//! A broker has one request in flight, with the pending changes of all partitions. A change whose response is lost is
+//! sent again; its partition epoch keeps it from applying twice.
 
 use std::collections::BTreeMap;
 
@@ -20,16 +20,15 @@ const VERSION_WITH_BROKER_EPOCHS: i16 = 3;
 /// Epoch of a broker that has not fetched from this leader yet; the controller does not check it.
 const UNKNOWN_BROKER_EPOCH: BrokerEpoch = BrokerEpoch(-1);
 
-/// Kafka's number for a partition whose leader has every committed record. A leader that was elected uncleanly is recovered
-/// as soon as it leads, and says so with its next change.
+/// Kafka's number for a partition whose leader has every committed record. A leader that was elected uncleanly is
+/// recovered as soon as it leads, and says so with its next change.
 const RECOVERED: i8 = 0;
 
-/// An ISR that the leader of a partition asks for.
+/// An ISR that the leader of a partition proposes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChange {
-    /// Its leadership.
     pub leader_epoch: LeaderEpoch,
-    /// The state of the partition that it changes.
+    /// The partition epoch that the change is based on.
     pub partition_epoch: PartitionEpoch,
     /// The new ISR, the leader included.
     pub members: Vec<IsrMember>,
@@ -38,27 +37,19 @@ pub struct IsrChange {
 /// A member of a new ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct IsrMember {
-    /// The broker.
     pub id: NodeId,
     /// The epoch with which it fetched, if it did and said so.
     pub broker_epoch: Option<BrokerEpoch>,
 }
 
-/// What became of a change.
+/// The outcome of a proposed change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum IsrAnswer {
     /// This is the state of the partition now.
-    Committed {
-        /// Leadership.
-        leader_epoch: LeaderEpoch,
-        /// Number of this state.
-        partition_epoch: PartitionEpoch,
-        /// In-sync replicas.
-        isr: Vec<NodeId>,
-    },
+    Committed { leader_epoch: LeaderEpoch, partition_epoch: PartitionEpoch, isr: Vec<NodeId> },
     /// It was not made, and never will be.
     Refused,
-    /// It may have been made. The next metadata record of the partition tells.
+    /// It may have been committed. The partition's next metadata record decides.
     Undecided,
 }
 
@@ -76,14 +67,14 @@ impl IsrRequests {
         self.waiting.insert(partition, change);
     }
 
-    /// When [`next_request`](Self::next_request) is worth a call although nothing was asked or answered since the last one.
+    /// When to call [`next_request`](Self::next_request) again if nothing else happens.
     #[must_use]
     pub fn retry_at(&self) -> Option<Monotonic> {
         self.retry_at
     }
 
-    /// The next request; `None` while one is in flight, nothing waits, or the last one has just failed. `version` is the
-    /// one in which it will be sent.
+    /// The next request; `None` while one is in flight, nothing waits, or the last one has just failed. `version` is
+    /// the one in which it will be sent.
     pub fn next_request(
         &mut self,
         broker: NodeId,
@@ -109,8 +100,8 @@ impl IsrRequests {
         Some(AlterPartitionRequest { broker_id: broker, broker_epoch, topics })
     }
 
-    /// Takes the response apart: what became of each change, for [`LeaderReplicas::answered`](super::LeaderReplicas::answered).
-    /// Changes without a decision go into the next request.
+    /// Returns the outcome of each change, for [`LeaderReplicas::answered`](super::LeaderReplicas::answered). Changes
+    /// without one go into the next request.
     pub fn answered(
         &mut self,
         response: AlterPartitionResponse,
@@ -166,7 +157,7 @@ fn partition_data(index: PartitionIndex, change: &IsrChange, me: (NodeId, Broker
     data
 }
 
-/// What the controller's answer for one partition means; `None` if it must be asked again.
+/// Interprets the controller's response for one partition; `None` if the change must be sent again.
 fn decision(answer: PartitionAnswer) -> Option<IsrAnswer> {
     match answer.error_code {
         ErrorCode::NONE => Some(IsrAnswer::Committed {

@@ -1,9 +1,10 @@
 //! The follower's side of replication: one connection to a leader, and the partitions that are fetched over it.
 //!
-//! The caller repeats: send the [next request](Fetcher::next_request), hand in its response, perform the steps that come
-//! out, and report each with [`performed`](Fetcher::performed), [`retry`](Fetcher::retry) or [`stop`](Fetcher::stop). One
-//! request is in flight at a time. A partition is left out of the requests until its step is reported, because its next
-//! fetch offset tells the leader what is stored here. The other partitions go on meanwhile.
+//! The caller repeats: send the [next request](Fetcher::next_request), hand in its response, perform the steps that
+//! come out, and report each with [`performed`](Fetcher::performed), [`retry`](Fetcher::retry) or
+//! [`stop`](Fetcher::stop). One request is in flight at a time. A partition is left out of the requests until its step
+//! is reported, because its next fetch offset tells the leader what is stored here. The other partitions go on
+//! meanwhile.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,7 +31,7 @@ const LATEST: i64 = -1;
 /// In ListOffsets: the start of the log.
 const EARLIEST: i64 = -2;
 
-/// What all requests of a fetcher have in common.
+/// The settings that all requests of a fetcher share.
 #[derive(Clone, Copy, Debug)]
 pub struct FetcherSettings {
     /// This broker.
@@ -63,35 +64,33 @@ pub enum ReplicaRequest {
 /// A step on the log of one partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FollowerTask {
-    /// The partition.
     pub partition: PartitionKey,
     /// Leader epoch of the answer. A partition that has a newer one by now does not perform the step.
     pub leader_epoch: LeaderEpoch,
-    /// What to do.
     pub step: FollowerStep,
 }
 
-/// What a follower does with its log.
+/// An operation on a follower's log.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FollowerStep {
-    /// Append the records, as [`split_records`](super::split_records) cuts them, then
-    /// [take over](LeaderOffsets::applied) the offsets.
+    /// Append the batches from [`split_records`](super::split_records), then [apply](LeaderOffsets::applied) the
+    /// offsets.
     Append {
-        /// The end of the log when they were asked for. They do not continue one that ends elsewhere now.
+        /// The log end when the records were requested. They must not be appended if it has changed since.
         from: Offset,
-        /// Batches, of which the last may be cut off.
+        /// Batches, of which the last may be incomplete.
         records: Bytes,
         /// The leader's offsets.
         offsets: LeaderOffsets,
     },
-    /// [Take over](LeaderOffsets::applied) the offsets; there are no new records.
+    /// [Apply](LeaderOffsets::applied) the offsets; there are no new records.
     ApplyOffsets(LeaderOffsets),
-    /// Cut the log back to its [truncation point](super::truncation_point). Its high watermark may be above that.
+    /// Truncate the log to its [truncation point](super::truncation_point), which may be below its high watermark.
     Truncate(EpochEnd),
     /// Drop the whole log and begin it at this offset: the leader has nothing before it any more.
     TruncateFullyAndStartAt(Offset),
-    /// Nothing, but the leader has refused to answer. The fetcher asks again after a while, or under the next leader epoch;
-    /// not to be reported.
+    /// The leader returned an error. There is nothing to perform or report: the fetcher retries after a backoff, or in
+    /// the next leader epoch.
     Refused(ErrorCode),
 }
 
@@ -100,11 +99,11 @@ enum Phase {
     Fetching,
     /// A step has been handed out and not reported yet.
     Performing,
-    /// The leader does not have the offset: it is asked where its log ends,
+    /// After OFFSET_OUT_OF_RANGE, queries the leader's log end.
     ListingEnd,
-    /// and if that is not before our end, where it starts.
+    /// The leader's log end is not below ours, so queries its log start.
     ListingStart,
-    /// Something failed that may pass.
+    /// Backs off after a transient failure.
     Resting(Monotonic),
     /// Waits for the next leader epoch.
     Stopped,
@@ -115,10 +114,11 @@ struct Followed {
     topic: KafkaString,
     leader_epoch: LeaderEpoch,
     log: FollowerLog,
-    /// The leader's high watermark, once it was told under this epoch.
+    /// The leader's high watermark, once it was reported in this epoch.
     high_watermark: Option<Offset>,
     phase: Phase,
-    /// Number of the last response that had records of it. Full requests begin with the partitions that have waited longest.
+    /// Number of the last response that had records of it. Full requests begin with the partitions that have waited
+    /// longest.
     served: u64,
 }
 
@@ -136,14 +136,14 @@ pub struct Fetcher {
     session: FollowerSession,
     /// Partitions for which the next request may differ from the last.
     changed: BTreeSet<PartitionKey>,
-    /// Partitions about which the leader is asked with ListOffsets.
+    /// Partitions that need a ListOffsets request.
     listing: BTreeSet<PartitionKey>,
     resting: BTreeSet<(Monotonic, PartitionKey)>,
     /// Number of partitions whose steps have not been reported.
     performing: usize,
     /// Partitions that are left out of requests for now.
     held_back: BTreeSet<PartitionKey>,
-    /// The whole connection rests until then.
+    /// The whole connection backs off until then.
     retry_at: Option<Monotonic>,
     in_flight: Option<InFlight>,
     responses: u64,
@@ -175,12 +175,12 @@ impl Fetcher {
 
     /// Fetches a partition from now on, or goes on with it in a new leader epoch. Without a new epoch nothing changes.
     ///
-    /// The log is the one that the follower has under that epoch: nothing is appended to it but by the steps of this fetcher.
+    /// `log` is the follower's log in that epoch. Only this fetcher's steps may append to it.
     pub fn follow(&mut self, partition: PartitionKey, topic: KafkaString, leader_epoch: LeaderEpoch, log: FollowerLog) {
         if self.partitions.get(&partition).is_some_and(|known| known.leader_epoch >= leader_epoch) {
             return;
         }
-        // A session tells a high watermark once. The step that was to take it over may have come too late for the old epoch.
+        // A session reports a high watermark only once. The step that applies it may have missed the old epoch.
         if self.session.wanted(partition).is_some() {
             self.session.requester.truncate_fully_and_start_at();
         }
@@ -208,7 +208,7 @@ impl Fetcher {
         self.partitions.keys().copied()
     }
 
-    /// The partitions that lack records which their leader already shows.
+    /// The partitions whose logs end below the leader's high watermark, or that do not know it yet.
     pub fn lagging(&self) -> impl Iterator<Item = PartitionKey> {
         let lags = |followed: &Followed| followed.high_watermark.is_none_or(|offset| offset > followed.log.end);
         self.partitions.iter().filter(move |(_, followed)| lags(followed)).map(|(key, _)| *key)
@@ -232,7 +232,8 @@ impl Fetcher {
         self.partitions.is_empty()
     }
 
-    /// The step of a partition was performed, and the log is like this now. Reports from an older leader epoch are ignored.
+    /// The step of a partition was performed, and the log is like this now. Reports from an older leader epoch are
+    /// ignored.
     pub fn performed(&mut self, partition: PartitionKey, leader_epoch: LeaderEpoch, log: FollowerLog) {
         let Some(followed) = self.partitions.get_mut(&partition).filter(|it| it.leader_epoch == leader_epoch) else {
             return;
@@ -251,27 +252,27 @@ impl Fetcher {
         }
     }
 
-    /// A step failed in a way that may pass, such as on damaged records: the partition is asked for again after a while.
+    /// Reports a transient failure of a step, such as damaged records. The partition is fetched again at `at`.
     pub fn retry(&mut self, partition: PartitionKey, leader_epoch: LeaderEpoch, at: Monotonic) {
         if self.is_current(partition, leader_epoch) {
             self.enter(partition, Phase::Resting(at));
         }
     }
 
-    /// The log cannot be written: the partition is not asked for before its next leader epoch.
+    /// Reports that the log cannot be written. The partition is not fetched before its next leader epoch.
     pub fn stop(&mut self, partition: PartitionKey, leader_epoch: LeaderEpoch) {
         if self.is_current(partition, leader_epoch) {
             self.enter(partition, Phase::Stopped);
         }
     }
 
-    /// When [`next_request`](Self::next_request) is worth a call although nothing has happened since the last one.
+    /// When to call [`next_request`](Self::next_request) again if nothing else happens.
     #[must_use]
     pub fn retry_at(&self) -> Option<Monotonic> {
         self.retry_at.or_else(|| self.resting.first().map(|(at, _)| *at))
     }
 
-    /// The next request; `None` while one is in flight or there is nothing to ask.
+    /// The next request; `None` while one is in flight or there is nothing to fetch.
     pub fn next_request(&mut self, now: Monotonic) -> Option<ReplicaRequest> {
         if self.in_flight.is_some() || self.retry_at.is_some_and(|at| now < at) {
             return None;
@@ -343,8 +344,8 @@ impl Fetcher {
         ReplicaRequest::ListOffsets(request, list_offsets_version(self.settings.metadata_version))
     }
 
-    /// No response came, or none that could be decoded. All fetchers lose a leader together, so `random` shortens the wait by up
-    /// to a half.
+    /// No response came, or none that could be decoded. All fetchers lose a leader together, so `random` shortens the
+    /// wait by up to a half.
     pub fn failed(&mut self, now: Monotonic, random: u64) {
         self.disconnected();
         let backoff_ms = self.settings.backoff_ms;
@@ -358,7 +359,7 @@ impl Fetcher {
         self.retry_at = None;
     }
 
-    /// Takes the response to a Fetch apart.
+    /// Handles a Fetch response, and returns the steps to perform.
     pub fn fetched(&mut self, response: FetchResponse, now: Monotonic) -> Vec<FollowerTask> {
         if !matches!(self.in_flight, Some(InFlight::Fetch)) {
             return Vec::new();
@@ -371,7 +372,7 @@ impl Fetcher {
                 ErrorCode::FETCH_SESSION_ID_NOT_FOUND => self.session.requester.evicted(),
                 _ => self.session.requester.truncate_fully_and_start_at(),
             }
-            // Only a session that is gone is cured by asking at once.
+            // An immediate retry helps only if the session was evicted.
             let is_evicted =
                 [ErrorCode::FETCH_SESSION_ID_NOT_FOUND, ErrorCode::INVALID_FETCH_SESSION_EPOCH].contains(&error);
             if was_full || !is_evicted {
@@ -399,7 +400,7 @@ impl Fetcher {
         tasks
     }
 
-    /// The leader epoch of a partition that still asks what it was answered.
+    /// The partition's leader epoch, if the response still matches its fetch position.
     fn current_answer(&self, key: PartitionKey) -> Option<LeaderEpoch> {
         let requested = self.session.wanted(key)?;
         let followed = self.partitions.get(&key)?;
@@ -418,7 +419,8 @@ impl Fetcher {
                 if diverging.end_offset < Offset(0) {
                     return Some(self.refused(key, ErrorCode::UNKNOWN_SERVER_ERROR, now));
                 }
-                // The high watermark in this answer does not count, and Kafka's leaders do not tell it again in the session.
+                // The high watermark in this response is ignored, and Kafka's leaders do not repeat it within a
+                // session.
                 self.session.requester.truncate_fully_and_start_at();
                 self.enter(key, Phase::Performing);
                 Some(FollowerStep::Truncate(diverging))
@@ -449,7 +451,7 @@ impl Fetcher {
         FollowerStep::Refused(code)
     }
 
-    /// Takes the response to a ListOffsets apart.
+    /// Handles a ListOffsets response, and returns the steps to perform.
     pub fn listed(&mut self, response: ListOffsetsResponse, now: Monotonic) -> Vec<FollowerTask> {
         let Some(InFlight::ListOffsets(mut requested)) = self.in_flight.take() else { return Vec::new() };
         let mut tasks = Vec::new();
@@ -483,7 +485,7 @@ impl Fetcher {
         let (offset, phase, log_end) = (data.offset, *phase, log.end);
         let step = match phase {
             Phase::ListingEnd if (Offset(0)..log_end).contains(&offset) => {
-                // After an unclean election. There is no epoch to compare: the log is cut at the leader's end.
+                // After an unclean election there is no epoch to compare, so the log is truncated to the leader's end.
                 FollowerStep::Truncate(EpochEnd { epoch: LeaderEpoch::NONE, end_offset: offset })
             }
             Phase::ListingEnd => {
@@ -492,7 +494,8 @@ impl Fetcher {
             }
             Phase::ListingStart if offset > log_end => FollowerStep::TruncateFullyAndStartAt(offset),
             _ => {
-                // The leader's log has grown past our end since. If it refuses the offset again, it must not do so in a loop.
+                // The leader's log has since grown past our end. Back off, to avoid a busy loop if it rejects the
+                // offset again.
                 self.enter(key, Phase::Resting(now.plus_ms(self.settings.backoff_ms)));
                 return None;
             }

@@ -1,8 +1,8 @@
-//! What a follower does to its log with the answers of its leader.
+//! The rules by which a follower applies its leader's responses to its log.
 //!
-//! The log of a follower is a copy, byte by byte: offsets, epochs and checksums are the leader's. The two find where they
-//! differ by their leader epochs (KIP-101, KIP-279, KIP-595). The high watermark would not do: after two quick elections,
-//! what lies above it may be committed, and what lies below it may differ.
+//! A follower's log is a byte-exact copy, with the leader's offsets, epochs and checksums. The two find where they
+//! diverge by their leader epochs (KIP-101, KIP-279, KIP-595). The high watermark is not enough: after two quick
+//! elections, records above it may be committed, and records below it may differ.
 
 use bytes::Bytes;
 
@@ -15,8 +15,8 @@ use crate::record::{Batch, BatchError, Batches};
 pub struct FollowerLog {
     /// Its first offset.
     pub start: Offset,
-    /// Offset of the next record. The fetch from there acknowledges everything below to the leader: in a strict topic this
-    /// is the end of what is on the device.
+    /// Offset of the next record. Fetching from it acknowledges everything below, so in a strict topic this is the
+    /// durable end.
     pub end: Offset,
     /// The newest of the log's [epochs](LeaderEpochs), even if nothing was appended under it.
     pub last_epoch: LeaderEpoch,
@@ -25,9 +25,7 @@ pub struct FollowerLog {
 /// The leader's offsets in the answer to a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderOffsets {
-    /// High watermark.
     pub high_watermark: Offset,
-    /// Log start.
     pub log_start: Offset,
 }
 
@@ -42,7 +40,7 @@ impl LeaderOffsets {
     }
 }
 
-/// What to append.
+/// The fetched batches to append.
 #[derive(Clone, Debug)]
 pub struct ReplicatedRecords {
     /// The log is dropped first, and begins at this offset.
@@ -70,8 +68,8 @@ pub enum RecordsFault {
     },
 }
 
-/// Cuts fetched records into the batches that the follower appends. `offsets` came with them, and `leader_epoch` is that of
-/// the fetch.
+/// Splits fetched records into the batches that the follower appends. `offsets` came with them, and `leader_epoch` is
+/// that of the fetch.
 ///
 /// # Errors
 /// The first batch at fault.
@@ -86,17 +84,19 @@ pub fn split_records(
     for batch in Batches::stored(records) {
         let batch = match batch {
             Ok(batch) => batch,
-            // The leader cuts the last batch where the response is full.
+            // The leader truncates the last batch when the response is full.
             Err(BatchError::Incomplete { .. }) => break,
             Err(error) => return Err(RecordsFault::Malformed(error)),
         };
         let header = batch.header();
-        // The leader may have changed while it read. The records of a newer epoch need a fetch that names it (KAFKA-18723).
+        // The leader may have changed while it read. The records of a newer epoch need a fetch that names it
+        // (KAFKA-18723).
         if header.leader_epoch() > leader_epoch {
             break;
         }
         let base = header.base_offset();
-        // DeleteRecords may move a log's start into a batch, which is still sent whole. Nothing before that start is needed.
+        // DeleteRecords may move a log's start into a batch, which is still sent whole. Nothing before that start is
+        // needed.
         let is_obsolete = log.start == log.end || offsets.log_start >= log.end;
         if replicated.batches.is_empty() && is_obsolete && (Offset(0)..log.end).contains(&base) {
             replicated.truncate_fully_and_start_at = Some(base);
@@ -115,12 +115,12 @@ pub fn split_records(
     Ok(replicated)
 }
 
-/// Where a follower's log, which ends at `log_end`, must be cut because the leader's epoch ends at `leader`: at most as far
-/// as the same epoch, or the largest one below it, goes here.
+/// The offset to which a follower must truncate, given that the leader's epoch ends at `leader`. It is at most
+/// `log_end`, and at most the local end of the same epoch or of the largest one below it.
 ///
-/// The epochs are [cut](LeaderEpochs::truncate_to) at the same offset, even if the log already ends there. An offset below
-/// the log's start means that the log is dropped and begins there. An offset inside of a batch takes the whole batch with
-/// it: the log ends where that began, or at its own start.
+/// The epochs are [truncated](LeaderEpochs::truncate_to) at the same offset, even if the log already ends there. An
+/// offset below the log start drops the log and restarts it there. An offset inside a batch removes the whole batch:
+/// the log then ends at that batch's base offset, or at the log start.
 #[must_use]
 pub fn truncation_point(epochs: &LeaderEpochs, log_end: Offset, leader: EpochEnd) -> Offset {
     let own = epochs.end_of(leader.epoch, log_end).map_or(log_end, |own| own.end_offset);

@@ -1,5 +1,5 @@
-//! The follower's side of an incremental fetch session (KIP-227): the leader remembers what was asked for, so that a request
-//! has only what changed.
+//! The follower's side of an incremental fetch session (KIP-227). The leader remembers earlier requests, so each
+//! request has only the changes.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::fetch_session::requester::Requester;
 use crate::protocol::messages::FetchRequest;
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 
-/// What a fetch asks of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Wanted {
     pub(super) leader_epoch: LeaderEpoch,
@@ -20,7 +20,7 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// Whether an answer to this is also one to `other`: records follow the same ones, under the same leader.
+    /// Whether a response to this also serves `other`: both fetch from the same position in the same leader epoch.
     pub(super) fn has_same_answer(&self, other: &Self) -> bool {
         let answered = |wanted: &Self| (wanted.leader_epoch, wanted.offset, wanted.last_epoch);
         answered(self) == answered(other)
@@ -31,7 +31,7 @@ impl Wanted {
 #[derive(Debug, Default)]
 pub(super) struct FollowerSession {
     pub(super) requester: Requester,
-    /// What the leader was asked for and not told to forget.
+    /// The partitions in the leader's copy of the session.
     wanted: BTreeMap<PartitionKey, Wanted>,
 }
 
@@ -40,13 +40,12 @@ impl FollowerSession {
         self.wanted.get(&partition)
     }
 
-    /// Number of partitions that are asked for.
     pub(super) fn len(&self) -> usize {
         self.wanted.len()
     }
 
-    /// Fills in a request. `changed` has the partitions that may differ from the last request, `None` for those that are not
-    /// wanted; for a full request, all of them.
+    /// Fills in a request. `changed` has the partitions that may differ from the last request, `None` for those that
+    /// are not wanted; for a full request, all of them.
     pub(super) fn fill_request(
         &mut self,
         request: &mut FetchRequest,

@@ -1,5 +1,5 @@
-//! What the leader of one partition knows of its followers, and what follows from it: the high watermark, changes of the
-//! in-sync replicas (ISR), and the answers to acks=all.
+//! The leader's view of one partition's followers. It determines the high watermark, changes of the in-sync replicas
+//! (ISR), and the responses to acks=all.
 //!
 //! | event | call |
 //! | --- | --- |
@@ -10,16 +10,16 @@
 //! | the controller has answered | [`answered`](LeaderReplicas::answered) |
 //! | after each of them, and after an append | [`advance_high_watermark`](LeaderReplicas::advance_high_watermark) |
 //!
-//! A change of the ISR is pending from [`expand`](LeaderReplicas::expand) or [`shrink`](LeaderReplicas::shrink) until the
-//! controller or a metadata record settles it. Meanwhile the high watermark counts the replicas of both versions, since
-//! either may be the one that the controller elects from.
+//! A change of the ISR is pending from [`expand`](LeaderReplicas::expand) or [`shrink`](LeaderReplicas::shrink) until
+//! the controller or a metadata record settles it. Meanwhile the high watermark counts the replicas of both versions,
+//! since either may be the one that the controller elects from.
 
 use super::alter_partition::{IsrAnswer, IsrChange, IsrMember};
 use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset};
 use crate::metadata::{BrokerEpoch, MetadataImage, Partition, PartitionEpoch};
 use crate::protocol::ErrorCode;
 
-/// What the topic and the broker demand of replicas.
+/// The topic and broker settings for in-sync replicas.
 #[derive(Clone, Copy, Debug)]
 pub struct ReplicaRules {
     /// Replicas that must be in sync (`min.insync.replicas`). A partition with fewer replicas needs all of them.
@@ -37,7 +37,7 @@ pub struct LeaderLog {
     pub high_watermark: Offset,
 }
 
-/// What a follower says of itself in a Fetch request.
+/// A follower's state, as its Fetch request reports it.
 #[derive(Clone, Copy, Debug)]
 pub struct FollowerFetch {
     /// The follower.
@@ -81,20 +81,20 @@ pub struct LeaderReplicas {
     followers: Vec<Follower>,
     /// As committed by the controller.
     isr: Vec<NodeId>,
-    /// Asked of the controller, and not known to be refused.
+    /// Proposed to the controller, and not known to be rejected.
     pending: Option<IsrChange>,
 }
 
 impl LeaderReplicas {
-    /// Takes over what a metadata record says of a partition that `me` leads. `before` is the state from the records before
-    /// it, if `me` led then too.
+    /// Applies a metadata record of a partition that `me` leads. `before` is the previous state, if `me` was already
+    /// leader.
     ///
-    /// A new leader epoch begins at the end of the log, and must be in the log's epochs before the first append, even if
-    /// none follows.
+    /// A new leader epoch begins at the end of the log, and must be in the log's epochs before the first append, even
+    /// if none follows.
     #[must_use]
     pub fn lead(me: NodeId, partition: &Partition, log: LeaderLog, before: Option<Self>, now: Monotonic) -> Self {
         match before {
-            // The answer to a change of the ISR may be quicker than its record.
+            // The AlterPartition response may arrive before its metadata record.
             Some(newer) if newer.partition_epoch > partition.partition_epoch => newer,
             Some(mut same) if same.leader_epoch == partition.leader_epoch => {
                 same.update(partition);
@@ -106,7 +106,7 @@ impl LeaderReplicas {
 
     fn begin(me: NodeId, partition: &Partition, log: LeaderLog, before: Option<Self>, now: Monotonic) -> Self {
         let known = before.as_ref().map_or(Offset(0), |before| before.high_watermark);
-        // Offsets of followers still hold if nobody else led in between, to whose log they could have been cut back.
+        // Follower offsets stay valid only if no other broker led in between and could have made them truncate.
         let before = before.filter(|before| before.leader_epoch.0.checked_add(1) == Some(partition.leader_epoch.0));
         let mut this = Self {
             me,
@@ -128,7 +128,7 @@ impl LeaderReplicas {
 
     fn update(&mut self, partition: &Partition) {
         self.set_replicas(&partition.replicas);
-        // A record with the epoch of the last answer says the same as that: a change that was asked for since is still open.
+        // A record with the epoch of the last response adds nothing, so a change proposed since stays pending.
         if partition.partition_epoch > self.partition_epoch {
             self.partition_epoch = partition.partition_epoch;
             self.isr.clone_from(&partition.isr);
@@ -151,7 +151,7 @@ impl LeaderReplicas {
         self.leader_epoch
     }
 
-    /// Where this leader epoch began. Until the high watermark is there, it may be behind what the last leader had shown.
+    /// Where this leader epoch began. Until the high watermark reaches it, it may be below that of the previous leader.
     #[must_use]
     pub fn epoch_start(&self) -> Offset {
         self.epoch_start
@@ -169,8 +169,8 @@ impl LeaderReplicas {
         &self.isr
     }
 
-    /// Takes note of a follower's fetch. Its log must agree with the leader's: the progress of one that gets a diverging
-    /// epoch, or any error, does not count. `log_end` is the leader's when it read for the response.
+    /// Records a follower's fetch. Do not call this for a fetch that gets a diverging epoch or an error. `log_end` is
+    /// the leader's log end when it read for the response.
     ///
     /// # Errors
     /// The error code for this partition: the broker is not a replica, or has been restarted since.
@@ -192,7 +192,7 @@ impl LeaderReplicas {
         let caught_up = if fetch.offset >= log_end {
             Some(now)
         } else {
-            // While records arrive all the time, no fetch is ever at the end. It is in sync if it got to where the end was.
+            // Under constant writes, no fetch is ever at the log end. Reaching the end as of the last fetch counts.
             follower.last_fetch.filter(|last| fetch.offset >= last.leader_end).map(|last| last.at)
         };
         follower.caught_up = follower.caught_up.max(caught_up);
@@ -203,7 +203,7 @@ impl LeaderReplicas {
         Ok(())
     }
 
-    /// Whether a fetch says less of its follower than the last one did.
+    /// Whether a fetch reports a lower offset, log start or broker epoch than the follower's last one.
     #[must_use]
     pub fn is_setback(&self, fetch: FollowerFetch) -> bool {
         self.follower(fetch.replica).is_some_and(|follower| {
@@ -213,7 +213,7 @@ impl LeaderReplicas {
         })
     }
 
-    /// Takes note that a follower has repeated its last fetch until `at`, while the leader's log did not grow.
+    /// Records that a follower has repeated its last fetch until `at`, while the leader's log did not grow.
     pub fn still_fetched(&mut self, fetch: FollowerFetch, at: Monotonic) {
         let Some(follower) = self.followers.iter_mut().find(|follower| follower.id == fetch.replica) else { return };
         let is_same = follower.log_end == Some(fetch.offset) && follower.broker_epoch == fetch.broker_epoch;
@@ -236,8 +236,8 @@ impl LeaderReplicas {
             .then(|| self.propose(self.isr.iter().copied().chain([follower]).collect()))
     }
 
-    /// The ISR without the followers that have lagged behind for too long, if there are any. The change is pending from now
-    /// on. `own_end` is as in [`advance_high_watermark`](Self::advance_high_watermark).
+    /// The ISR without the followers that have lagged behind for too long, if there are any. The change is pending from
+    /// now on. `own_end` is as in [`advance_high_watermark`](Self::advance_high_watermark).
     pub fn shrink(&mut self, own_end: Offset, rules: &ReplicaRules, now: Monotonic) -> Option<IsrChange> {
         if self.pending.is_some() {
             return None;
@@ -261,7 +261,8 @@ impl LeaderReplicas {
         change
     }
 
-    /// Takes the controller's answer to `change`. A change that a metadata record has settled in the meantime stays settled.
+    /// Takes the controller's answer to `change`. A change that a metadata record has settled in the meantime stays
+    /// settled.
     pub fn answered(&mut self, change: &IsrChange, answer: IsrAnswer) {
         if self.pending.as_ref() != Some(change) {
             return;
@@ -279,10 +280,10 @@ impl LeaderReplicas {
         }
     }
 
-    /// Raises the high watermark to the lowest log end of all replicas that are in sync, or may soon be. Returns whether it
-    /// moved.
+    /// Raises the high watermark to the lowest log end of all replicas that are in sync, or may soon be. Returns
+    /// whether it moved.
     ///
-    /// `own_end` is what the leader itself acknowledges: the end of its log, or of what is on the device in a strict topic.
+    /// `own_end` is the leader's own log end, or its durable end in a strict topic.
     pub fn advance_high_watermark(
         &mut self,
         own_end: Offset,
@@ -290,7 +291,7 @@ impl LeaderReplicas {
         image: &MetadataImage,
         now: Monotonic,
     ) -> bool {
-        // Replicas that leave the ISR below its minimum remain electable (KIP-966): they have all up to here, and no more.
+        // Replicas that leave an ISR below its minimum remain electable (KIP-966), so the high watermark must wait.
         if self.isr.len() < self.min_isr(rules) {
             return false;
         }
@@ -335,7 +336,7 @@ impl LeaderReplicas {
         rules.min_isr.min(self.followers.len().saturating_add(1))
     }
 
-    /// The committed ISR, and who was asked to be added to it.
+    /// The committed ISR, plus the replicas that a pending change adds.
     fn maximal_isr(&self) -> impl Iterator<Item = NodeId> {
         let proposed = self.pending.iter().flat_map(|change| &change.members).map(|member| member.id);
         self.isr.iter().copied().chain(proposed.filter(|id| !self.isr.contains(id)))
@@ -356,8 +357,8 @@ impl Follower {
         self.log_end == Some(leader_end) || self.caught_up.is_some_and(is_recent)
     }
 
-    /// Whether the controller would take it into the ISR. Its log end must have come from the broker's present life: the one
-    /// before may have had more (KIP-903).
+    /// Whether the controller would accept it into the ISR. Its log end must come from the broker's current
+    /// incarnation, because an earlier one may have had more records (KIP-903).
     fn may_join(&self, image: &MetadataImage) -> bool {
         let Some(broker) = image.broker(self.id) else { return false };
         let is_same_life = self.broker_epoch.is_none_or(|epoch| epoch == broker.broker_epoch);

@@ -4,15 +4,15 @@
 //! | --- | --- | --- |
 //! | [`LeaderReplicas`] | partition that this broker leads | progress of the followers, high watermark, in-sync replicas (ISR), answers to acks=all |
 //! | [`IsrRequests`] | broker | takes changes of ISRs to the controller |
-//! | [`Fetcher`] | connection to a leader | asks for records of the partitions that this broker follows |
+//! | [`Fetcher`] | connection to a leader | fetches the partitions that this broker follows |
 //! | [`Throttles`] | broker | keeps the copying of the replicas that are being moved to a rate |
 //!
 //! A follower performs the [steps](FollowerStep) of its fetcher on its log with [`split_records`],
 //! [`LeaderOffsets::applied`] and [`truncation_point`].
 //!
-//! An acknowledged record survives an election because of two rules. Followers acknowledge by their next fetch offset, never
-//! by having been sent something. And the high watermark counts every replica that the controller may take for a member of
-//! the ISR, whatever was asked of it and not yet answered.
+//! Two rules make an acknowledged record survive an election. Followers acknowledge only by their next fetch offset,
+//! never by having been sent records. And the high watermark counts every replica that the controller may consider in
+//! sync, including those in pending changes.
 
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
 #![cfg_attr(test, allow(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation))]
@@ -37,7 +37,6 @@ use crate::base::{PartitionIndex, TopicId};
 /// Names a partition in the whole cluster, also after its topic was deleted and created again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PartitionKey {
-    /// The topic.
     pub topic: TopicId,
     /// The partition in it.
     pub index: PartitionIndex,

@@ -1,4 +1,4 @@
-//! Keeps the copying of replicas to a rate.
+//! Limits the rate at which replicas are copied.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,21 +9,21 @@ use crate::base::Monotonic;
 const AHEAD_MS: u64 = 1_000;
 const NS_PER_SECOND: u128 = 1_000_000_000;
 
-/// What was copied lately, as the time that it takes at the rate. All shards share one, without waiting for each other.
+/// Tracks copied bytes as the time that they take at the rate. All shards share one throttle, without locks.
 #[derive(Debug, Default)]
 pub struct Throttle {
     /// Bytes a second.
     rate: AtomicU64,
-    /// When everything that was copied would have been, at that rate.
+    /// The time at which the bytes copied so far are paid for at that rate.
     paid_at_ns: AtomicU64,
 }
 
 /// The throttles of a broker.
 #[derive(Debug, Default)]
 pub struct Throttles {
-    /// For what followers fetch from it.
+    /// Bytes that followers fetch from this broker.
     pub to_followers: Throttle,
-    /// For what it fetches from leaders.
+    /// Bytes that this broker fetches from leaders.
     pub from_leaders: Throttle,
 }
 
@@ -45,7 +45,7 @@ impl Throttle {
         (open_at > now).then_some(open_at)
     }
 
-    /// A new rate begins without debts: at the old one, they might take hours.
+    /// A new rate clears the debt, which might take hours to pay at the old one.
     fn set_rate(&self, rate: u64, now: Monotonic) {
         if self.rate.load(Ordering::Relaxed) != rate && self.rate.swap(rate, Ordering::Relaxed) != rate {
             self.paid_at_ns.store(now.0, Ordering::Relaxed);

@@ -15,7 +15,7 @@ use crate::verdicts::configs;
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
-/// What a client might send next: fresh batches, repeated ones, gaps, new epochs.
+/// Generates client input: new batches, retries, sequence gaps and new epochs.
 pub(crate) struct Clients {
     sequences: Vec<(i16, i32)>,
     sent: Vec<Bytes>,

@@ -1,5 +1,5 @@
-//! Kafka's log as a child process that takes a line and answers one; two of them, because what Kafka 4 dropped is asked
-//! of the last release before it.
+//! Kafka's log as a child process that answers one line per input line. A second judge runs Kafka 3.9, for the formats
+//! that Kafka 4 dropped.
 
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader, Write};
@@ -11,7 +11,7 @@ use corelane_core::base::{Offset, Timestamp};
 /// Set where there is no Java: the checks against Kafka's classes are then left out, and say so.
 const WITHOUT_JAVA: &str = "CORELANE_TESTS_WITHOUT_JAVA";
 
-/// What became of an append.
+/// The result of an append.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// First and last offset, and the append time, −1 where the topic keeps the producer's.
@@ -35,7 +35,8 @@ pub(crate) struct Judge(Process);
 pub(crate) struct LegacyJudge(Process);
 
 impl Process {
-    /// Starts a program of tests/kafka-log with an empty folder of its own, or `None` if this run is meant to do without.
+    /// Starts a program of tests/kafka-log with an empty folder of its own, or `None` if this run is meant to do
+    /// without.
     fn start(name: &str, program: &str, kafka: &str, fetch: &str) -> Option<Self> {
         let work = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests");
         let libs = work.join(".work").join(kafka).join("libs");
@@ -143,10 +144,10 @@ impl Judge {
 /// Timestamp, key and value of a record that a client sends.
 pub(crate) type Sent = (i64, Option<Vec<u8>>, Option<Vec<u8>>);
 
-/// What Kafka says of bytes in an old format.
+/// Kafka's result for bytes in an old format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// What it makes of them; what was appended begins at that offset.
+    /// The base offset of an append, and the resulting bytes.
     Bytes(i64, Vec<u8>),
     /// Error code.
     Refused(i16),
@@ -174,12 +175,12 @@ impl LegacyJudge {
         verdict(&self.0.call(&format!("down {magic} {from} {}", hex(batches))))
     }
 
-    /// What a client reads: offset, timestamp, timestamp type, key and value of each record.
+    /// Reads messages as a client does: offset, timestamp, timestamp type, key and value of each record.
     pub(crate) fn read(&mut self, messages: &[u8]) -> String {
         self.0.call(&format!("read {}", hex(messages)))
     }
 
-    /// What a client of format `magic` sends.
+    /// Encodes records as a client of format `magic` does.
     pub(crate) fn write(&mut self, magic: u8, codec: &str, records: &[Sent]) -> Vec<u8> {
         let mut line = format!("write {magic} {codec} 0 0");
         let text = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or("-".to_owned(), |bytes| hex(bytes));

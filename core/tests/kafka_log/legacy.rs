@@ -18,7 +18,7 @@ use crate::our_log::Rules;
 use crate::verdicts::configs;
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
-/// What Kafka answers where it did not think of a case: UNKNOWN_SERVER_ERROR.
+/// UNKNOWN_SERVER_ERROR, which Kafka returns for cases that it does not handle.
 const UNEXPECTED: i16 = -1;
 
 /// The configs of a topic, under the names of 3.9.
@@ -48,7 +48,7 @@ fn rule_sets() -> Vec<(&'static str, AppendRules)> {
     ]
 }
 
-/// What we store or answer, in Kafka's words; `base` is where the log ends.
+/// Our result in the form of Kafka's; `base` is the log end.
 fn ours(set: &[u8], rules: &AppendRules, base: i64) -> Verdict {
     match validate_legacy_produce(&Bytes::copy_from_slice(set).into(), rules, NOW) {
         // The server answers a set without a message as Kafka does.
@@ -268,7 +268,7 @@ fn damaged_sets_are_judged_as_kafka_judges_them() {
         if let (Verdict::Refused(2), Verdict::Bytes(..)) = (&ours, &theirs)
             && has_wrapper(&set)
         {
-            // What stands behind the end of a compressed stream is damage to us and nothing to Java's readers.
+            // We reject bytes after the end of a compressed stream; Java's readers ignore them.
             stricter += 1;
         } else if !same {
             let hex: String = set.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -334,7 +334,8 @@ fn batches_become_the_messages_that_kafka_makes_of_them() {
                     }
                     assert_eq!(heads(&ours.messages), expected_heads(theirs), "seed {seed}, format {magic}");
                 }
-                // All batches at once, as asked here, Kafka refuses for one with zstd; its server sends those before it.
+                // The judge converts all batches at once, and fails on one with zstd. Kafka's server sends those before
+                // it.
                 (Verdict::Refused(76), Ok(ours)) => assert!(ours.next < Some(next), "seed {seed}"),
                 (Verdict::Refused(76), Err(_)) => {}
                 (theirs, ours) => panic!("seed {seed}: we {ours:?}, Kafka {theirs:?}"),
@@ -377,7 +378,7 @@ fn expected_heads(theirs: &[u8]) -> Vec<Head> {
 
 type Head = (Offset, u8, u8, Timestamp, Vec<u8>);
 
-/// What the messages say of themselves but for compressed bytes, of which only the head of an LZ4 frame is Kafka's own.
+/// The metadata of each message. Of the compressed bytes, only the header of an LZ4 frame is comparable.
 fn heads(set: &[u8]) -> Vec<Head> {
     let messages = MessageSet::new(set).map(|message| {
         let message = message.expect("a message");

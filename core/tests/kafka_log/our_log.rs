@@ -14,7 +14,7 @@ use corelane_core::record::{AppendRules, ProducedRecords, TimestampType, validat
 
 use crate::judge::Outcome;
 
-/// What decides about a log, for us and for the judge.
+/// The settings of a log, for us and for the judge.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Rules {
     pub(crate) append: AppendRules,

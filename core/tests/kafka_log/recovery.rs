@@ -1,4 +1,4 @@
-//! What is left of a damaged log.
+//! Compares our recovery of damaged logs with Kafka's.
 
 use std::collections::BTreeMap;
 

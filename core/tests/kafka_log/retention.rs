@@ -1,4 +1,4 @@
-//! Which segments go.
+//! Compares the segments that our retention and Kafka's delete.
 
 use bytes::Bytes;
 use corelane_core::base::{Offset, Timestamp};

@@ -1,4 +1,4 @@
-//! What is refused, and how.
+//! Compares the batches that we and Kafka reject, and the error codes.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::our_log::{OurLog, Rules};
 
 const NOW: Timestamp = Timestamp(1_700_000_000_000);
 
-/// The configs that say the same to Kafka as `rules` to us.
+/// The Kafka topic configs that correspond to `rules`.
 pub(crate) fn configs(rules: &Rules) -> Vec<(&'static str, String)> {
     let append = &rules.append;
     let kind = match append.timestamp_type {

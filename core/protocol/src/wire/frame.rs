@@ -1,16 +1,16 @@
-//! Cutting a byte stream into frames: a big-endian `i32` size, then that many bytes.
+//! Splits a byte stream into frames: a big-endian `i32` size, then that many bytes.
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// What the front of a receive buffer holds.
+/// The result of [`next_frame`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame {
     /// Not a whole frame yet.
     Incomplete {
-        /// Bytes that are certainly still missing: those of the frame, or of the size while that is not whole itself.
+        /// Bytes missing from the frame, or from its size prefix while that is incomplete.
         missing_bytes: usize,
     },
-    /// A frame without its size, cut off the buffer.
+    /// A frame without its size prefix, removed from the buffer.
     Complete(Bytes),
 }
 

@@ -1,8 +1,7 @@
 //! Kafka's primitive types on the wire, read and written with every length checked.
 //!
-//! A [`Reader`] walks one received frame; what it hands out are ranges of that counted frame, so decoded values carry
-//! no lifetime and cost no copy. A [`Writer`] gathers an answer as a list of slices, so that record bytes are passed
-//! on and never copied into one.
+//! A [`Reader`] walks one received frame and returns reference-counted ranges of it, so decoded values have no lifetime
+//! and need no copy. A [`Writer`] collects a response as a list of slices, so record bytes are never copied.
 
 #![deny(clippy::indexing_slicing, clippy::unwrap_used, clippy::cast_possible_truncation)]
 

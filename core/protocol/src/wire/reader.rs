@@ -1,4 +1,4 @@
-//! The bounded reader of everything that a peer or a disk hands over.
+//! The bounded reader for all bytes from a peer or a disk.
 
 use bytes::Bytes;
 
@@ -24,7 +24,7 @@ pub struct Reader {
     field: &'static str,
     /// Bytes that decoded values may still take beside the frame.
     memory_left: usize,
-    /// Bytes that each element of an array takes beside itself.
+    /// Extra bytes that are charged for each array element.
     element_bytes: usize,
     /// Elements are counted and dropped.
     is_measuring: bool,
@@ -38,8 +38,8 @@ impl Reader {
         Self { bytes, position: 0, end, field: "", memory_left: usize::MAX, element_bytes: 0, is_measuring: false }
     }
 
-    /// The same reader, for values that take at most `bytes_max` beside the frame. An empty string is one byte on the wire
-    /// and four words in memory. `element_bytes` is what each element of an array takes beside itself, wherever that is.
+    /// Limits decoded values to `bytes_max` of memory beyond the frame. An empty string is one byte on the wire but
+    /// four words in memory. Each array element is charged `element_bytes` in addition to its own size.
     #[must_use]
     pub fn with_memory(self, bytes_max: usize, element_bytes: usize) -> Self {
         Self { memory_left: bytes_max, element_bytes, ..self }
@@ -80,14 +80,14 @@ impl Reader {
         self.end.saturating_sub(self.position)
     }
 
-    /// The error `kind` at this place.
+    /// An error at the current position and field.
     #[cold]
     #[must_use]
     pub fn error(&self, kind: DecodeErrorKind) -> DecodeError {
         DecodeError { kind, position: self.position, field: self.field }
     }
 
-    /// Insists that everything was read. Kafka wants this of its stored records; of requests it does not.
+    /// Checks that everything was read. Kafka requires this of stored records, but not of requests.
     ///
     /// # Errors
     /// Bytes are left.
@@ -151,7 +151,7 @@ impl Reader {
         }
     }
 
-    /// One bit of truth in a byte; every value but 0 is true.
+    /// A boolean byte; every value but 0 is true.
     ///
     /// # Errors
     /// No byte is left.
@@ -160,7 +160,7 @@ impl Reader {
         Ok(self.i8()? != 0)
     }
 
-    /// Sixteen raw bytes of an identity.
+    /// A UUID as 16 raw bytes.
     ///
     /// # Errors
     /// Fewer are left.
@@ -172,7 +172,7 @@ impl Reader {
     /// An unsigned integer in groups of seven bits, lowest first.
     ///
     /// # Errors
-    /// It is cut off, or has more than 32 bits.
+    /// It is truncated, or has more than 32 bits.
     #[inline]
     pub fn unsigned_varint(&mut self) -> Result<u32, DecodeError> {
         let mut value: u32 = 0;
@@ -193,7 +193,7 @@ impl Reader {
     /// A signed 32-bit integer in zigzag form, as records have it.
     ///
     /// # Errors
-    /// It is cut off, or has more than 32 bits.
+    /// It is truncated, or has more than 32 bits.
     #[inline]
     pub fn varint(&mut self) -> Result<i32, DecodeError> {
         let raw = self.unsigned_varint()?;
@@ -203,7 +203,7 @@ impl Reader {
     /// A signed 64-bit integer in zigzag form, as records have it.
     ///
     /// # Errors
-    /// It is cut off, or has more than 64 bits.
+    /// It is truncated, or has more than 64 bits.
     #[inline]
     pub fn varlong(&mut self) -> Result<i64, DecodeError> {
         let mut raw: u64 = 0;
@@ -223,16 +223,16 @@ impl Reader {
     /// Text; never null.
     ///
     /// # Errors
-    /// Null, too long, or cut off.
+    /// Null, too long, or truncated.
     pub fn string(&mut self, flexible: bool) -> Result<KafkaString, DecodeError> {
         let text = self.nullable_string(flexible)?;
         text.ok_or_else(|| self.error(DecodeErrorKind::UnexpectedNull))
     }
 
-    /// Text or null. What is not UTF-8 in it becomes U+FFFD, as in Kafka: some clients name themselves in Latin-1.
+    /// Text or null. Invalid UTF-8 becomes U+FFFD, as in Kafka, because some clients send their names in Latin-1.
     ///
     /// # Errors
-    /// Too long or cut off.
+    /// Too long or truncated.
     pub fn nullable_string(&mut self, flexible: bool) -> Result<Option<KafkaString>, DecodeError> {
         let length = if flexible { self.compact_length()? } else { usize::try_from(self.i16()?).ok() };
         let Some(length) = length else {
@@ -254,7 +254,7 @@ impl Reader {
     /// Opaque bytes or record batches; never null.
     ///
     /// # Errors
-    /// Null or cut off.
+    /// Null or truncated.
     pub fn bytes(&mut self, flexible: bool) -> Result<Bytes, DecodeError> {
         let bytes = self.nullable_bytes(flexible)?;
         bytes.ok_or_else(|| self.error(DecodeErrorKind::UnexpectedNull))
@@ -263,7 +263,7 @@ impl Reader {
     /// Opaque bytes, record batches, or null.
     ///
     /// # Errors
-    /// Cut off.
+    /// Truncated.
     pub fn nullable_bytes(&mut self, flexible: bool) -> Result<Option<Bytes>, DecodeError> {
         let length = if flexible { self.compact_length()? } else { usize::try_from(self.i32()?).ok() };
         length.map(|length| self.take(length)).transpose()
@@ -275,7 +275,7 @@ impl Reader {
     /// elements than could be there.
     ///
     /// # Errors
-    /// Null, more elements than bytes, or what `element` says.
+    /// The array is null, has more elements than bytes, or `element` fails.
     pub fn array<T>(
         &mut self,
         flexible: bool,
@@ -289,7 +289,7 @@ impl Reader {
     /// Elements, each read by `element`, or null. See [`array`](Self::array).
     ///
     /// # Errors
-    /// More elements than bytes, or what `element` says.
+    /// The array has more elements than bytes, or `element` fails.
     pub fn nullable_array<T>(
         &mut self,
         flexible: bool,
@@ -325,11 +325,11 @@ impl Reader {
 
     /// The tagged fields at the end of a flexible struct (KIP-482).
     ///
-    /// `known` reads the field of a tag that it knows and says true; what it does not know is passed over, as a newer
-    /// peer may send it.
+    /// `known` reads the field and returns true if it knows the tag. Unknown tags are skipped, because a newer peer may
+    /// send them.
     ///
     /// # Errors
-    /// Cut off, a field that is not as long as it says, or what `known` says.
+    /// The input is truncated, a field does not have its stated size, or `known` fails.
     pub fn tagged_fields(
         &mut self,
         mut known: impl FnMut(u32, &mut Self) -> Result<bool, DecodeError>,
@@ -513,7 +513,7 @@ mod tests {
 
     #[test]
     fn a_tagged_field_cannot_reach_beyond_its_size() {
-        // Tag 0 says two bytes, and its reader wants four; four are there, but two of them are not its own.
+        // Tag 0 has a size of two bytes, and its reader wants four. Four remain, but two lie outside the field.
         let mut reader = reader(&[1, 0, 2, 1, 2, 3, 4]);
         let result = reader.tagged_fields(|_, reader| reader.i32().map(|_| true));
         assert_eq!(kind(result), Some(DecodeErrorKind::Truncated { needed: 4, remaining: 2 }));

@@ -7,10 +7,10 @@ use std::ops::Deref;
 use bytes::Bytes;
 use bytestring::ByteString;
 
-/// Text that is known to be UTF-8, as a range of counted bytes: a clone is a reference count, not a copy.
+/// UTF-8 text in a reference-counted buffer. A clone copies no bytes.
 ///
-/// Compares, orders and hashes as its `str`, so a map keyed by it can be asked with a `&str`. Decoded text keeps the
-/// whole frame alive that it came in: what outlives its request keeps a [copy](Self::copied).
+/// It compares, orders and hashes as its `str`, so a map with such keys can be queried with a `&str`. Decoded text
+/// keeps its whole frame alive, so a value that outlives its request must hold a [copy](Self::copied).
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KafkaString(ByteString);
 
@@ -30,10 +30,10 @@ impl KafkaString {
         Self(ByteString::from(text))
     }
 
-    /// Takes `bytes` over if they are UTF-8; else a copy in which U+FFFD stands for what is not.
+    /// Wraps `bytes` if they are valid UTF-8. Otherwise copies them and replaces invalid sequences with U+FFFD.
     #[must_use]
     pub fn from_utf8_lossy(bytes: Bytes) -> Self {
-        // Names are short: to look at them twice costs less than one more reference to their frame.
+        // Names are short, so validating twice costs less than another reference to the frame.
         if std::str::from_utf8(&bytes).is_err() {
             return Self::from(String::from_utf8_lossy(&bytes).into_owned());
         }
@@ -46,7 +46,6 @@ impl KafkaString {
         &self.0
     }
 
-    /// The text's bytes, counted.
     #[must_use]
     pub fn as_bytes(&self) -> &Bytes {
         self.0.as_bytes()

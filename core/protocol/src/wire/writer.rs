@@ -16,13 +16,12 @@ const STRING_BYTES_MAX: usize = 0x7fff;
 /// Most bytes that a [`stand_in`] can stand for.
 pub const STAND_IN_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Never read and never written, so it takes address space and no memory; allocated, since a constant would be as long in
-/// the executable.
+/// Never read or written, so it takes address space but no memory. It is allocated because a constant would enlarge the
+/// executable.
 static STAND_IN: LazyLock<Vec<u8>> = LazyLock::new(|| vec![0; STAND_IN_BYTES_MAX]);
 
-/// Takes the place of so many bytes of a payload that will be sent from elsewhere, such as from a file. A writer notes
-/// where it stands and gives that place away in [`Writer::into_frame_pieces`]; its own bytes never leave. `None` if
-/// that is nothing or more than [`STAND_IN_BYTES_MAX`].
+/// A placeholder for `length` payload bytes that are sent from elsewhere, such as a file. [`Writer::into_frame_pieces`]
+/// reports its position; its own bytes are never sent. `None` if `length` is 0 or above [`STAND_IN_BYTES_MAX`].
 #[must_use]
 pub fn stand_in(length: usize) -> Option<Bytes> {
     STAND_IN.get(..length).filter(|bytes| !bytes.is_empty()).map(Bytes::from_static)
@@ -35,11 +34,9 @@ fn is_stand_in(bytes: &Bytes) -> bool {
 /// A piece of what was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WrittenPiece {
-    /// Bytes.
     Bytes(Bytes),
-    /// Here belong so many bytes from elsewhere.
+    /// A placeholder for bytes that are sent from elsewhere.
     StandIn {
-        /// How many.
         length: usize,
     },
 }
@@ -64,13 +61,13 @@ impl Writer {
         Self::default()
     }
 
-    /// An empty writer with room for `bytes` of small fields.
+    /// An empty writer with capacity for `bytes` of small fields.
     #[must_use]
     pub fn with_capacity(bytes: usize) -> Self {
         Self { small: BytesMut::with_capacity(bytes), ..Self::default() }
     }
 
-    /// A writer that starts with room for a frame's size, which [`into_frame`](Self::into_frame) fills in.
+    /// A writer that reserves the frame's size prefix, which [`into_frame`](Self::into_frame) fills in.
     #[must_use]
     pub fn frame() -> Self {
         let mut writer = Self::with_capacity(256);
@@ -90,10 +87,10 @@ impl Writer {
         self.len() == 0
     }
 
-    /// What was written, as slices in order; none is empty.
+    /// The output as slices in order; none is empty.
     ///
     /// # Panics
-    /// A [`stand_in`] was written: what it stands for would be lost.
+    /// If a [`stand_in`] was written, because its payload would be lost.
     #[must_use]
     pub fn into_slices(self) -> Vec<Bytes> {
         let bytes = |piece| match piece {
@@ -124,7 +121,7 @@ impl Writer {
         pieces
     }
 
-    /// What was written since [`frame`](Self::frame), with the frame's size in front, as slices in order.
+    /// The output of a [`frame`](Self::frame) writer, with its size prefix, as slices in order.
     ///
     /// # Errors
     /// The frame is beyond `i32::MAX` bytes.
@@ -132,7 +129,7 @@ impl Writer {
         Ok(self.with_size()?.into_slices())
     }
 
-    /// As [`into_frame`](Self::into_frame), with the places of what [`stand_in`] stood for.
+    /// Like [`into_frame`](Self::into_frame), but keeps each [`stand_in`] as a piece of its own.
     ///
     /// # Errors
     /// The frame is beyond `i32::MAX` bytes.
@@ -149,7 +146,7 @@ impl Writer {
         Ok(self)
     }
 
-    /// What was written, as one run of bytes; copies if there are payloads.
+    /// The output as one buffer. This copies if there are payloads.
     #[must_use]
     pub fn into_bytes(self) -> Bytes {
         if self.spliced.is_empty() {
@@ -176,13 +173,13 @@ impl Writer {
         EncodeError { kind, field: self.field }
     }
 
-    /// One bit of truth in a byte.
+    /// A boolean byte.
     #[inline]
     pub fn bool(&mut self, value: bool) {
         self.i8(i8::from(value));
     }
 
-    /// Sixteen raw bytes of an identity.
+    /// A UUID as 16 raw bytes.
     #[inline]
     pub fn uuid(&mut self, value: Uuid) {
         self.small.extend_from_slice(&value.0);
@@ -306,7 +303,7 @@ impl Writer {
     /// Elements, each written by `element`.
     ///
     /// # Errors
-    /// More than `i32::MAX` elements, or what `element` says.
+    /// There are more than `i32::MAX` elements, or `element` fails.
     pub fn array<T>(
         &mut self,
         elements: &[T],
@@ -320,7 +317,7 @@ impl Writer {
     /// Elements, each written by `element`, or null.
     ///
     /// # Errors
-    /// More than `i32::MAX` elements, or what `element` says.
+    /// There are more than `i32::MAX` elements, or `element` fails.
     pub fn nullable_array<T>(
         &mut self,
         elements: Option<&Vec<T>>,
@@ -354,7 +351,7 @@ impl Writer {
     /// One tagged field (KIP-482): tag, size, and what `value` writes.
     ///
     /// # Errors
-    /// What `value` says, or a field beyond `i32::MAX` bytes.
+    /// `value` fails, or the field exceeds `i32::MAX` bytes.
     pub fn tagged_field(
         &mut self,
         tag: u32,
@@ -365,7 +362,7 @@ impl Writer {
         let length_before = self.len();
         let spliced_before = self.spliced.len();
         value(self)?;
-        // The size is known only now and comes first: what was written moves up by its one to five bytes.
+        // The size precedes the value but is known only now, so the value moves up by one to five bytes.
         let length = self.len() - length_before;
         let size = u32::try_from(length).map_err(|_| self.error(EncodeErrorKind::TooLong { length }))?;
         let end = self.small.len();

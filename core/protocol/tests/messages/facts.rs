@@ -1,4 +1,4 @@
-//! What Kafka's classes say of fields, API keys and error codes is what our schemas and tables say.
+//! Checks our schemas and tables against the fields, API keys and error codes of Kafka's classes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,7 +90,7 @@ fn fields_are_there_null_dropped_or_refused_in_the_versions_that_kafka_says() {
     for (field_path, field) in &ours {
         unjudged.extend(field.versions.clone().map(|version| (field_path.clone(), version)));
     }
-    // The older release speaks for the versions and fields that only it knows.
+    // The older release counts only for versions and fields that the newer one lacks.
     let new_versions: BTreeSet<_> = new.iter().map(|words| (words[1].clone(), words[4].clone())).collect();
     let new_paths: BTreeSet<_> = new.iter().map(|words| field_path(words)).collect();
     let is_new = |words: &[String]| new_versions.contains(&(words[1].clone(), words[4].clone()));
@@ -129,7 +129,7 @@ fn defaults_are_kafkas() {
     };
     let mut ours = our_fields();
     for words in new.iter().chain(&old) {
-        // The newer release comes first and takes the field away.
+        // The newer release comes first and removes the field from `ours`.
         if let Some(field) = ours.remove(&field_path(words)) {
             if field.default.contains("b\"\"") && words[4] == "null" {
                 continue; // Kafka's classes begin with null for records, which its broker never sends; ours with none.

@@ -13,12 +13,12 @@ const MEMORY_PER_BYTE_MAX: usize = 40;
 /// Memory that decoding may take whatever the size: an error, the first elements of a list.
 const MEMORY_MAX: usize = 1024;
 
-/// The one that the tests of the whole broker use.
+/// The counting allocator of the broker's tests.
 #[path = "../../../../tests/hostile/src/allocation.rs"]
 #[allow(dead_code, unreachable_pub)]
 mod allocation;
 
-/// Bytes that `action` had allocated at its height, beyond what was there before.
+/// Peak bytes that `action` allocates.
 fn peak_of(action: impl FnOnce()) -> usize {
     let before = allocation::Mark::here();
     action();
@@ -44,7 +44,7 @@ fn judge(codec: &Codec, version: i16, bytes: Bytes) {
     let input = bytes.clone();
     let peak = peak_of(|| decoded = (codec.decode)(input, version).is_ok());
     assert!(peak <= allowed, "{} {version}: {peak} bytes of memory for {} bytes: {bytes:?}", codec.name, bytes.len());
-    // What decodes must encode, and mean the same when it is decoded again.
+    // A decoded value must encode, and survive a second round trip unchanged.
     if decoded && let Ok(again) = (codec.recode)(bytes, version) {
         assert_eq!((codec.recode)(again.clone(), version), Ok(again), "{} {version}", codec.name);
     }
@@ -55,7 +55,7 @@ fn noise(source: &mut Source) -> Bytes {
     (0..length).map(|_| source.next_u64() as u8).collect()
 }
 
-/// A valid message with one to three places changed.
+/// A valid message with one to three mutations.
 fn mutated(codec: &Codec, version: i16, source: &mut Source) -> Bytes {
     let mut bytes = (codec.sample)(source, version).to_vec();
     for _ in 0..=source.below(3) {
@@ -74,7 +74,7 @@ fn mutated(codec: &Codec, version: i16, source: &mut Source) -> Bytes {
     bytes.into()
 }
 
-/// Lengths and counts that someone would try.
+/// Extreme lengths and counts.
 const EXTREMES: &[&[u8]] = &[
     &[0x7f, 0xff, 0xff, 0xff],
     &[0x80, 0x00, 0x00, 0x00],
@@ -93,7 +93,7 @@ fn overwrite(bytes: &mut [u8], position: usize, with: &[u8]) {
     }
 }
 
-/// The worst that can be sent: nothing but the smallest elements that there are.
+/// The worst case is a message that consists only of the smallest elements.
 #[test]
 fn the_densest_messages_stay_within_the_bound() {
     for codec in codecs() {

@@ -1,11 +1,11 @@
-//! The first opinion on our codec: what Kafka's own classes serialized is decoded and encoded again, byte for byte.
+//! Decodes bytes that Kafka's own classes serialized, and checks that they encode to the same bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::vector_files::{SINCE_4_4, Vector, parse, read};
 use corelane_protocol::samples::{Codec, codecs};
 
-/// What Kafka's classes know and we have no use for: message, the newest version left out, and why.
+/// Kafka's messages that we omit: the name, the newest omitted version, and the reason.
 const NOT_OURS: &[(&str, i16, &str)] = &[
     ("AlterPartition", 1, "between brokers and controllers only, of releases that will never share a cluster with us"),
     ("ControlledShutdown", 3, ZOOKEEPER),
@@ -67,8 +67,8 @@ fn bytes_of_kafkas_own_classes_survive_a_round_trip() {
     }
 }
 
-/// Whether it is a coordinator's record. Kafka 3.9 numbers the versions of their keys otherwise, and was still to change
-/// those of the new kinds of groups: only what Kafka 4 writes counts.
+/// Whether it is a coordinator's record. Only Kafka 4 counts for these: Kafka 3.9 numbers their key versions
+/// differently, and its records for the new group types were not final.
 fn is_of_a_coordinator(name: &str) -> bool {
     name.ends_with("Key") || name.ends_with("Value")
 }

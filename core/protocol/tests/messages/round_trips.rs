@@ -1,4 +1,4 @@
-//! What is written is read back as it was, and only in versions that exist.
+//! Encoded values decode unchanged, and only in versions that exist.
 
 use bytes::Bytes;
 use corelane_protocol::wire::{DecodeErrorKind, EncodeErrorKind, Reader, Writer};

@@ -32,7 +32,7 @@ pub(crate) struct Vector {
     pub(crate) bytes: Bytes,
 }
 
-/// Takes a file of vectors apart; it is ours, so what does not fit panics.
+/// Parses a file of vectors. We generate it, so malformed content panics.
 pub(crate) fn parse(content: Vec<u8>) -> Vec<Vector> {
     let mut rest = Bytes::from(content);
     let mut vectors = Vec::new();

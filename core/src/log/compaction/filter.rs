@@ -1,4 +1,4 @@
-//! What becomes of one batch.
+//! Decides which records of a batch survive compaction.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -12,26 +12,25 @@ use crate::record::{
     RecordError, TimestampType,
 };
 
-/// The last batches of the producers that a partition remembers: generation, and last offset of the last batch with records,
-/// if one is known.
+/// For each producer that the partition remembers: its epoch, and the last offset of its last data batch, if known.
 pub type LastBatches = BTreeMap<ProducerId, (ProducerEpoch, Option<Offset>)>;
 
 /// Why a log cannot be cleaned.
 #[derive(Debug, thiserror::Error)]
 pub enum CleaningError {
-    /// What stands at an offset is no batch.
+    /// The bytes are not a batch.
     #[error("no batch: {0}")]
     Batch(#[source] BatchError),
-    /// A payload cannot be opened, or closed again.
+    /// A payload cannot be decompressed or recompressed.
     #[error("payload of the batch at offset {0}: {1}")]
     Payload(Offset, #[source] CodecError),
-    /// A payload is not the records that its batch promises.
+    /// A payload does not contain the records that its header announces.
     #[error("records of the batch at offset {0}: {1}")]
     Records(Offset, #[source] RecordError),
 }
 
 impl CleaningError {
-    /// What is wrong with the payload of the batch at `base`.
+    /// Attributes a payload error to the batch at `base`.
     pub(super) fn of_payload(base: Offset, error: PayloadError) -> Self {
         match error {
             PayloadError::Codec(error) => Self::Payload(base, error),
@@ -40,7 +39,7 @@ impl CleaningError {
     }
 }
 
-/// What is left of a batch.
+/// The part of a batch that survives.
 #[derive(Debug)]
 pub(super) enum Kept {
     Whole,
@@ -48,7 +47,7 @@ pub(super) enum Kept {
     Less(Batch),
 }
 
-/// What decides about batches.
+/// The state that decides which batches and records survive.
 #[derive(Debug)]
 pub(super) struct Filter {
     pub(super) map: KeyMap,
@@ -75,8 +74,8 @@ impl Filter {
             Some(opened) => Left::count(opened, header.record_count(), stays).map_err(damaged)?,
         };
         let Some(opened) = opened.filter(|_| left.records > 0) else {
-            // Behind the last batch that was looked at there may be nothing more to be read for long: who waits for that offset
-            // gets there.
+            // The last batch of the pass stays, even if empty. No record may follow for a long time, and a consumer
+            // must still be able to reach that offset.
             let is_last = header.last_offset().plus(1) == self.map.end();
             return Ok(match is_last || self.is_last_of_producer(header) {
                 false => Kept::Nothing,
@@ -98,13 +97,13 @@ impl Filter {
         if offset >= self.map.end() {
             return true;
         }
-        // One without a key came in before the topic was compacted, and nobody could ever supersede it.
+        // A record without a key predates compaction of the topic, and nothing could ever supersede it.
         let Some(key) = record.key else { return false };
         let is_last = self.map.get(key).is_none_or(|last| offset >= last);
         is_last && (record.has_value || !is_past_horizon)
     }
 
-    /// Whether a restart would take the producer's sequence, or its generation, from this batch.
+    /// Whether a restart would restore the producer's sequence or epoch from this batch.
     fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
         header.has_producer()
             && self.last_batches.get(&header.producer_id()).is_some_and(|(epoch, last)| match last {
@@ -136,7 +135,7 @@ impl Left {
     }
 }
 
-/// What is left of a batch without its records.
+/// The batch without its records.
 fn empty(header: &BatchHeader) -> Batch {
     let mut header = *header;
     header.set_attributes(header.attributes().with_codec(Codec::None).with_delete_horizon(false));
@@ -148,7 +147,7 @@ fn empty(header: &BatchHeader) -> Batch {
     Batch::assemble(header, &[])
 }
 
-/// The batch with the `count` records that stay, at their offsets, and perhaps the time from which on tombstones may go.
+/// Rebuilds a batch from its `count` surviving records, at their offsets. `horizon` is a new delete horizon.
 fn rebuild(
     before: &BatchHeader,
     opened: &Opened<'_>,

@@ -9,8 +9,8 @@ const FREE: i64 = -1;
 /// Slots of a map that is empty.
 const SLOTS_MIN: usize = 1 << 10;
 
-/// One key: a hash of 128 bits stands for it. Two keys of one hash would be taken for one, and whoever wanted that would have
-/// to know the random numbers that it is made with.
+/// A key, represented by a 128-bit hash. Colliding keys would count as one, but an attacker needs the random seed to
+/// construct them.
 #[derive(Clone, Copy, Debug)]
 struct Slot {
     high: u64,
@@ -20,7 +20,7 @@ struct Slot {
 
 const EMPTY: Slot = Slot { high: 0, low: 0, offset: FREE };
 
-/// Keys and the last offset of each, at most as many as its memory has room for.
+/// Maps keys to their last offsets, within a memory limit.
 #[derive(Debug)]
 pub struct KeyMap {
     seed: (u64, u64),
@@ -35,8 +35,8 @@ impl KeyMap {
     /// Bytes that a key takes.
     pub const SLOT_BYTES: usize = size_of::<Slot>();
 
-    /// An empty map that grows to `bytes_max` (`log.cleaner.dedupe.buffer.size`) and is full when a share of `load`
-    /// (`log.cleaner.io.buffer.load.factor`) of that is in use; it takes at least one key. `seed` are random numbers.
+    /// An empty map that grows to `bytes_max` (`log.cleaner.dedupe.buffer.size`). It is full when the share `load`
+    /// (`log.cleaner.io.buffer.load.factor`) is in use, but takes at least one key. `seed` must be random.
     #[must_use]
     pub fn new(bytes_max: usize, load: f64, seed: (u64, u64)) -> Self {
         let slots_max = (bytes_max / Self::SLOT_BYTES).max(2);
@@ -51,30 +51,29 @@ impl KeyMap {
         Self { seed, slots, slots_max, keys: 0, keys_max: keys_max.max(1), end: Offset(0) }
     }
 
-    /// Keys in it.
     #[must_use]
     pub fn len(&self) -> usize {
         self.keys
     }
 
-    /// Whether there is none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.keys == 0
     }
 
-    /// The first offset of which it says nothing.
+    /// The first offset that the map does not cover.
     #[must_use]
     pub fn end(&self) -> Offset {
         self.end
     }
 
-    /// It has looked at everything below `end`.
+    /// Records that the map covers all offsets below `end`.
     pub(super) fn set_end(&mut self, end: Offset) {
         self.end = self.end.max(end);
     }
 
-    /// Notes that `key` was written at `offset`, which is larger than all before; `false` if there is no room for it.
+    /// Records that `key` was written at `offset`, which must exceed all earlier offsets. Returns `false` if the map is
+    /// full.
     pub(super) fn insert(&mut self, key: &[u8], offset: Offset) -> bool {
         let (high, low) = self.hash(key);
         let at = self.find(high, low);

@@ -1,10 +1,9 @@
 //! Compaction: of each key only the last record is kept (`cleanup.policy=compact`).
 //!
-//! A pass reads the part of the log that was not cleaned yet and notes where each key was last written
-//! ([`KeyMap`]), then copies everything from the log's start up to there without what is superseded, group of segments by
-//! group of segments. Offsets stay: a batch that loses records keeps its first and last offset, and gaps are left where
-//! whole batches go. A message of format 0 or 1 stays as it is unless a record of it goes or is a tombstone; then the rest
-//! becomes a batch of format 2.
+//! A pass reads the dirty part of the log and records the last offset of each key ([`KeyMap`]). It then copies the log
+//! up to there without superseded records, one group of segments at a time. Offsets do not change: a batch that loses
+//! records keeps its first and last offset, and removed batches leave gaps. A message of format 0 or 1 is kept as it
+//! is, unless it loses a record or has a tombstone; then the rest becomes a batch of format 2.
 //!
 //! | record | is kept |
 //! | --- | --- |
@@ -15,7 +14,7 @@
 //! | of an aborted transaction | no |
 //! | a marker | as long as records of its transaction are there, then like a tombstone |
 //! | of the last batch of a producer that is remembered | it goes as any other; its batch stays, empty, for the sequence |
-//! | of the last batch below where the map ends | the same, for those who wait for its offset |
+//! | of the last batch below where the map ends | the same, so that consumers can reach its offset |
 
 mod filter;
 mod key_map;
@@ -30,14 +29,14 @@ pub use walk::{CopiedBatch, Copying, KeyWalk, Step};
 
 use crate::base::{Offset, Timestamp};
 
-/// What of a topic's configuration decides when its log is cleaned, and of what.
+/// The topic settings that control compaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct CompactionRules {
-    /// Least share of the log that must be uncleaned (`min.cleanable.dirty.ratio`).
+    /// Minimum share of the log that must be dirty (`min.cleanable.dirty.ratio`).
     pub dirty_ratio_min: f64,
-    /// Milliseconds that a record stays as it is (`min.compaction.lag.ms`).
+    /// Minimum age of a record before it is compacted (`min.compaction.lag.ms`).
     pub lag_min_ms: i64,
-    /// Milliseconds after which a record must have been looked at (`max.compaction.lag.ms`); `i64::MAX` is no limit.
+    /// Maximum age of a dirty record (`max.compaction.lag.ms`); `i64::MAX` is no limit.
     pub lag_max_ms: i64,
     /// Milliseconds that a tombstone stays after the first pass that met it (`delete.retention.ms`).
     pub delete_retention_ms: i64,
@@ -50,7 +49,7 @@ impl Default for CompactionRules {
     }
 }
 
-/// A segment as far as its compaction depends on it.
+/// The properties of a segment that compaction depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactedSegment {
     /// Its first offset.
@@ -61,35 +60,34 @@ pub struct CompactedSegment {
     pub largest_timestamp: Timestamp,
 }
 
-/// Where a log stands.
+/// The offsets of a log that bound its compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompactedLog {
-    /// First offset that readers may have.
     pub log_start: Offset,
-    /// First offset that must stay as it is: it is in an open transaction, not visible, or not on the device.
+    /// First offset that must not be compacted: it is in an open transaction, not visible, or not synced.
     pub limit: Offset,
-    /// Up to where the log was cleaned before, if it was.
+    /// The offset up to which earlier passes cleaned the log.
     pub cleaned_to: Option<Offset>,
 }
 
-/// What of a log can be cleaned: whole segments, none of which is the active one.
+/// The range of a log that can be cleaned: whole segments, without the active one.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Cleanable {
     /// First offset that was not cleaned yet.
     pub from: Offset,
     /// First offset that must stay as it is, the base of a segment.
     pub end: Offset,
-    /// Share of what is not cleaned in the bytes below `end`.
+    /// Share of dirty bytes among the bytes below `end`.
     pub dirty_ratio: f64,
 }
 
 impl CompactionRules {
-    /// What of `segments`, which are all of the log in order, the active one last, can be cleaned at `now`; `None` if there is
-    /// nothing that was not cleaned.
+    /// The range that can be cleaned at `now`, or `None` if it has no dirty bytes. `segments` is the whole log in
+    /// order, with the active segment last.
     #[must_use]
     pub fn cleanable(&self, segments: &[CompactedSegment], log: &CompactedLog, now: Timestamp) -> Option<Cleanable> {
         let log_end = segments.last()?.base;
-        // A mark beyond the log is of another one, that had this name.
+        // A checkpoint beyond the log end belongs to an earlier log of the same name.
         let from = log.cleaned_to.filter(|cleaned| *cleaned <= log_end).map_or(log.log_start, |c| c.max(log.log_start));
         let (mut end, mut clean_bytes, mut dirty_bytes) = (from, 0_u64, 0_u64);
         for (segment, next) in segments.iter().zip(segments.iter().skip(1)) {
@@ -110,21 +108,21 @@ impl CompactionRules {
         (end > from && dirty_bytes > 0).then_some(Cleanable { from, end, dirty_ratio })
     }
 
-    /// Whether it is time. `oldest` is the time of the first record that was not cleaned, where it has one.
+    /// Whether the log should be cleaned now. `oldest` is the timestamp of the first dirty record, if it has one.
     #[must_use]
     pub fn is_due(&self, cleanable: &Cleanable, oldest: Timestamp, now: Timestamp) -> bool {
         cleanable.dirty_ratio > self.dirty_ratio_min || self.is_overdue(oldest, now)
     }
 
-    /// Whether it must not wait any longer.
+    /// Whether `max.compaction.lag.ms` has passed since `oldest`.
     #[must_use]
     pub fn is_overdue(&self, oldest: Timestamp, now: Timestamp) -> bool {
         oldest >= Timestamp(0) && oldest.0 < now.0.saturating_sub(self.lag_max_ms)
     }
 }
 
-/// Runs of neighbouring segments below `end` that fit into one each: by their bytes before the cleaning, and by what an index
-/// entry can say.
+/// Groups adjacent segments below `end` so that each group fits into one segment, both by its size before cleaning and
+/// by the offset range of an index.
 #[must_use]
 pub fn group(segments: &[CompactedSegment], end: Offset, bytes_max: u64) -> Vec<Vec<Offset>> {
     let mut groups: Vec<Vec<Offset>> = Vec::new();

@@ -1,4 +1,4 @@
-//! Logs of drawn lives, cleaned again and again, against what a reader of them must find.
+//! Cleans random logs repeatedly, and compares them with what a reader must find.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ struct Log {
     last_batches: LastBatches,
     /// Every record that was ever written, by offset.
     written: BTreeMap<i64, Read>,
-    /// What readers of committed data know of each key, and of which offset.
+    /// The latest offset and value of each key, as a `read_committed` consumer sees them.
     state: BTreeMap<Vec<u8>, (i64, Option<Vec<u8>>)>,
     /// Records of open transactions.
     pending: BTreeMap<i64, Vec<i64>>,
@@ -164,7 +164,7 @@ impl Log {
         self.aborted.iter().filter(|aborted| aborted.concerns(base, next)).copied().collect()
     }
 
-    /// One pass; up to where the log is clean then.
+    /// Runs one pass, and returns the offset up to which the log is clean.
     fn clean(&mut self, random: &mut Random, cleanable: &Cleanable, keys_max: usize, now: i64) -> Offset {
         let map = KeyMap::new(keys_max * KeyMap::SLOT_BYTES, 0.9, (random.next_u64(), 1));
         let mut keys = KeyWalk::new(map, cleanable.from);
@@ -223,7 +223,7 @@ impl Log {
         self.segments.iter().flat_map(|(_, batches)| batches)
     }
 
-    /// What a reader of committed data makes of the log, and how many of its records below `clean` are there.
+    /// Checks the log as a `read_committed` consumer sees it, and the records that remain below `clean`.
     fn check(&self, clean: Offset, seed: u64) {
         let mut state: BTreeMap<Vec<u8>, (i64, Option<Vec<u8>>)> = BTreeMap::new();
         let mut seen = BTreeSet::new();
@@ -276,14 +276,14 @@ impl Log {
     }
 }
 
-/// Hands bytes on in pieces, at least as large as is asked for.
+/// Feeds `bytes` in random pieces, each at least as large as the walk needs.
 fn feed(random: &mut Random, bytes: &Bytes, mut to: impl FnMut(&Bytes) -> Step, is_over: impl Fn() -> bool) {
     let (mut at, mut needed) = (0, 0);
     while at < bytes.len() && !is_over() {
         let len = (needed + random.below(300)).min(bytes.len() - at);
         let step = to(&bytes.slice(at..at + len));
         at += step.consumed_bytes;
-        // A walk that is full goes no further.
+        // The walk stops when its map is full.
         if step.consumed_bytes == 0 && step.needed_bytes == 0 && len > 0 {
             return;
         }
@@ -340,10 +340,10 @@ fn what_is_superseded_aborted_or_deleted_is_gone_in_the_end() {
             log.end_transaction(&mut random, 100);
         }
         log.roll();
-        // Nobody is remembered any more, whose last batch would have to stay.
+        // Forget all producers, so that no last batch has to stay.
         log.last_batches.clear();
         let end = Offset(log.end);
-        // Three passes: values go, then markers of what has gone get their time, and that passes.
+        // Values go first. Then their markers get a delete horizon, and then that horizon passes.
         for pass in 0..4 {
             let cleanable = Cleanable { from: Offset(0), end, dirty_ratio: 1.0 };
             log.clean(&mut random, &cleanable, 100, 1_000 + pass * (RETENTION_MS + 1));

@@ -1,4 +1,4 @@
-//! Which batches of transactions can go: those of aborted ones, and markers that nothing is left of.
+//! Finds the removable batches of transactions: aborted data, and markers whose data is gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::record::{Batch, ControlType};
 pub(super) struct Transactions {
     /// Aborted ones that the walk has not reached yet, by first offset and producer.
     ahead: BTreeMap<(Offset, ProducerId), AbortedTransaction>,
-    /// Aborted ones that it is in, and whether it has met a batch of theirs.
+    /// Aborted transactions that the walk is inside, and whether it has seen one of their batches.
     aborted: BTreeMap<ProducerId, (AbortedTransaction, bool)>,
     /// Producers of which it has met batches that are not known to be aborted.
     written: BTreeSet<ProducerId>,
@@ -20,12 +20,12 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    /// Takes over what the `.txnindex` files say of the segment that comes next. One may be told twice.
+    /// Adds the `.txnindex` entries for the next segment. Duplicates are allowed.
     pub(super) fn expect(&mut self, aborted: impl IntoIterator<Item = AbortedTransaction>) {
         self.ahead.extend(aborted.into_iter().map(|each| ((each.first_offset, each.producer), each)));
     }
 
-    /// Whether the batch, the next of the walk, is of no use any more.
+    /// Whether the walk's next batch is obsolete.
     pub(super) fn is_spent(&mut self, batch: &Batch) -> bool {
         let header = batch.header();
         self.reach(header.last_offset());
@@ -47,8 +47,7 @@ impl Transactions {
         }
     }
 
-    /// The aborted transactions whose markers the walk has left where they are, since the last call: what the new
-    /// `.txnindex` has.
+    /// The aborted transactions whose markers were kept since the last call. They go into the new `.txnindex`.
     pub(super) fn take_kept(&mut self) -> Vec<AbortedTransaction> {
         std::mem::take(&mut self.kept)
     }

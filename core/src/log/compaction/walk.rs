@@ -1,4 +1,4 @@
-//! The two walks of a pass over pieces of the log: one notes keys, the other copies what stays.
+//! The two walks of a compaction pass: one builds the key map, the other copies the surviving records.
 
 use bytes::Bytes;
 
@@ -12,14 +12,14 @@ use crate::record::{Batch, BatchError, RecordStream};
 /// How far a walk has come in a piece of a segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Step {
-    /// Bytes of the piece that were looked at: whole batches. The next piece begins behind them.
+    /// Bytes of whole batches that were processed. The next piece starts after them.
     pub consumed_bytes: usize,
-    /// Bytes of the batch that begins there and is not whole in the piece; 0 if nothing of it is there.
+    /// Size of the incomplete batch that follows them; 0 if there is none.
     pub needed_bytes: usize,
 }
 
-/// Calls `with` for each whole batch of a piece until it says that it has had enough. It gets the batch as it is stored, and in
-/// format 2.
+/// Calls `with` for each whole batch of `piece` until it returns false. It gets the batch both as stored and in format
+/// 2.
 fn walk(
     piece: &Bytes,
     mut with: impl FnMut(&Batch, &Batch) -> Result<bool, CleaningError>,
@@ -63,19 +63,19 @@ impl KeyWalk {
         Self { map, from, transactions: Transactions::default(), is_full: false }
     }
 
-    /// Takes over the aborted transactions with records in the segment that comes next.
+    /// Adds the aborted transactions that have records in the next segment.
     pub fn expect_aborted(&mut self, aborted: Vec<AbortedTransaction>) {
         self.transactions.expect(aborted);
     }
 
-    /// Whether the map has no more room: the walk ends here.
+    /// Whether the map is full, which ends the walk.
     #[must_use]
     pub fn is_full(&self) -> bool {
         self.is_full
     }
 
-    /// The map of a walk that was to go up to `end`. What lies there may be gone already, as aborted records are that an earlier
-    /// pass met behind the end of its map.
+    /// Returns the map, which covers up to `end` unless it is full. The last records before `end` may be gone already:
+    /// an earlier pass removes aborted records even beyond the end of its map.
     #[must_use]
     pub fn into_map(self, end: Offset) -> KeyMap {
         let mut map = self.map;
@@ -107,7 +107,7 @@ impl KeyWalk {
                 let offset = base.plus(record.offset_delta.into());
                 let Some(key) = record.key.filter(|_| offset >= self.from) else { continue };
                 if !self.map.insert(key, offset) {
-                    // Of this batch what is noted counts, and what is not stays.
+                    // The map covers this batch only up to here. Its remaining records are kept.
                     self.map.set_end(offset);
                     self.is_full = true;
                     return Ok(false);
@@ -119,7 +119,7 @@ impl KeyWalk {
     }
 }
 
-/// Copies what stays.
+/// Copies the surviving records.
 #[derive(Debug)]
 pub struct Copying {
     filter: Filter,
@@ -129,9 +129,7 @@ pub struct Copying {
 /// A batch of the copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopiedBatch {
-    /// Its bytes.
     pub bytes: Bytes,
-    /// Its last offset.
     pub last_offset: Offset,
     /// Its largest timestamp.
     pub max_timestamp: Timestamp,
@@ -145,23 +143,23 @@ impl Copying {
         Self { filter: Filter { map, transactions, last_batches, now, delete_retention_ms }, has_changed: false }
     }
 
-    /// Whether anything was not copied as it stood, since the last call.
+    /// Whether any batch was changed or dropped since the last call.
     pub fn take_changed(&mut self) -> bool {
         std::mem::take(&mut self.has_changed)
     }
 
-    /// The first offset of which the map says nothing: up to there the log is clean afterwards.
+    /// The end of the key map. The log is clean up to there after this pass.
     #[must_use]
     pub fn end(&self) -> Offset {
         self.filter.map.end()
     }
 
-    /// Takes over the aborted transactions with records in the segment that comes next.
+    /// Adds the aborted transactions that have records in the next segment.
     pub fn expect_aborted(&mut self, aborted: Vec<AbortedTransaction>) {
         self.filter.transactions.expect(aborted);
     }
 
-    /// The aborted transactions whose markers stayed since the last call, which a `.txnindex` has to have.
+    /// The aborted transactions whose markers were kept since the last call. They go into the new `.txnindex`.
     pub fn take_aborted(&mut self) -> Vec<AbortedTransaction> {
         self.filter.transactions.take_kept()
     }

@@ -1,8 +1,8 @@
-//! What each idempotent producer wrote last to a partition, so that a batch sent twice is stored once (KIP-98).
+//! The producer state of a partition: each idempotent producer's last batches, so that a retry is stored once (KIP-98).
 //!
-//! A batch is checked and then taken note of at once, before it is written: batches are appended in groups, and one
-//! of a group must be judged with those before it in mind. If the write then fails the partition is fenced and this
-//! state thrown away with it, so nothing is ever undone.
+//! A batch is checked and recorded before it is written, because batches are appended in groups and each is checked
+//! against those before it. If the write fails, the partition is fenced and this state is discarded, so nothing is ever
+//! rolled back.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +16,12 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-/// What a batch of a coordinator has in place of a sequence: it is the only one to write what it writes.
+/// The sequence of a coordinator's batch. It needs none, because it is the only writer of its records.
 const NO_SEQUENCE: Sequence = Sequence(-1);
 
 pub use snapshot::SnapshotError;
 
-/// What is to be done with a batch.
+/// The result of checking a batch against the producer state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProducerVerdict {
     /// It is the next one, or its producer has no sequence here.
@@ -50,12 +50,12 @@ pub enum ProducerRejection {
         /// Sequence of the batch.
         found: Sequence,
     },
-    /// A newer generation of the producer has written here.
+    /// A newer epoch of the producer has written here.
     #[error("producer epoch {found} after epoch {current}")]
     InvalidProducerEpoch {
-        /// Generation that wrote last.
+        /// Epoch that wrote last.
         current: ProducerEpoch,
-        /// Generation of the batch.
+        /// Epoch of the batch.
         found: ProducerEpoch,
     },
     /// A batch outside a transaction while the producer has one open here.
@@ -64,12 +64,12 @@ pub enum ProducerRejection {
     /// As many producers as a partition remembers have a transaction open here.
     #[error("too many producers have a transaction open in this partition")]
     TooManyProducers,
-    /// The marker of a coordinator that is none any more: a newer one has written here.
+    /// The marker comes from a fenced coordinator: a newer one has written here.
     #[error("transaction coordinator of epoch {found} after one of epoch {current}")]
     CoordinatorFenced {
         /// Epoch of the coordinator that wrote last.
         current: i32,
-        /// Epoch of the marker's.
+        /// Coordinator epoch of the marker.
         found: i32,
     },
 }
@@ -112,20 +112,18 @@ impl StoredBatch {
 /// A transaction that has ended in this partition, by its marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndedTransaction {
-    /// Whose.
     pub producer: ProducerId,
-    /// Its first record.
+    /// Offset of its first record.
     pub first_offset: Offset,
-    /// Its marker.
+    /// Offset of its marker.
     pub last_offset: Offset,
-    /// Its records count.
     pub committed: bool,
-    /// Nothing below this is open any more.
+    /// No transaction below this offset is still open.
     pub last_stable_offset: Offset,
 }
 
 impl EndedTransaction {
-    /// How the segment's `.txnindex` has it, if it was aborted.
+    /// Its `.txnindex` entry, if it was aborted.
     #[must_use]
     pub fn aborted(&self) -> Option<AbortedTransaction> {
         let Self { producer, first_offset, last_offset, committed, last_stable_offset } = *self;
@@ -133,10 +131,9 @@ impl EndedTransaction {
     }
 }
 
-/// What a partition remembers of one producer.
+/// The state of one producer in a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerEntry {
-    /// Its generation.
     pub epoch: ProducerEpoch,
     /// Epoch of the coordinator that ended its last transaction here; −1 is none.
     pub coordinator_epoch: i32,
@@ -144,7 +141,7 @@ pub struct ProducerEntry {
     pub last_timestamp: Timestamp,
     /// First offset of its open transaction.
     pub transaction_start: Option<Offset>,
-    /// Last offset that it or a marker of it took; −1 if a snapshot did not say.
+    /// Last offset of its batches and markers; −1 if a snapshot did not have it.
     last_written: Offset,
     /// Its last batches of this epoch, oldest first.
     batches: Vec<StoredBatch>,
@@ -193,7 +190,7 @@ impl ProducerEntry {
         self.batches.push(batch);
     }
 
-    /// Puts a batch in its place among those that are remembered, of which the last five stay.
+    /// Inserts an older batch in offset order, and keeps the last five.
     fn restore(&mut self, batch: StoredBatch) {
         let index = self.batches.partition_point(|known| known.last_offset < batch.last_offset);
         if index == self.batches.len() || self.batches.iter().any(|known| known.last_offset == batch.last_offset) {
@@ -219,19 +216,20 @@ impl ProducerEntry {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerStates {
     entries: BTreeMap<ProducerId, ProducerEntry>,
-    /// Producers without an open transaction by what they wrote last: who goes first when there are too many.
+    /// Producers without an open transaction, by last written offset. The first is evicted when there are too many.
     idle: BTreeSet<(Offset, ProducerId)>,
     /// Open transactions by their first offset.
     open: BTreeSet<(Offset, ProducerId)>,
-    /// Batches below this offset are in here already, out of a snapshot.
+    /// A snapshot already covers the batches below this offset.
     known_to: Offset,
-    /// Producers about which the transaction coordinator is or was asked; until their transaction has begun here, or a marker
-    /// shows that it has ended meanwhile. Lost with the process, and asked for again.
+    /// Pending and completed verifications. Each is kept until its transaction begins here or a marker ends it. They
+    /// are not persisted, and are repeated after a restart.
     verifications: BTreeMap<ProducerId, Verification>,
 }
 
-/// Ties a coordinator's answer to the transaction that it was asked about. The marker that ends the transaction removes the
-/// guard, so an answer that arrives after the marker does not count. A partition takes its guards in ascending order.
+/// Ties a coordinator's answer to the transaction that it was asked about. The marker that ends the transaction removes
+/// the guard, so an answer that arrives after the marker does not count. A partition takes its guards in ascending
+/// order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct VerificationGuard(pub u64);
 
@@ -240,26 +238,25 @@ pub struct VerificationGuard(pub u64);
 struct Verification {
     epoch: ProducerEpoch,
     guard: Option<VerificationGuard>,
-    /// The coordinator says so.
+    /// The coordinator has confirmed the transaction.
     is_verified: bool,
-    /// By a client that relies on being added by its first batch (KIP-890): it numbers them from 0 in each epoch.
+    /// The client relies on its first batch to add the partition (KIP-890). Its sequences start at 0 in each epoch.
     adds: bool,
-    /// The lowest sequence about which it was asked: nothing may come before that.
+    /// The lowest sequence that awaited verification. The transaction must not begin with a higher one.
     lowest: Sequence,
 }
 
 impl Verification {
     /// Whether a marker of this epoch may end the transaction that is being verified, and not only an earlier one.
     ///
-    /// With KIP-890 an end raises the epoch. The next transaction has the marker's epoch, and its first batch often arrives
-    /// before that marker.
+    /// With KIP-890 an end raises the epoch. The next transaction has the marker's epoch, and its first batch often
+    /// arrives before that marker.
     fn is_ended_by(&self, marker_epoch: ProducerEpoch) -> bool {
         if self.adds { marker_epoch > self.epoch } else { marker_epoch >= self.epoch }
     }
 }
 
 impl ProducerStates {
-    /// No producers.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -277,7 +274,6 @@ impl ProducerStates {
         self.entries.is_empty()
     }
 
-    /// What is remembered of each producer.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, &ProducerEntry)> {
         self.entries.iter().map(|(id, entry)| (*id, entry))
     }
@@ -332,15 +328,15 @@ impl ProducerStates {
             })
     }
 
-    /// Whether a transaction of this generation of a producer is not open here, and has not been verified.
+    /// Whether this producer epoch has neither an open nor a verified transaction here.
     #[must_use]
     pub fn may_begin_transaction(&self, producer: ProducerId, epoch: ProducerEpoch) -> bool {
         let is_open = |entry: &ProducerEntry| entry.transaction_start.is_some() && entry.epoch == epoch;
         !self.entries.get(&producer).is_some_and(is_open) && !self.has_said_so(producer, epoch)
     }
 
-    /// Takes a guard before the coordinator is asked: the one that the transaction has, or else `fresh`. `None` if a later
-    /// generation of the producer is being verified, or too many producers are.
+    /// Returns the transaction's guard, installing `fresh` if it has none. Call this before contacting the coordinator.
+    /// `None` if a later epoch of the producer is being verified, or too many producers are.
     pub fn guard_verification(
         &mut self,
         producer: ProducerId,
@@ -353,7 +349,7 @@ impl ProducerStates {
         Some(*verification.guard.get_or_insert(fresh))
     }
 
-    /// The guard of the transaction that is being verified for this generation of a producer.
+    /// The guard of the transaction that is being verified for this producer epoch.
     #[must_use]
     pub fn guard(&self, producer: ProducerId, epoch: ProducerEpoch) -> Option<VerificationGuard> {
         self.verifications.get(&producer).filter(|verification| verification.epoch == epoch)?.guard
@@ -377,7 +373,7 @@ impl ProducerStates {
         Err(if latest > Some(epoch) { ErrorCode::INVALID_PRODUCER_EPOCH } else { ErrorCode::INVALID_TXN_STATE })
     }
 
-    /// The coordinator is being asked whether a transaction may begin here with this batch.
+    /// Records that this batch waits for the coordinator to verify its transaction.
     pub fn await_verification(&mut self, batch: &BatchHeader, adds: bool) {
         if batch.base_sequence() < Sequence(0) {
             return;
@@ -388,15 +384,16 @@ impl ProducerStates {
         }
     }
 
-    /// Lets the transaction of a producer begin here. A coordinator's answer must pass [`check_guard`](Self::check_guard)
-    /// first.
+    /// Lets the transaction of a producer begin here. A coordinator's answer must pass
+    /// [`check_guard`](Self::check_guard) first.
     pub fn verify(&mut self, producer: ProducerId, epoch: ProducerEpoch) {
         if let Some(verification) = self.verification(producer, epoch) {
             verification.is_verified = true;
         }
     }
 
-    /// What is known of this generation of a producer; `None` if there is a later one, or there are too many.
+    /// Finds or creates the verification of this producer epoch. `None` if a later epoch has one, or there are too
+    /// many.
     fn verification(&mut self, producer: ProducerId, epoch: ProducerEpoch) -> Option<&mut Verification> {
         let fresh = Verification { epoch, guard: None, is_verified: false, adds: false, lowest: Sequence(i32::MAX) };
         let known = self.verifications.get(&producer).map(|known| known.epoch);
@@ -418,7 +415,7 @@ impl ProducerStates {
         self.verifications.get_mut(&producer)
     }
 
-    /// Whether it has said so.
+    /// Whether the coordinator has confirmed the batch's transaction.
     #[must_use]
     pub fn is_verified(&self, batch: &BatchHeader) -> bool {
         self.has_said_so(batch.producer_id(), batch.producer_epoch())
@@ -428,8 +425,8 @@ impl ProducerStates {
         self.verifications.get(&producer).is_some_and(|known| known.is_verified && known.epoch == epoch)
     }
 
-    /// That a transaction begins here with the first of its batches, and not with one that has overtaken it: those before it
-    /// were refused and come again. `is_new` says that no batch of the producer is remembered.
+    /// Checks that a transaction begins with its first batch, and not with one that overtook it while the earlier ones
+    /// were rejected and retried. `is_new` means that no batch of the producer is remembered.
     fn check_beginning(&self, batch: &BatchHeader, is_new: bool) -> Result<(), ProducerRejection> {
         let found = batch.base_sequence();
         let verification = self
@@ -448,11 +445,11 @@ impl ProducerStates {
         }
     }
 
-    /// Judges a marker. With `raises_epoch` it is of a transaction whose end has raised the epoch (KIP-890): its own is
-    /// larger than that of the records, unless it comes a second time.
+    /// Checks a marker. With `raises_epoch`, ending the transaction bumped the epoch (KIP-890), so the marker's epoch
+    /// must exceed that of the records, unless the marker is a retry.
     ///
     /// # Errors
-    /// The producer or the coordinator is not the one that it was.
+    /// The producer epoch or the coordinator epoch is fenced.
     pub fn check_marker(
         &self,
         batch: &BatchHeader,
@@ -468,7 +465,7 @@ impl ProducerStates {
         if found < current { Err(ProducerRejection::CoordinatorFenced { current, found }) } else { Ok(()) }
     }
 
-    /// Takes note of a batch that is going to be stored at `base_offset` with `timestamp` as its largest.
+    /// Records a batch that will be stored at `base_offset`. `timestamp` is its largest timestamp.
     pub fn append(&mut self, batch: &BatchHeader, base_offset: Offset, timestamp: Timestamp) {
         if !batch.has_producer() {
             return;
@@ -499,8 +496,8 @@ impl ProducerStates {
         }
     }
 
-    /// Takes note of a marker that is going to be stored at `offset` with `timestamp`; gives the transaction that it ends,
-    /// if there are records of one.
+    /// Records a marker that will be stored at `offset`. Returns the transaction that it ends, if that has records
+    /// here.
     pub fn end_transaction(
         &mut self,
         batch: &BatchHeader,
@@ -529,10 +526,10 @@ impl ProducerStates {
         })
     }
 
-    /// Takes note of a batch of the log, as it is stored, without judging it. `marker` is what a control batch says.
-    /// Batches that the snapshot knew are passed over, so a walk may begin before it.
+    /// Replays a stored batch without checking it. `marker` is the content of a control batch. Batches that the
+    /// snapshot covers are skipped, so a scan may start before it.
     ///
-    /// Gives the transaction that a marker ends.
+    /// Returns the transaction that a marker ends.
     pub fn replay(&mut self, stored: &BatchHeader, marker: Option<EndMarker>) -> Option<EndedTransaction> {
         if !stored.has_producer() || stored.base_offset() < self.known_to {
             return None;
@@ -547,7 +544,7 @@ impl ProducerStates {
         }
     }
 
-    /// Up to where a snapshot spoke for the log; 0 without one.
+    /// The offset up to which a snapshot covered the log; 0 without one.
     #[must_use]
     pub fn known_to(&self) -> Offset {
         self.known_to
@@ -563,9 +560,8 @@ impl ProducerStates {
         })
     }
 
-    /// Takes note of a batch of the log that the snapshot stood for and did not list. It changes nothing but which
-    /// repetitions are recognised; a batch of another epoch than the producer's, or of a producer that is not
-    /// remembered, is passed over. Batches may come in any order.
+    /// Restores a batch that the snapshot covers but does not list. This affects only duplicate detection. Batches of
+    /// other epochs or of unknown producers are skipped. Batches may come in any order.
     pub fn restore(&mut self, stored: &BatchHeader) {
         if !stored.has_producer() || stored.attributes().is_control() || stored.base_offset() >= self.known_to {
             return;
@@ -631,7 +627,7 @@ impl ProducerStates {
     }
 }
 
-/// Whether a batch that is no duplicate follows what its producer wrote.
+/// Checks the epoch and the sequence of a batch that is not a duplicate.
 fn check_order(entry: &ProducerEntry, batch: &BatchHeader) -> Result<(), ProducerRejection> {
     let (current, found) = (entry.epoch, batch.producer_epoch());
     if found < current {

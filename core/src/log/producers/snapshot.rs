@@ -14,7 +14,7 @@ const SNAPSHOT_CHECKSUM_START: usize = 6;
 const SNAPSHOT_ENTRY_BYTES: usize = 46;
 const SNAPSHOT_VERSION: i16 = 1;
 
-/// Why a `.snapshot` file is not used. The next older one is, and the log from there on.
+/// Why a `.snapshot` file is unusable. Recovery falls back to the previous one and replays the log from there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// Its size is not that of a whole number of entries, or not that of the number it names.
@@ -58,11 +58,11 @@ impl ProducerStates {
         file.freeze()
     }
 
-    /// The producers in a `.snapshot` file named by `known_to`. Of more than are remembered those that wrote last are
-    /// kept.
+    /// Reads the `.snapshot` file whose name has the offset `known_to`. If it lists too many producers, the most recent
+    /// writers are kept.
     ///
     /// # Errors
-    /// What is wrong with the file.
+    /// The file is damaged or has an unknown version.
     pub fn from_snapshot(file: &[u8], known_to: Offset) -> Result<Self, SnapshotError> {
         let (head, entries) = file.split_first_chunk::<SNAPSHOT_HEAD_BYTES>().ok_or(SnapshotError::Size)?;
         let [v0, v1, c0, c1, c2, c3, n0, n1, n2, n3] = *head;

@@ -24,7 +24,7 @@ fn marker(id: i64, epoch: i16) -> BatchHeader {
     *EndMarker { committed: true, coordinator_epoch: 3 }.batch(options, AT).unwrap().header()
 }
 
-/// Appends if the verdict is to; gives the verdict.
+/// Checks the batch, appends it if it is accepted, and returns the verdict.
 fn offer(states: &mut ProducerStates, batch: &Batch, base_offset: i64) -> ProducerVerdict {
     let verdict = states.check(batch.header());
     if verdict == ProducerVerdict::Append {
@@ -69,7 +69,8 @@ fn a_transaction_begins_with_its_first_batch() {
     let transactional = |epoch, sequence| batch_with(1, epoch, sequence, 1, true);
     for adds in [false, true] {
         let mut states = ProducerStates::new();
-        // The first two are refused, since the transaction before is still being ended; the third has overtaken their return.
+        // The first two batches are rejected while the previous transaction is ending. The third overtakes their
+        // retries.
         for sequence in [0, 1, 2] {
             states.await_verification(transactional(0, sequence).header(), adds);
         }
@@ -79,7 +80,7 @@ fn a_transaction_begins_with_its_first_batch() {
             assert_eq!(code(&offer(&mut states, &transactional(0, sequence), sequence.into())), 0);
         }
     }
-    // A producer that is not known here: of old clients any sequence is taken, new ones begin with 0.
+    // An unknown producer may start at any sequence if it is an old client. New clients must start at 0.
     for (adds, expected) in [(false, 0), (true, 45)] {
         let mut states = ProducerStates::new();
         states.await_verification(transactional(3, 7).header(), adds);
@@ -93,7 +94,7 @@ fn a_transaction_begins_with_its_first_batch() {
     states.verify(ProducerId(1), ProducerEpoch(4));
     states.await_verification(transactional(3, 0).header(), true);
     assert!(states.is_verified(transactional(4, 0).header()) && !states.is_verified(transactional(3, 0).header()));
-    // The marker raises the epoch, and what was asked under the old one counts no more.
+    // The marker bumps the epoch, which invalidates verifications of the old one.
     let mut states = ProducerStates::new();
     states.await_verification(transactional(0, 0).header(), true);
     states.verify(ProducerId(1), ProducerEpoch(0));
@@ -262,7 +263,7 @@ fn random_histories_agree_with_a_model_that_remembers_everything() {
             let id = i64::try_from(random.below(3)).unwrap();
             let records = 1 + random.below(3);
             let last = model.history.get(&id).and_then(|history| history.last().copied());
-            // Mostly what a client would send: the next one, or one of the last again; else anything near.
+            // Mostly the next batch or a retry, as a client would send; otherwise something close to them.
             let (epoch, sequence, records) = match (random.below(10), last) {
                 (0..=4, Some((epoch, sequence, count, _))) => {
                     let next = Sequence(sequence).plus(i32::try_from(count).unwrap());

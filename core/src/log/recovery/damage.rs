@@ -1,4 +1,4 @@
-//! Decides whether a crash can have caused the damage that a scan found. Only such damage is cut off.
+//! Decides whether a crash can have caused the damage that a scan found. Only such damage is truncated.
 //!
 //! | the last run | damage that counts as torn |
 //! | --- | --- |
@@ -6,8 +6,8 @@
 //! | was killed, same boot | an unfinished write at the end of the last segment |
 //! | ended with its machine | anything from the recovery point on |
 //!
-//! A kill leaves one of two traces. A write through the page cache ends early, so the file ends inside a batch. A write into
-//! a file that was filled with zeros ahead leaves sectors that still hold those zeros.
+//! A kill leaves one of two traces. A write through the page cache ends early, so the file ends inside a batch. A write
+//! into a file that was filled with zeros ahead leaves sectors that still hold those zeros.
 
 use super::PreviousRun;
 use crate::base::{FilePosition, Offset};
@@ -18,7 +18,7 @@ use crate::record::header::HEADER_BYTES;
 /// Gaps in the offsets from this size on are larger than all records of a segment, so they are not lost records.
 const SKIPPED_OFFSETS_MIN: i64 = crate::log::roll::WRAPPER_OFFSETS_MAX / 2;
 
-/// What is wrong with the bytes behind the good part of a segment.
+/// The kind of damage that follows the valid part of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DamageKind {
     /// The file ends inside a batch.
@@ -38,7 +38,6 @@ pub enum DamageKind {
 /// The first damage in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// What is wrong.
     pub kind: DamageKind,
     /// End of the good part.
     pub position: FilePosition,
@@ -51,7 +50,7 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// How many bytes from [`position`](Self::position) on [`CrashScope::refusal`] wants to see.
+    /// Bytes from [`position`](Self::position) on that [`CrashScope::refusal`] needs.
     #[must_use]
     pub fn examined_bytes(&self) -> usize {
         usize::try_from(self.bytes).unwrap_or(usize::MAX).min(DAMAGE_EXAMINED_BYTES_MAX)
@@ -105,20 +104,20 @@ impl CrashScope {
         let intact_to = match (previous, high_watermark) {
             // The recovery point follows the log's start, although deleted records may never have been synced.
             _ if recovery_point <= log_start => Offset(i64::MIN),
-            // A follower may have been cutting synced records above its high watermark.
+            // A follower may have been truncating synced records above its high watermark.
             (PreviousRun::OtherBoot, Some(high_watermark)) => recovery_point.min(high_watermark),
             _ => recovery_point,
         };
         Self { previous, recovery_point, intact_to }
     }
 
-    /// The scope of a log that is only a cache of another one: everything is checked, and any damage is cut off.
+    /// The scope of a log that only caches another one: everything is checked, and any damage is truncated.
     #[must_use]
     pub fn whole_log() -> Self {
         Self::new(PreviousRun::OtherBoot, Offset(0), Offset(0), None)
     }
 
-    /// Why the log must not be cut at `damage`; `None` if the crash explains it. `examined` are the
+    /// Why the log must not be truncated at `damage`; `None` if the crash explains it. `examined` are the
     /// [bytes](Damage::examined_bytes) at the damage.
     #[must_use]
     pub fn refusal(&self, damage: &Damage, is_last_segment: bool, examined: &[u8]) -> Option<NotTorn> {
@@ -131,8 +130,8 @@ impl CrashScope {
         }
     }
 
-    /// Whether a whole segment at `base`, whose batches end at `end`, has lost batches because the next one begins at
-    /// `next_base`. Only a loss of power takes whole batches. The caller leaves out compacted logs, which have gaps anyway.
+    /// Whether an undamaged segment spanning `base..end` has lost batches, given that the next one begins at
+    /// `next_base`. Only a power loss removes whole batches. The caller skips compacted logs, which have gaps anyway.
     #[must_use]
     pub fn has_lost_batches(&self, base: Offset, end: Offset, next_base: Offset) -> bool {
         // A replica leaves an empty segment in front of a gap that no index can span.
@@ -148,8 +147,8 @@ fn has_unwritten_sector(bytes: &[u8], position: FilePosition) -> bool {
     std::iter::once(first).chain(rest.chunks(SECTOR_BYTES)).any(|sector| sector.iter().all(|byte| *byte == 0))
 }
 
-/// Whether `bytes` begin with a whole batch whose length field is too large. No checksum covers that field. The batch is
-/// whole if its checksum matches up to the next offset's header, or up to the end of the bytes.
+/// Whether `bytes` begin with a whole batch whose length field is too large. No checksum covers that field. The batch
+/// is whole if its checksum matches up to the next offset's header, or up to the end of the bytes.
 fn has_wrong_length(bytes: &[u8]) -> bool {
     let Some(header) = BatchHeader::parse(bytes) else { return false };
     let payload = bytes.get(HEADER_BYTES..).unwrap_or_default();

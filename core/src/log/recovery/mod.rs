@@ -1,4 +1,4 @@
-//! What a start may trust of a log, and finding where the rest stops being good.
+//! Log recovery: decides which parts of a log a start can trust, and finds where the rest stops being valid.
 //!
 //! | the last run | segment | what is done |
 //! | --- | --- | --- |
@@ -7,20 +7,20 @@
 //! | was killed, same boot | closed but for the last such | nothing: what was written is in the page cache |
 //! | | the last closed and the active one | checksums from the last index entry: the last write may be torn |
 //! | ended with its machine | wholly below the recovery point | nothing: it was synced, with its indexes |
-//! | | the others | indexes made anew; checksums from the recovery point |
+//! | | the others | indexes rebuilt; checksums from the recovery point |
 //!
-//! In each case the walk begins no later than the newest producer snapshot that can be trusted, by headers alone until
-//! checksums are due, and a segment without its indexes is walked from its start. A snapshot has only the last batch of
-//! each producer, and five may come again: the others are looked for in the log before it ([`producer_scans`]).
+//! The scan always starts no later than the newest trusted producer snapshot, and reads only headers until checksums
+//! are due. A segment without indexes is scanned from its start. A snapshot has only the last batch of each producer,
+//! but five may be retried, so [`producer_scans`] finds the others in the log before it.
 //!
-//! The walk ends at the first batch that is not good. If the crash can have torn it ([`CrashScope`]), it is cut off with
-//! everything behind it, later segments too. Otherwise the log is refused and stays as it is. Size decides nothing: reserved
-//! blocks read as zeros, and zeros are not a batch.
+//! The scan ends at the first invalid batch. If the crash can have torn it ([`CrashScope`]), the log is truncated
+//! there, including later segments. Otherwise the log is refused and left unchanged. File size proves nothing:
+//! preallocated blocks read as zeros, and zeros are not a batch.
 //!
-//! Two rules of writing make this right. The index files of a segment are synced before the recovery point passes its
-//! end: a time index that lost its tail without notice would hide its largest timestamp. And new time entries are
-//! written before the offset entries that were made with them: between the two writes a kill may fall, and a time entry
-//! too many is seen, one too few is not.
+//! This relies on two rules for writing. First, a segment's index files are synced before the recovery point passes its
+//! end, because a time index that silently lost its tail would hide the largest timestamp. Second, time entries are
+//! written before their offset entries: after a kill between the two writes, an extra time entry is detected, but a
+//! missing one is not.
 
 use crate::base::Offset;
 
@@ -41,13 +41,13 @@ pub use segment_swap::InterruptedSwap;
 pub enum PreviousRun {
     /// `.kafka_cleanshutdown` is there.
     Stopped,
-    /// Without it, but the machine has not been started since: everything written is in the page cache.
+    /// Unclean, but without a reboot since: everything written is in the page cache.
     SameBoot,
-    /// Without it, and the machine has been started since: only what was synced is sure.
+    /// Unclean, with a reboot since: only synced data can be trusted.
     OtherBoot,
 }
 
-/// What a listing of a partition's folder tells of a segment.
+/// The facts about a segment that a directory listing provides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentFacts {
     /// Its first offset.
@@ -56,26 +56,23 @@ pub struct SegmentFacts {
     pub has_indexes: bool,
 }
 
-/// What is done with a segment at a start.
+/// The recovery action for one segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SegmentPlan {
     /// Its files are taken as they are.
     Trust,
     /// The same, and the headers of its batches from an offset on are walked for their producers.
-    Replay {
-        /// The offset.
-        from: Offset,
-    },
+    Replay { from: Offset },
     /// It is walked.
     Scan {
-        /// Batches from this offset on are looked at; index entries from there on are made anew.
+        /// Batches from this offset on are scanned, and their index entries are rebuilt.
         from: Offset,
         /// Batches from this offset on must have the right checksum.
         checksums_from: Offset,
     },
 }
 
-/// What is done with a log at a start.
+/// The recovery actions for one log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogPlan {
     /// For each segment, in order.
@@ -108,7 +105,7 @@ impl LogPlan {
             let checksums_from = match previous {
                 PreviousRun::Stopped => None,
                 PreviousRun::SameBoot => is_among_last_two.then_some(Offset(i64::MIN)),
-                // A recovery point at its very end may be from before the roll, which its indexes were not synced for.
+                // A recovery point at the segment's very end may predate the roll, so the indexes may not be synced.
                 PreviousRun::OtherBoot => next_base.is_none_or(|next| next >= recovery_point).then_some(recovery_point),
             };
             let is_replayed = next_base.is_none_or(|next| next > replay_from);

@@ -1,13 +1,13 @@
-//! Where a start looks for the batches that a producer snapshot stands for and does not list.
+//! Plans the scan for batches that a producer snapshot covers but does not list.
 //!
-//! Kafka's snapshot has the last batch of each producer. Five may come again, and after a crash they do: each producer
-//! repeats what was not answered. Kafka itself knows only those that lie behind the snapshot, so that with a roll shortly
-//! before the crash a repeated batch is out of order there. Here the headers before the snapshot are read back.
+//! Kafka's snapshot has only the last batch of each producer, but after a crash a producer retries up to five
+//! unacknowledged ones. Kafka replays only the batches after the snapshot, so after a roll shortly before the crash it
+//! rejects a retry as out of order. We also read the headers before the snapshot.
 
 use crate::base::{FilePosition, Offset};
 use crate::limits::PRODUCER_SCAN_BYTES_MAX;
 
-/// A part of a log that is looked through.
+/// A part of a segment to scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerScan {
     /// First offset of the segment, which names it.

@@ -14,24 +14,21 @@ use crate::record::{BatchHeader, EndMarker};
 pub enum ScanEnd {
     /// The whole file is good.
     Whole,
-    /// Something else follows the good part. [`CrashScope`](super::CrashScope) says whether it may be cut off.
+    /// Invalid bytes follow the valid part. [`CrashScope`](super::CrashScope) decides whether they may be truncated.
     Damaged(DamageKind),
     /// The last index entry that was kept is wrong; the segment is to be scanned from its start, without its indexes.
     WrongIndex,
 }
 
-/// What a scan does next.
+/// The next action of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScanStep {
-    /// [`feed`](SegmentScan::feed) it what the file has at this position, at least so many bytes unless it ends
-    /// before; more make it faster.
+    /// Read at least `bytes_min` at `position`, unless the file ends first, and pass them to
+    /// [`feed`](SegmentScan::feed). Larger reads are faster.
     Read {
-        /// Where.
         position: FilePosition,
-        /// How much at least.
         bytes_min: usize,
     },
-    /// It is done.
     Done(ScanEnd),
 }
 
@@ -42,11 +39,11 @@ pub struct SegmentScan {
     file_bytes: FilePosition,
     checksums_from: Offset,
     index: IndexBuilder,
-    /// The entry whose batch comes first, until that has been seen to be there.
+    /// The index entry at which the scan starts, until its batch has been verified.
     unproven_entry: Option<OffsetEntry>,
     /// Position of the last batch that the offset index lists.
     last_indexed: FilePosition,
-    /// End of the batch whose header was seen last, as that claims.
+    /// End of the last batch seen, according to its header.
     claimed_end: FilePosition,
     /// End of the last good batch.
     good_end: FilePosition,
@@ -150,7 +147,6 @@ impl SegmentScan {
         }
     }
 
-    /// What to do next.
     #[must_use]
     pub fn step(&self) -> ScanStep {
         match (self.end, &self.batch) {
@@ -165,8 +161,8 @@ impl SegmentScan {
         }
     }
 
-    /// Takes what the file has at the position asked for; nothing, or less than asked for, means that it ends there.
-    /// Each good batch from the start of the walk is handed to `on_batch` with the marker that it may be.
+    /// Consumes the bytes at the requested position. A short chunk means that the file ends there. Passes each valid
+    /// batch to `on_batch`, with its marker if it is one.
     pub fn feed(&mut self, mut chunk: &[u8], mut on_batch: impl FnMut(&BatchHeader, Option<EndMarker>)) -> ScanStep {
         let ScanStep::Read { position, bytes_min } = self.step() else { return self.step() };
         if chunk.len() < bytes_min {
@@ -188,7 +184,7 @@ impl SegmentScan {
         self.step()
     }
 
-    /// End of the good part so far: what the file is to be cut to.
+    /// End of the valid part so far. The file is truncated to this length.
     #[must_use]
     pub fn good_end(&self) -> FilePosition {
         self.good_end
@@ -244,7 +240,8 @@ impl SegmentScan {
             return Err(DamageKind::OffsetOrder);
         }
         let (read, checksum) = if header.is_legacy() {
-            // Always checked: the magic of a batch is outside its checksum, and a damaged one may look like an old format.
+            // Always checked: the magic of a batch is outside its checksum, and a damaged one may look like an old
+            // format.
             (MAGIC_AT, Some(Checksum::Message(flate2::Crc::new())))
         } else {
             // The batch of a kept index entry is checked in any case: it proves the entry.
@@ -261,8 +258,8 @@ impl SegmentScan {
             return false;
         }
         if self.good_end == FilePosition(0) {
-            // Earlier releases put a replicated batch into an empty segment however far ahead it was. A batch that was made of
-            // a wrapper may begin below the segment's first offset.
+            // Earlier releases put a replicated batch into an empty segment however far ahead it was. A batch that was
+            // made of a wrapper may begin below the segment's first offset.
             return header.base_offset() >= Offset(0) && last >= self.base_offset;
         }
         header.base_offset() >= self.next_offset && i32::try_from(last - self.base_offset).is_ok()

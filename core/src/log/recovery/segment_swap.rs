@@ -1,4 +1,4 @@
-//! Finishing what a log cleaner, ours or Kafka's, was killed in: the exchange of segments for their cleaned copies.
+//! Finishes a segment swap that a log cleaner, ours or Kafka's, left incomplete.
 //!
 //! The cleaner writes copies as `.cleaned` and syncs them; renames each to `.swap`, the last one first; renames the
 //! segments that they replace to `.deleted`; and renames each `.swap` to its name in use. Splitting a segment whose
@@ -8,28 +8,28 @@
 //! | --- | --- | --- |
 //! | `.deleted` | out of the log | removed |
 //! | `.cleaned` | copies that are not all there yet | removed, after any `.swap` at or above the lowest of them |
-//! | `.swap` | all copies are there | the segments whose places they take are removed, then they are renamed |
+//! | `.swap` | all copies are there | the segments that they replace are removed, then they are renamed |
 //!
-//! Each step must be on the device before the next is begun: then a start that is itself cut short is simply repeated.
+//! Each step must be durable before the next begins, so that an interrupted recovery can simply be repeated.
 
 use std::ops::Range;
 
 use crate::base::Offset;
 use crate::log::names::{FileStage, SegmentFile, SegmentFileKind};
 
-/// What is left of an exchange in a partition's folder.
+/// The leftover files of a swap in a partition's folder.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct InterruptedSwap {
-    /// `.swap` files of an exchange that was not complete: to be removed first.
+    /// `.swap` files of an incomplete swap. They are removed first.
     pub incomplete: Vec<SegmentFile>,
-    /// `.cleaned` and `.deleted` files: to be removed then.
+    /// `.cleaned` and `.deleted` files. They are removed second.
     pub worthless: Vec<SegmentFile>,
-    /// `.swap` files that take the places of others.
+    /// `.swap` files that replace live ones.
     pub swaps: Vec<SegmentFile>,
 }
 
 impl InterruptedSwap {
-    /// What the files of a folder say.
+    /// Classifies the files of a folder.
     #[must_use]
     pub fn of(files: &[SegmentFile]) -> Self {
         let staged = |stage| files.iter().copied().filter(move |file| file.stage == stage);
@@ -40,18 +40,17 @@ impl InterruptedSwap {
         Self { incomplete, worthless, swaps }
     }
 
-    /// Whether nothing is left of any.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.incomplete.is_empty() && self.worthless.is_empty() && self.swaps.is_empty()
     }
 
-    /// Base offsets of the segments that take the places of others; where each ends must be found out.
+    /// Base offsets of the replacement segments. The caller must find out where each ends.
     pub fn new_segments(&self) -> impl Iterator<Item = Offset> + '_ {
         self.swaps.iter().filter(|file| file.kind == SegmentFileKind::Log).map(|file| file.base_offset)
     }
 
-    /// Of the `files` of a folder, those in use that the new segments, which span `offsets`, take the places of.
+    /// The live `files` that are replaced by new segments spanning `offsets`.
     pub fn replaced(files: &[SegmentFile], offsets: Range<Offset>) -> impl Iterator<Item = SegmentFile> + '_ {
         files.iter().copied().filter(move |file| file.stage == FileStage::Live && offsets.contains(&file.base_offset))
     }

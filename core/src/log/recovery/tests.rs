@@ -219,7 +219,7 @@ fn checksums_are_looked_at_from_the_recovery_point_on() {
 fn offsets_that_go_back_end_the_log_though_their_checksums_are_right() {
     let (mut log, batches) = segment(&mut Random::new(4), 3);
     let good = log.len() as u64;
-    // What a recycled block would hold: an older batch, whole and valid.
+    // A recycled disk block could hold an older, valid batch.
     log.extend_from_slice(batches[1].bytes());
     let (end, scan, _) = run(&log, (MIN, MIN), (&[], &[]), 256);
     assert_eq!((end, scan.good_end().0), (ScanEnd::Damaged(DamageKind::OffsetOrder), good));

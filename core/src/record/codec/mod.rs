@@ -1,7 +1,7 @@
 //! The four compression codecs, with a bound on what they may produce.
 //!
-//! Sizes that a stream declares about itself are the client's word and decide nothing but an early refusal: output
-//! grows as it is produced and stops at the caller's limit.
+//! The sizes that a stream declares are untrusted, and serve only to reject it early. Output grows as it is produced,
+//! and stops at the caller's limit.
 
 use std::io::{self, Read, Write};
 
@@ -23,16 +23,15 @@ pub enum Codec {
     Zstd,
 }
 
-/// Codec and how hard it tries.
+/// A codec and its compression level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compression {
-    /// Codec.
     pub codec: Codec,
     /// Level in the codec's own scale; `None` is the codec's default. Snappy has none.
     pub level: Option<i32>,
 }
 
-/// Why a payload could not be opened or made.
+/// Why a payload could not be decompressed or compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The attributes name a codec that does not exist.
@@ -43,14 +42,11 @@ pub enum CodecError {
     Corrupt,
     /// The stream holds more than the caller allows.
     #[error("the compressed data hold more than {limit_bytes} bytes")]
-    TooLarge {
-        /// What was allowed.
-        limit_bytes: usize,
-    },
+    TooLarge { limit_bytes: usize },
 }
 
 impl CodecError {
-    /// What an error of a reader or a writer here means: what a library says of its input is damage.
+    /// Extracts our own error from an I/O error of a codec stream. Any error of a library means corrupt input.
     pub(crate) fn of_stream(error: &io::Error) -> Self {
         error.get_ref().and_then(|inner| inner.downcast_ref::<Self>()).copied().unwrap_or(Self::Corrupt)
     }
@@ -95,7 +91,7 @@ impl Codec {
     }
 }
 
-/// Opens `compressed`, which holds at most `limit_bytes`.
+/// Decompresses at most `limit_bytes`.
 ///
 /// # Errors
 /// The stream is broken or holds more.
@@ -108,8 +104,8 @@ pub fn decompress(codec: Codec, compressed: &[u8], limit_bytes: usize) -> Result
     }
 }
 
-/// Opens `compressed` piece by piece, for payloads that should not be in memory whole. What its errors mean is told by
-/// [`CodecError::of_stream`].
+/// A streaming decompressor, for payloads that should not be in memory whole. [`CodecError::of_stream`] translates its
+/// errors.
 ///
 /// A reader holds the codec's own window: at most 128 MiB for zstd, one block for the others. A snappy payload without
 /// frames is a single block.
@@ -144,7 +140,7 @@ pub fn compress(compression: Compression, plain: &[u8]) -> Result<Vec<u8>, Codec
     compressor.finish()
 }
 
-/// Compresses what is written to it, without having all of it at once.
+/// A streaming compressor.
 pub(crate) struct Compressor(Encoder);
 
 enum Encoder {
@@ -244,12 +240,12 @@ impl Write for Output {
     }
 }
 
-/// What the library calls the level that configurations name. Kafka's default is its fast compressor, and every other level
-/// the one that searches longer (KIP-390): so the default makes larger batches than level 1 does.
+/// Maps a configured level to the library's. Kafka uses the fast compressor for its default level and the
+/// high-compression one for all others (KIP-390), so the default gives larger batches than level 1.
 const fn lz4_effort(level: Option<i32>) -> u32 {
     const KAFKAS_DEFAULT: i32 = 9;
     const FAST: u32 = 0;
-    /// The library's range; what lies beyond acts as its end.
+    /// The library's range; other levels are clamped to it.
     const SEARCHING_MIN: u32 = 3;
     const SEARCHING_MAX: u32 = 12;
     match level {
@@ -370,7 +366,7 @@ mod tests {
     fn raw_snappy_is_taken_and_a_lying_length_costs_nothing() {
         let raw = snap::raw::Encoder::new().compress_vec(b"abcabcabcabc").unwrap();
         assert_eq!(decompress(Codec::Snappy, &raw, 100), Ok(b"abcabcabcabc".to_vec()));
-        // Four gigabytes, says the block; five bytes are there.
+        // The block declares four gigabytes, but has five bytes.
         let liar = [0xff, 0xff, 0xff, 0xff, 0x0f];
         assert_eq!(decompress(Codec::Snappy, &liar, usize::MAX), Err(CodecError::Corrupt));
         let zeros = snap::raw::Encoder::new().compress_vec(&vec![0; 1 << 20]).unwrap();

@@ -1,5 +1,5 @@
-//! Snappy as Java clients frame it: 16 bytes of head, then blocks with their length in front. A payload without the head
-//! is one raw block, which librdkafka and franz-go send.
+//! Snappy as Java clients frame it: 16 bytes of head, then blocks with their length in front. A payload without the
+//! head is one raw block, which librdkafka and franz-go send.
 
 use crate::limits::SNAPPY_BLOCK_BYTES_MAX;
 use std::io::{self, Read, Write};
@@ -99,7 +99,7 @@ impl Read for Reader<'_> {
     }
 }
 
-/// Compresses what is written to it, in frames.
+/// A streaming compressor that writes the framed format.
 pub(super) struct Writer<W> {
     output: W,
     encoder: snap::raw::Encoder,

@@ -1,8 +1,8 @@
-//! Stored batches made messages of format 1 or 0, for Fetch 0 to 3.
+//! Down-converts stored batches to messages of format 1 or 0, for Fetch 0 to 3.
 //!
-//! What the old formats cannot say is left out: headers, producers, control batches, and in format 0 timestamps. Offsets
-//! stay what they are. A compressed batch becomes a wrapper, mostly with the same codec, a plain one as many messages as it has
-//! records.
+//! The conversion drops headers, producer fields and control batches, and for format 0 also timestamps. Offsets do not
+//! change. A compressed batch becomes a wrapper, usually with the same codec. An uncompressed one becomes one message
+//! per record.
 
 use std::io::Write;
 
@@ -27,7 +27,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// What the client of a Fetch version reads; `None` where that is what is stored.
+    /// The format of a Fetch version; `None` if its clients read format 2.
     #[must_use]
     pub const fn of_fetch(version: i16) -> Option<Self> {
         match version {
@@ -54,10 +54,10 @@ pub enum ConversionError {
     /// It is larger than what is converted at once.
     #[error("a batch of more than {LEGACY_CONVERTED_BYTES_MAX} bytes in an old format")]
     TooLarge,
-    /// Its payload does not open.
+    /// Its payload cannot be decompressed.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// Its payload is not the records promised.
+    /// Its records are malformed.
     #[error(transparent)]
     Record(RecordError),
 }
@@ -74,13 +74,13 @@ impl From<PayloadError> for ConversionError {
 /// Messages for an old client.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Converted {
-    /// Whole messages; none if there is nothing in the batches that the client could be told.
+    /// Whole messages; empty if the batches have no records for the client.
     pub messages: Vec<u8>,
-    /// Where the reader goes on: behind the last batch that was looked at; `None` if there was none.
+    /// The offset after the last batch that was processed; `None` if there was none.
     pub next: Option<Offset>,
 }
 
-/// Whether batches are converted faster than they are given to another thread: few, and none to be opened.
+/// Whether the batches are small and uncompressed, so that converting them inline is faster than using another thread.
 #[must_use]
 pub fn is_quick(run: &Bytes) -> bool {
     let mut batches = Batches::stored(run.clone()).map_while(Result::ok);
@@ -88,13 +88,14 @@ pub fn is_quick(run: &Bytes) -> bool {
         && batches.all(|batch| batch.header().attributes().codec() == Some(Codec::None))
 }
 
-/// Converts the whole batches in `run` for a client that wants `first_offset` on. The first batch with something in it is
-/// converted whatever it becomes, further ones as long as all fit `bytes_max`.
+/// Converts the whole batches in `run` for a client that fetches from `first_offset`. The first batch with records is
+/// converted whatever its size, and further ones while the total fits `bytes_max`.
 ///
 /// Records before `first_offset` are left out of plain batches, because some librdkafka rely on it; a wrapper is whole.
 ///
 /// # Errors
-/// The first batch with something in it cannot be converted. One behind it ends the messages: the client meets it next.
+/// The first batch with records cannot be converted. A later failure only ends the output, and the client meets it in
+/// its next fetch.
 pub fn down_convert(
     run: &Bytes,
     format: Format,
@@ -102,7 +103,7 @@ pub fn down_convert(
     bytes_max: usize,
 ) -> Result<Converted, ConversionError> {
     let mut converted = Converted::default();
-    // What is no whole batch is the end of what was read.
+    // An incomplete batch marks the end of the read.
     for batch in Batches::stored(run.clone()).map_while(Result::ok) {
         let whole = converted.messages.len();
         let is_first = whole == 0;
@@ -120,7 +121,7 @@ pub fn down_convert(
     Ok(converted)
 }
 
-/// Appends what one batch becomes, which may be nothing. After an error any part of it is appended.
+/// Appends the messages of one batch, if any. An error may leave partial output.
 fn put_batch(into: &mut Vec<u8>, batch: &Batch, format: Format, first_offset: Offset) -> Result<(), ConversionError> {
     // A stored message may have another format than the client reads, so it goes through format 2 as well.
     let batch = &batch.clone().upgraded().map_err(|_| CodecError::Corrupt)?;
@@ -166,9 +167,9 @@ fn put_batch(into: &mut Vec<u8>, batch: &Batch, format: Format, first_offset: Of
     )
 }
 
-/// The codec of a wrapper: that of its batch, but for LZ4 in format 0, where readers disagree about the checksum of the
-/// frame's head (see [`lz4`](super::lz4)): Java's of that time insist on the wrong one, pykafka on the right one unless it is
-/// told that the broker is an old one. All of them open gzip.
+/// The codec of a wrapper is that of its batch, except that gzip replaces LZ4 in format 0. Readers disagree about the
+/// LZ4 header checksum there (see [`lz4`](super::lz4)): old Java clients require the wrong one, and pykafka the right
+/// one unless it is configured for an old broker. All of them read gzip.
 fn compression_for(format: Format, codec: Codec) -> Compression {
     if format == Format::V0 && codec == Codec::Lz4 {
         // The level that costs least: the client has not asked for this codec.
@@ -177,14 +178,14 @@ fn compression_for(format: Format, codec: Codec) -> Compression {
     Compression { codec, level: None }
 }
 
-/// What a wrapper says of the messages in it.
+/// The last offset and the largest timestamp of a wrapper's messages.
 struct Last {
     offset: Offset,
     max_timestamp: Timestamp,
 }
 
-/// Appends the records of a batch as messages, from offset `from` on; `None` if there are none. Offsets are those of the
-/// log, or the distance to that of the first one. `after_each` message the bytes may be taken away.
+/// Appends the records of a batch as messages, from offset `from` on; `None` if there are none. With `is_relative`,
+/// offsets count from the first message. `after_each` may drain the buffer after each message.
 fn put_records(
     into: &mut Vec<u8>,
     batch: &Batch,

@@ -1,7 +1,7 @@
-//! The checksum in the head of an LZ4 frame, which Kafka's first writers computed over too much.
+//! The header checksum of an LZ4 frame, which early Kafka versions computed over too many bytes.
 //!
-//! Format 0 keeps their mistake for ever: the checksum there covers the frame's magic as well (KIP-57). Our codec
-//! insists on the right one, so it is put right before a frame is opened.
+//! Format 0 keeps that bug: its checksum also covers the frame's magic (KIP-57). Our codec requires the correct
+//! checksum, so it is repaired before decompression.
 
 /// Bytes of the frame's magic.
 const MAGIC_BYTES: usize = 4;
@@ -29,7 +29,7 @@ pub(super) fn make_wrong(frame: &mut [u8]) {
     set(frame, 0);
 }
 
-/// Sets the checksum to that of the head from `covered_from` on. A head that is cut off is left to the codec to refuse.
+/// Sets the checksum over the header from `covered_from` on. A truncated header is left for the codec to reject.
 fn set(frame: &mut [u8], covered_from: usize) {
     let Some(at) = checksum_at(frame) else { return };
     let Some([_, second, ..]) = frame.get(covered_from..at).map(|covered| xxh32_short(covered).to_le_bytes()) else {

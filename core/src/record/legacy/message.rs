@@ -10,23 +10,23 @@ use crate::record::header::TimestampType;
 pub(super) const PREFIX_BYTES: usize = 12;
 /// Least size of a message: one of format 0 without key and value.
 pub(super) const SIZE_MIN: usize = 14;
-/// Bytes of the body in front of what its checksum covers.
+/// Bytes of the checksum at the start of the body.
 const CHECKSUM_BYTES: usize = 4;
 /// The codec in the attributes.
 const CODEC: u8 = 0x07;
 /// The timestamp is the broker's (format 1).
 const APPEND_TIME: u8 = 0x08;
-/// The first format that is not one of messages.
+/// The first format that uses batches instead of messages.
 pub(super) const MAGIC_OF_BATCHES: u8 = 2;
 
 /// A message of format 0 or 1; or of another that claims to be a message inside a wrapper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message<'a> {
-    /// Offset; of a wrapper that of the last message in it. Clients send what they like.
+    /// The offset; for a wrapper, that of its last message. Clients send arbitrary values.
     pub offset: Offset,
     /// Format.
     pub magic: u8,
-    /// Codec of the value, and whose the timestamp is.
+    /// Codec and timestamp type.
     pub attributes: u8,
     /// Timestamp; −1 in format 0.
     pub timestamp: Timestamp,
@@ -68,7 +68,7 @@ impl<'a> Message<'a> {
         self.attributes & CODEC != 0
     }
 
-    /// Whose clock the timestamp is of; format 0 has none, which counts as the producer's.
+    /// Format 0 has no timestamp, and counts as `CreateTime`.
     #[must_use]
     pub fn timestamp_type(&self) -> TimestampType {
         if self.magic == 0 || self.attributes & APPEND_TIME == 0 {
@@ -115,7 +115,7 @@ impl<'a> Message<'a> {
         true
     }
 
-    /// Takes the body of a message apart. Bytes behind the value do not matter, as in Kafka.
+    /// Parses the body of a message. Bytes after the value are ignored, as in Kafka.
     fn parse(offset: Offset, body: &'a [u8]) -> Result<Self, Malformed> {
         let mut rest = Fields(body.get(CHECKSUM_BYTES..).unwrap_or_default());
         let mut parse = || {
@@ -130,12 +130,12 @@ impl<'a> Message<'a> {
     }
 }
 
-/// One entry of a set, of which nothing but its place is known yet.
+/// One entry of a message set, with its body not parsed yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
     /// Offset as the set has it.
     pub(super) offset: Offset,
-    /// What comes after the size.
+    /// The bytes after the size field.
     pub(super) body: &'a [u8],
 }
 
@@ -145,12 +145,12 @@ impl<'a> Entry<'a> {
         self.body.len().saturating_add(PREFIX_BYTES)
     }
 
-    /// Format; at the same place in all of them.
+    /// The magic, which has the same position in all formats.
     pub(super) fn magic(&self) -> u8 {
         self.body.get(CHECKSUM_BYTES).copied().unwrap_or(u8::MAX)
     }
 
-    /// The attributes of a message; at the same place in both formats.
+    /// The attributes, which have the same position in formats 0 and 1.
     pub(super) fn attributes(&self) -> u8 {
         self.body.get(CHECKSUM_BYTES.saturating_add(1)).copied().unwrap_or_default()
     }
@@ -161,20 +161,20 @@ impl<'a> Entry<'a> {
         if u32::from_be_bytes(*stored) == crc32(covered) { Ok(()) } else { Err(Malformed::Checksum) }
     }
 
-    /// Checks the checksum of a message and takes it apart.
+    /// Verifies the checksum and parses the message.
     pub(super) fn checked(&self) -> Result<Message<'a>, Malformed> {
         self.check()?;
         Message::parse(self.offset, self.body)
     }
 
-    /// Takes a message apart whatever its checksum is.
+    /// Parses the message without verifying its checksum.
     pub(super) fn unchecked(&self) -> Result<Message<'a>, Malformed> {
         Message::parse(self.offset, self.body)
     }
 }
 
-/// The entries of a set, in order. Ends after the first error; what is left at the end and too short is nothing, because
-/// answers to fetches are cut anywhere and clients send on what they got.
+/// The entries of a set, in order. Ends after the first error. A truncated last entry is ignored, because fetch
+/// responses end anywhere and clients forward what they received.
 #[derive(Clone, Debug)]
 pub(super) struct Entries<'a> {
     rest: &'a [u8],

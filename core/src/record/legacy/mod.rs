@@ -1,5 +1,5 @@
-//! Message formats 0 and 1, which clients from before Kafka 0.11 send and expect. Produced messages are stored in format 2, but
-//! a log that comes from Kafka may still hold the old formats (`stored`).
+//! Message formats 0 and 1, which clients from before Kafka 0.11 send and expect. Produced messages are stored in
+//! format 2, but a log that comes from Kafka may still hold the old formats (`stored`).
 //!
 //! A set of messages has no header of its own. A message is an offset, a size and a body; the body begins with a
 //! CRC-32 of the rest. Compression is nesting: the value of one *wrapper* message is a set of messages.
@@ -16,7 +16,7 @@
 //! In a wrapper of format 0 the inner offsets are those of the log; in one of format 1 they count from 0, and the
 //! wrapper has the offset of its last message (KIP-31).
 //!
-//! Converting is the slow way on purpose: everything is opened and written anew. What is big is given to a helper
+//! Conversion is deliberately the slow path: everything is decompressed and rewritten. Large inputs go to a helper
 //! thread, see [`up::is_quick`] and [`down::is_quick`].
 
 pub mod down;

@@ -1,7 +1,8 @@
-//! Messages of formats 0 and 1 in a log that Kafka wrote before 0.11, and their conversion for readers of single records.
+//! Messages of formats 0 and 1 in a log that Kafka wrote before 0.11, and their conversion for readers of single
+//! records.
 //!
-//! Such a message is stored, replicated and fetched as it is. The log sees it as a batch with one offset, because the first
-//! offset of a wrapper is known only once the wrapper is opened.
+//! Such a message is stored, replicated and fetched as it is. The log sees it as a batch with one offset, because the
+//! first offset of a wrapper is known only once the wrapper is opened.
 
 use std::io::Write;
 
@@ -38,7 +39,7 @@ pub(crate) fn header_of(bytes: &[u8]) -> Option<BatchHeader> {
     let mut header = BatchHeader::of_message(magic.cast_signed(), length);
     header.set_position(offset, LeaderEpoch::NONE);
     header.set_crc(crc);
-    // A number that no codec has is found when the message is opened.
+    // An unknown codec is detected when the message is converted.
     let attributes = Attributes::default().with_codec(message.codec().unwrap_or_default());
     header.set_attributes(attributes.with_timestamp_type(message.timestamp_type()));
     header.set_timestamps(timestamp, timestamp);
@@ -51,8 +52,8 @@ pub(crate) fn is_crc_valid(stored: &[u8]) -> bool {
     Entries::new(stored).next().is_some_and(|entry| entry.is_ok_and(|entry| entry.check().is_ok()))
 }
 
-/// The batch of format 2 that has the records of a stored message, at their offsets and with their codec. `None` if the message
-/// is damaged.
+/// The batch of format 2 that has the records of a stored message, at their offsets and with their codec. `None` if the
+/// message is damaged.
 pub(crate) fn upgrade(stored: &[u8]) -> Option<Batch> {
     let message = Entries::new(stored).next()?.ok()?.checked().ok()?;
     let codec = message.codec().ok()?;
@@ -65,7 +66,7 @@ pub(crate) fn upgrade(stored: &[u8]) -> Option<Batch> {
     upgrade.finish(&message, codec)
 }
 
-/// A batch in the making.
+/// The state of one conversion to format 2.
 struct Upgrade {
     writer: BatchWriter,
     /// Offset and timestamp of the first record.

@@ -33,7 +33,7 @@ fn packed(codec: Codec, set: &[u8]) -> Vec<u8> {
     compress(Compression { codec, level: None }, set).unwrap()
 }
 
-/// A wrapper with what is given as its value.
+/// A wrapper with the given value.
 fn wrapper(magic: u8, codec: Codec, offset: i64, value: Option<&[u8]>) -> Vec<u8> {
     let attributes = attributes(magic, codec, TimestampType::CreateTime);
     set_of(&[Message { attributes, ..plain(magic, offset, None, value) }])

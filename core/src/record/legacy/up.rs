@@ -1,8 +1,8 @@
-//! What clients of formats 0 and 1 send, made one batch of format 2 (Produce 0 to 2).
+//! Up-converts produced messages of formats 0 and 1 to one batch of format 2 (Produce 0 to 2).
 //!
-//! The rules and their order are those of Kafka 3.9, the last one that took these formats. A set may have any number of
-//! plain messages, or one wrapper and nothing else; all have the same format. Offsets are the client's fancy and mean
-//! nothing, but for those of a wrapper of format 1, which must not contradict each other.
+//! The rules and their order are those of Kafka 3.9, the last release that accepted these formats. A set has either any
+//! number of plain messages or a single wrapper, all in one format. The client's offsets are ignored, but those in a
+//! wrapper of format 1 must be consistent.
 
 use std::io::Write;
 
@@ -22,10 +22,10 @@ use crate::record::validate::{
     check_segment, check_size, reject_codec, size_limit, validate_produce,
 };
 
-/// The end of a record that has none.
+/// The end of a record that has no headers.
 const NO_HEADERS: [u8; 1] = [0];
 
-/// Whether a set is converted faster than it is given to another thread: small, and nothing in it to be opened.
+/// Whether the set is small and needs no codec, so that converting it inline is faster than using another thread.
 #[must_use]
 pub fn is_quick(records: &[u8], rules: &AppendRules) -> bool {
     let compresses = matches!(rules.compression, CompressionRule::Topic(target) if target.codec != Codec::None);
@@ -112,13 +112,13 @@ fn check_entries(records: &[u8], rules: &AppendRules) -> Result<Codec, AppendErr
     Ok(source)
 }
 
-/// A batch in the making. Its records are compressed as they come.
+/// The batch under construction. Its records are compressed as they arrive.
 struct Conversion<'a> {
     rules: &'a AppendRules,
     now: Timestamp,
     codec: Codec,
     writer: BatchWriter,
-    /// The batch has more bytes than it may. Nothing more is written, but what follows is still checked.
+    /// The batch exceeds the size limit. Nothing more is written, but the remaining messages are still validated.
     is_too_large: bool,
     records: i32,
     base_timestamp: Timestamp,
@@ -142,7 +142,7 @@ impl<'a> Conversion<'a> {
         })
     }
 
-    /// Adds a plain message. Each is a batch of its own to Kafka: the first that is wrong decides.
+    /// Adds a plain message. Kafka treats each as a batch of its own, so the first invalid one determines the error.
     fn add(&mut self, entry: &Entry<'_>) -> Result<(), AppendError> {
         let message = entry.unchecked().map_err(reject_malformed)?;
         let window = TimestampWindow::new(message.timestamp_type(), self.rules, self.now);

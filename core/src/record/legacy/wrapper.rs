@@ -1,7 +1,6 @@
 //! The messages in a wrapper, read one after another out of its compressed value.
 //!
-//! A value may be of any size, and is never in memory whole: its message's checksum is known to be right only after it was
-//! passed on.
+//! A value may be of any size, so it is streamed. Its checksum can therefore be verified only after it was passed on.
 
 use std::borrow::Cow;
 use std::io::{self, Read};
@@ -17,7 +16,7 @@ use crate::record::codec::{Codec, CodecError};
 use crate::record::opened::Opened;
 use crate::record::validate::{AppendError, reject_codec};
 
-/// The value of a wrapper as its codec opens it. In format 0 the checksum of an LZ4 frame's head counts for nothing.
+/// The value of a wrapper, ready for its codec. In format 0, the header checksum of an LZ4 frame is repaired.
 pub(super) fn frame(codec: Codec, magic: u8, value: &[u8]) -> Cow<'_, [u8]> {
     if codec == Codec::Lz4 && magic == 0 {
         let mut frame = value.to_vec();
@@ -27,7 +26,7 @@ pub(super) fn frame(codec: Codec, magic: u8, value: &[u8]) -> Cow<'_, [u8]> {
     Cow::Borrowed(value)
 }
 
-/// What an opened wrapper holds. A message that is cut off at the end counts for nothing, as in a set without a wrapper.
+/// A summary of a wrapper's messages. A truncated last message is ignored, as in a set without a wrapper.
 pub(super) struct Contents {
     pub(super) messages: usize,
     pub(super) last_offset: Offset,
@@ -84,7 +83,7 @@ pub(super) struct InnerMessages<'a> {
     /// Bytes of the current value that were not read yet.
     value_bytes: usize,
     key: Vec<u8>,
-    /// What was read last.
+    /// The bytes of the last read.
     buffer: Vec<u8>,
 }
 
@@ -145,7 +144,7 @@ impl<'a> InnerMessages<'a> {
         Ok(())
     }
 
-    /// A length in front of bytes that are there. Every negative one is null, as in Kafka.
+    /// Reads a length and checks that so many bytes remain. Every negative length is null, as in Kafka.
     fn length(&mut self) -> Result<Option<usize>, AppendError> {
         match usize::try_from(i32::from_be_bytes(self.array()?)) {
             Ok(bytes) if bytes > self.unread => Err(reject_malformed(Malformed::Lengths)),

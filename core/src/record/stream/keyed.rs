@@ -1,4 +1,4 @@
-//! Records of any size, as a cleaner needs them: the key is in memory, and all behind it is only passed on.
+//! Streams records of any size for the cleaner: the key is held in memory, and the rest is only passed through.
 
 use std::io::Write;
 
@@ -88,7 +88,7 @@ impl RecordStream<'_> {
         Ok(())
     }
 
-    /// Passes over what was not copied.
+    /// Skips the rest of a record that was not copied.
     pub(super) fn skip_unread(&mut self) -> Result<(), PayloadError> {
         let unread = std::mem::take(&mut self.unread) as u64;
         if self.skip(unread)? < unread {

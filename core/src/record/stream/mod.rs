@@ -1,7 +1,7 @@
-//! The records of a stored or received payload, one after another, with no more in memory than a piece of it.
+//! Streams the records of a payload, with only a part of it in memory.
 //!
-//! A compressed batch of a megabyte can open to gigabytes, and an honest one to more than a broker should hold for each of
-//! its helper threads.
+//! A compressed batch of a megabyte can expand to gigabytes. Even a legitimate one can exceed the memory that a broker
+//! should spend per helper thread.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -23,22 +23,21 @@ const LENGTH_BYTES_MAX: usize = 5;
 /// Why a payload cannot be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PayloadError {
-    /// It does not open.
+    /// It cannot be decompressed.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// It is not the records that its batch promises.
+    /// Its records are malformed.
     #[error(transparent)]
     Record(#[from] RecordError),
 }
 
-/// Reads records where they lie, or out of a compressed stream. The first error is the end: nothing behind it is to be
-/// believed.
+/// Reads records in place, or from a compressed stream. Callers must stop at the first error.
 pub struct RecordStream<'a> {
     /// The rest of a compressed payload.
     source: Option<Box<dyn Read + 'a>>,
-    /// What was opened and not yet passed; all of a plain payload.
+    /// The decompressed bytes at hand; the whole payload if it is not compressed.
     window: Cow<'a, [u8]>,
-    /// Where in the window the next record begins, or what is unread of the last one.
+    /// Position in the window of the next record, or of the unread rest of the last one.
     position: usize,
     /// Bytes of the last record that were not looked at.
     unread: usize,
@@ -72,12 +71,11 @@ impl<'a> RecordStream<'a> {
         Self { source: None, window, position: 0, unread: 0, opened_bytes: 0, index: 0, count }
     }
 
-    /// The `count` records that `source` opens to.
+    /// The `count` records of a decompressing reader.
     pub(super) fn compressed(source: Box<dyn Read + 'a>, count: i32) -> Self {
         Self { source: Some(source), ..Self::plain(&[], count) }
     }
 
-    /// The next record.
     pub fn next_record(&mut self) -> Option<Result<Record<'_>, PayloadError>> {
         let index = self.index;
         match self.next_body() {
@@ -90,7 +88,7 @@ impl<'a> RecordStream<'a> {
         }
     }
 
-    /// The first fields of the next record, which may be of any size: what follows them is passed over unseen.
+    /// The first fields of the next record, which may be of any size. The rest is skipped.
     pub fn next_head(&mut self) -> Option<Result<RecordHead, PayloadError>> {
         self.read_head().transpose()
     }
@@ -126,7 +124,7 @@ impl<'a> RecordStream<'a> {
         head.map(Some).ok_or(RecordError::Malformed { index }.into())
     }
 
-    /// Length of the next record, and the bytes that say it; `None` at the end.
+    /// Length of the next record, and the size of that length field; `None` at the end.
     fn next_length(&mut self) -> Result<Option<(usize, usize)>, PayloadError> {
         self.skip_unread()?;
         let (index, count) = (self.index, self.count);
@@ -142,7 +140,7 @@ impl<'a> RecordStream<'a> {
         }
     }
 
-    /// What lies ahead in the window: at least `needed` bytes, unless the payload ends before.
+    /// Fills the window to at least `needed` unread bytes, unless the payload ends first, and returns them.
     fn fill(&mut self, needed: usize) -> Result<&[u8], CodecError> {
         let available = self.window.len().saturating_sub(self.position);
         if available < needed

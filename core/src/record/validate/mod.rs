@@ -1,11 +1,11 @@
-//! What a partition's leader accepts from a client, before it looks at the partition's own state.
+//! Validates produced batches, without regard to the partition's state.
 //!
 //! The checks come in Kafka's order, because a batch that breaks two rules must get the same error here as there.
 //!
-//! Kafka opens every compressed payload, which takes three times the CPU of a whole produce with LZ4. Here one is opened where
-//! the topic needs its records: for the keys of a compacted topic, and to change the codec. Elsewhere the header is believed,
-//! unless its largest timestamp cannot be right ([`hides_its_times`]) or comes from a client that may name a wrong one
-//! (`may_name_too_early`).
+//! Kafka decompresses every payload, which with LZ4 costs three times the CPU of a whole produce. We do so only if the
+//! topic needs the records: for the keys of a compacted topic, or to change the codec. Otherwise the header is trusted,
+//! unless its largest timestamp cannot be right ([`hides_its_times`]) or comes from a client that may report a wrong
+//! one (`may_name_too_early`).
 
 use crate::base::{Offset, Timestamp};
 use crate::limits::RECORD_ERRORS_MAX;
@@ -30,20 +30,20 @@ use timestamps::are_declared_timestamps_good;
 pub use timestamps::hides_its_times;
 pub use valid_batch::ValidBatch;
 
-/// What of a topic's configuration decides about an append.
+/// The topic settings that control validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendRules {
     /// Largest batch, its first 12 bytes included (`max.message.bytes`).
     pub max_message_bytes: u64,
     /// Largest batch that fits a segment (`segment.bytes`).
     pub segment_bytes: u64,
-    /// Whose clock is stored (`message.timestamp.type`).
+    /// The kind of timestamp that is stored (`message.timestamp.type`).
     pub timestamp_type: TimestampType,
     /// How far behind the broker's clock a record may be (`message.timestamp.before.max.ms`).
     pub timestamp_before_max_ms: i64,
     /// How far ahead of the broker's clock a record may be (`message.timestamp.after.max.ms`).
     pub timestamp_after_max_ms: i64,
-    /// Codec of what is stored (`compression.type` and the level that belongs to it).
+    /// The stored codec and its level (`compression.type`).
     pub compression: CompressionRule,
     /// Whether each record needs a key (`cleanup.policy` contains `compact`).
     pub compacted: bool,
@@ -64,16 +64,16 @@ impl Default for AppendRules {
     }
 }
 
-/// Codec of what is stored.
+/// The codec in which batches are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CompressionRule {
-    /// Whatever the producer chose.
+    /// Keep the producer's codec.
     Producer,
     /// This one; a batch with another codec is compressed again.
     Topic(Compression),
 }
 
-/// A batch that is not appended: what the Produce answer says of its partition.
+/// A rejected batch, as the Produce response reports it for its partition.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code:?}: {message}")]
 pub struct AppendError {
@@ -90,7 +90,6 @@ pub struct AppendError {
 pub struct RecordFault {
     /// Index of the record in its batch.
     pub index: i32,
-    /// What is wrong with it.
     pub message: String,
 }
 
@@ -117,10 +116,10 @@ pub fn check_produce_version(header: &BatchHeader, version: i16) -> Result<(), A
     Ok(())
 }
 
-/// Whether [`validate_produce`] will open or rebuild the payload of these records. That takes time in proportion to the
-/// uncompressed size, so a shard may leave it to another thread. The size is not known before, and a few bytes can hold a
-/// megabyte, so no compressed batch counts as small. `now` is the broker's clock: a batch whose timestamps are bad is
-/// opened to name the records at fault.
+/// Whether [`validate_produce`] will decompress or rebuild the payload. That takes time in proportion to the
+/// uncompressed size, so a shard may leave it to another thread. No compressed batch counts as small, because a few
+/// bytes can expand to a megabyte. `now` is the broker's clock: a batch with invalid timestamps is decompressed to list
+/// the invalid records.
 #[must_use]
 pub fn needs_opening(records: &ProducedRecords, rules: &AppendRules, now: Timestamp) -> bool {
     let Some(header) = records.header() else { return false };
@@ -376,7 +375,7 @@ fn recompress(
     writer.finish(header).map(ValidBatch::internal).map_err(reject)
 }
 
-/// Bytes that a batch written anew may have.
+/// The size limit of a rebuilt batch.
 pub(super) fn size_limit(rules: &AppendRules) -> usize {
     usize::try_from(rules.max_message_bytes).unwrap_or(usize::MAX)
 }

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use crate::record::batch::{Batch, BatchError};
 use crate::record::header::{BatchHeader, MAGIC};
 
-/// Records as a client sent them, with the header at their start. It is parsed here and nowhere else on the way of a
-/// produce: the handler decides by it what to check at once, and validation goes on with it, maybe on another thread.
+/// Produced records with their first header, which is parsed only once. The handler uses it to decide which checks to
+/// run inline, and validation reuses it, possibly on another thread.
 #[derive(Clone, Debug)]
 pub struct ProducedRecords {
     header: Option<BatchHeader>,

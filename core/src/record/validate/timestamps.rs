@@ -1,12 +1,12 @@
-//! Which timestamps a topic takes, and which headers of compressed batches can be believed about them.
+//! The timestamps that a topic accepts, and when the header of a compressed batch can be trusted about them.
 
 use super::AppendRules;
 use crate::base::{LeaderEpoch, ProducerEpoch, Timestamp};
 use crate::limits::BELIEVED_TIMES_MS;
 use crate::record::header::{BatchHeader, TimestampType};
 
-/// The window's check without the records: the first record's timestamp and the largest, by the header's word. A batch
-/// that fails it is opened, so that the answer names the records at fault.
+/// Checks the header's first and largest timestamps against the window, without reading records. A batch that fails is
+/// decompressed, so that the response can list the invalid records.
 pub(super) fn are_declared_timestamps_good(
     header: &BatchHeader,
     version: i16,
@@ -24,15 +24,16 @@ pub(super) fn are_declared_timestamps_good(
         && !(is_needed && (hides_its_times(header) || may_name_too_early(header, version, now)))
 }
 
-/// Whether the header of a compressed batch cannot name the largest timestamp of its records, so that they must be asked:
-/// it is below the base timestamp, which every client that people run takes from one of the records.
+/// Whether the header's maximum timestamp is certainly wrong, so that the records must be read. That is the case if it
+/// is below the base timestamp, which every known client takes from one of the records.
 ///
 /// - Sarama before 1.45.1 leaves the field at −1, with every codec and setting. It is the reason for this check.
-/// - Honest headers are never caught: the Java client, librdkafka, franz-go, kafka-go's `Writer`, kafka-python, aiokafka,
-///   kafkajs, ruby-kafka, brod and kayrock compute the largest timestamp, which is at least that of the first record.
+/// - Honest headers are never caught: the Java client, librdkafka, franz-go, kafka-go's `Writer`, kafka-python,
+///   aiokafka, kafkajs, ruby-kafka, brod and kayrock compute the largest timestamp, which is at least that of the first
+///   record.
 ///
-/// A base and a largest timestamp that are equal do not count, although the batch has several records. The clients above
-/// send that all the time, for records of one millisecond; kafkajs for every batch without times of the application's.
+/// Equal base and maximum timestamps are not suspicious, even with several records. The clients above send them for
+/// records of the same millisecond, and kafkajs for every batch whose application sets no timestamps.
 #[must_use]
 pub fn hides_its_times(header: &BatchHeader) -> bool {
     let attributes = header.attributes();
@@ -46,21 +47,22 @@ pub fn hides_its_times(header: &BatchHeader) -> bool {
 /// franz-go and librdkafka send them too.
 const PRODUCE_VERSION_OF_DOUBTFUL_TIMES: i16 = 7;
 
-/// Whether the largest timestamp of a compressed batch may be too early although it is not below the base. Two clients send
-/// such headers where the application sets the times:
+/// Whether the largest timestamp of a compressed batch may be too early although it is not below the base. Two clients
+/// send such headers where the application sets the times:
 ///
 /// | client | largest timestamp in the header | how its batches are known |
 /// | --- | --- | --- |
 /// | kafka-go's `Conn`, and its `Writer` before 0.4 | that of the last record | leader epoch −1 and no producer |
 /// | kafkajs | the largest one that the application set, while records without one get the present | leader epoch 0, and a producer epoch of at least 0 even without an idempotent producer |
 ///
-/// Some honest clients cannot be told from them: Java before 2.4 without idempotence from the first, idempotent producers of
-/// Sarama and of earlier releases of librdkafka from the second.
+/// Some correct clients look the same: Java before 2.4 without idempotence like the first, and idempotent producers of
+/// Sarama and of older librdkafka like the second.
 ///
-/// Records that are sent when they are made have times close to the broker's clock, and a later one cannot be far away. So only
-/// older batches are opened.
+/// Records that are sent when they are created have timestamps close to the broker's clock, so the error is small. Only
+/// older batches are decompressed.
 ///
-/// A batch without timestamps is opened whoever sent it: a record in it has one if its delta is above 0.
+/// A batch without a maximum timestamp is decompressed for every client: a record has a timestamp if its delta is above
+/// 0.
 fn may_name_too_early(header: &BatchHeader, version: i16, now: Timestamp) -> bool {
     let is_kafka_go = header.leader_epoch() == LeaderEpoch(-1) && !header.has_producer();
     let is_kafkajs = header.leader_epoch() == LeaderEpoch(0) && header.producer_epoch() >= ProducerEpoch(0);
@@ -80,7 +82,7 @@ pub(in crate::record) struct TimestampWindow {
 }
 
 impl TimestampWindow {
-    /// `kind` is whose the client says that its timestamps are.
+    /// `kind` is the timestamp type in the client's header.
     pub(in crate::record) fn new(kind: TimestampType, rules: &AppendRules, now: Timestamp) -> Self {
         Self {
             is_checked: rules.timestamp_type == TimestampType::CreateTime,
@@ -90,8 +92,8 @@ impl TimestampWindow {
         }
     }
 
-    /// Kafka refuses a client's append time only where it does not look at the time itself. Elsewhere the batch is
-    /// stored as one with the producer's times, see [`ValidBatch`].
+    /// Kafka rejects a client's `LogAppendTime` only where it does not check the timestamp itself. Otherwise the batch
+    /// is stored as `CreateTime`, see [`ValidBatch`].
     pub(in crate::record) fn fault(&self, timestamp: Timestamp) -> Option<String> {
         if self.is_checked && timestamp != Timestamp::NONE {
             let is_outside = timestamp.0 < self.earliest || timestamp.0 > self.latest;

@@ -1,4 +1,4 @@
-//! A batch that passed its checks, and its bytes at its place in the log.
+//! A validated batch, and the stamping of its offset and leader epoch.
 
 use bytes::Bytes;
 
@@ -37,9 +37,9 @@ impl ValidBatch {
         Self { batch, header }
     }
 
-    /// The batch at its place in the log, as two ranges to be written one after the other. The second is the
-    /// payload where it already lies, the first is fresh: 16 bytes, or the whole header if more than the place
-    /// changed. With `log_append_time` all records get that time (`message.timestamp.type=LogAppendTime`).
+    /// The stamped batch as two ranges, to be written in order. The first is newly allocated: 16 bytes, or the whole
+    /// header if more than offset and epoch changed. The second is the rest, not copied. With `log_append_time`, all
+    /// records get that time (`message.timestamp.type=LogAppendTime`).
     #[must_use]
     pub fn stamp(
         &self,
@@ -105,7 +105,6 @@ impl ValidBatch {
         self.header.producer_id()
     }
 
-    /// Generation of the producer.
     #[must_use]
     pub fn producer_epoch(&self) -> ProducerEpoch {
         self.header.producer_epoch()

@@ -62,7 +62,7 @@ pub(super) struct Broker {
     tasks: VecDeque<(NodeId, FollowerTask)>,
     pub(super) isr_requests: IsrRequests,
     pub(super) controller_connection: u64,
-    /// Answered without an error since the last look.
+    /// Batches acknowledged since the last check.
     pub(super) acknowledged: Vec<Batch>,
 }
 
@@ -86,7 +86,7 @@ impl Broker {
         }
     }
 
-    /// The process ends. What is in the log stays.
+    /// Ends the process. The log survives.
     pub(super) fn stop(&mut self) {
         let log = std::mem::take(&mut self.log);
         *self = Self {
@@ -101,7 +101,7 @@ impl Broker {
         self.leading.is_some()
     }
 
-    /// Takes over a newer state of the cluster.
+    /// Applies a newer state of the cluster.
     pub(super) fn apply(&mut self, view: &Arc<View>, now: Monotonic) {
         self.view = Arc::clone(view);
         let partition = &view.partition;

@@ -21,7 +21,7 @@ const LAG_MS_MAX: u64 = 3_000;
 /// Version of AlterPartition.
 const VERSION: i16 = 3;
 
-/// A message on its way. The client is the broker that has asked.
+/// A message in flight. `client` is the broker that sent the request.
 struct Packet {
     client: usize,
     connection: u64,
@@ -36,14 +36,17 @@ enum Body {
     Altered(AlterPartitionResponse),
 }
 
-/// Counts the rare situations of a history, so that a regression test fails if its seed no longer leads to its scenario.
+/// Counts the rare situations of a history, so that a regression test fails if its seed no longer leads to its
+/// scenario.
 #[derive(Debug, Default)]
 struct Events {
-    /// A leader got INVALID_UPDATE_VERSION, and the controller's ISR has a member that the leader's committed ISR lacks.
+    /// A leader got INVALID_UPDATE_VERSION, and the controller's ISR has a member that the leader's committed ISR
+    /// lacks.
     unconfirmed_expansions: usize,
     /// A leader proposed a follower with the broker epoch from before a restart, and the follower is unfenced again.
     stale_members_proposed: usize,
-    /// A leader whose epoch has no records yet answered a follower whose last epoch is newer than all the leader's records.
+    /// A leader whose epoch has no records yet answered a follower whose last epoch is newer than all the leader's
+    /// records.
     divergences_in_empty_epoch: usize,
     /// Steps at which the ISR was below its minimum, and an eligible replica lacked a batch that waited for acks=all.
     acks_held_below_min_isr: usize,

@@ -9,7 +9,7 @@ use crate::protocol::messages::alter_partition_request::PartitionData as Proposa
 use crate::protocol::messages::alter_partition_response::{PartitionData as Answer, TopicData};
 use crate::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
-/// What the metadata log says at one position.
+/// The metadata at one position of its log.
 #[derive(Clone, Debug, Default)]
 pub(super) struct View {
     pub(super) image: MetadataImage,
@@ -59,7 +59,7 @@ impl Controller {
         partition.isr.iter().chain(&partition.eligible_leader_replicas).copied().collect()
     }
 
-    /// A new life of a broker. One that has lost records is no longer eligible.
+    /// Registers a restarted broker. One that has lost records is no longer eligible.
     pub(super) fn register(&mut self, id: NodeId, has_lost: bool) -> BrokerEpoch {
         self.next_broker_epoch += 1;
         let epoch = BrokerEpoch(self.next_broker_epoch);

@@ -216,7 +216,7 @@ fn a_diverging_log_is_truncated_before_anything_else() {
     assert_eq!(tasks, [(0, FollowerStep::Refused(ErrorCode::UNKNOWN_SERVER_ERROR))], "nothing is cut at no offset");
 }
 
-/// What a fetcher does after OFFSET_OUT_OF_RANGE with a leader whose log is from `start` to `end`.
+/// The step after OFFSET_OUT_OF_RANGE from a leader whose log spans `start..end`.
 fn out_of_range(start: i64, end: i64) -> Option<FollowerStep> {
     let mut fetcher = fetcher(1);
     next_fetch(&mut fetcher, NOW);

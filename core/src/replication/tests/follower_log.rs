@@ -1,4 +1,4 @@
-//! What goes into a follower's log, and where it is cut.
+//! Appends to a follower's log, and its truncation.
 
 use bytes::{Bytes, BytesMut};
 
@@ -31,7 +31,7 @@ fn log(start: i64, end: i64) -> FollowerLog {
     FollowerLog { start: Offset(start), end: Offset(end), last_epoch: EPOCH }
 }
 
-/// Base offsets of what is appended, and where the log begins anew.
+/// Base offsets of the appended batches, and the new log start after a full truncation.
 fn split(records: Bytes, log: FollowerLog) -> Result<(Vec<i64>, Option<i64>), RecordsFault> {
     let replicated = split_records(records, LEADER, log, EPOCH)?;
     let bases = replicated.batches.iter().map(|batch| batch.header().base_offset().0);
