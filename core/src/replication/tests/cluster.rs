@@ -432,19 +432,19 @@ fn no_acknowledged_record_is_lost() {
 
 #[test]
 fn a_change_of_the_isr_that_may_have_been_committed_is_not_taken_back() {
-    let events = Cluster::new(172).run();
+    let events = Cluster::new(599).run();
     assert!(events.unconfirmed_expansions > 0, "{events:?}");
 }
 
 #[test]
 fn a_restarted_follower_does_not_join_with_what_it_had_before() {
-    let events = Cluster::new(210).run();
+    let events = Cluster::new(302).run();
     assert!(events.stale_members_proposed > 0, "{events:?}");
 }
 
 #[test]
 fn followers_know_a_leader_epoch_without_records() {
-    let events = Cluster::new(797).run();
+    let events = Cluster::new(282).run();
     assert!(events.divergences_in_empty_epoch > 0, "{events:?}");
 }
 
