@@ -1,6 +1,6 @@
 use super::*;
 use crate::base::{PartitionIndex, Uuid};
-use crate::config::{Setting, SettingSource, describe_all_brokers};
+use crate::config::{SettingSource, Setting, describe_all_brokers};
 use crate::metadata::{Partition, apply};
 
 const SET: fn(&str) -> ConfigOperation<'_> = |value| ConfigOperation::Set(Some(value));
@@ -179,8 +179,7 @@ fn a_resource_that_is_named_twice_is_refused_both_times_and_others_pass() {
 
 #[test]
 fn what_is_set_at_run_time_is_stronger_than_the_file_and_weaker_than_the_topic() {
-    let file =
-        Setting { name: "log.segment.bytes".to_owned(), value: "2000000".to_owned(), place: SettingSource::BuiltIn };
+    let file = Setting { name: "log.segment.bytes".to_owned(), value: "2000000".to_owned(), place: SettingSource::BuiltIn };
     let (fixed, _) = BrokerConfig::from_settings(&[file]).unwrap();
     let set = |value: &str| ConfigOverrides::from([("log.segment.bytes".to_owned(), value.to_owned())]);
     let none = ConfigOverrides::new();
