@@ -306,7 +306,7 @@ mod tests {
     }
 }
 
-/// Run by `RUSTFLAGS="--cfg loom" cargo test -p corelane-core --release ring`.
+/// Run by `RUSTFLAGS="--cfg loom" cargo test -p corelane-ring --release --lib`.
 #[cfg(all(test, loom))]
 mod loom_tests {
     use loom::sync::{Condvar, Mutex};
