@@ -44,7 +44,7 @@ struct Disk {
     log: MetadataLog,
     state: QuorumState,
     bytes: Vec<u8>,
-    /// End of each batch, and what the log said there.
+    /// End of each batch, and the image at that point.
     images: Vec<(usize, MetadataImage)>,
     now: i64,
     random: u128,
@@ -167,15 +167,15 @@ fn run(steps: &[Step]) -> Disk {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 20, ..ProptestConfig::default() })]
 
-    /// A crash leaves some prefix of the bytes. Whatever it is, what was synced whole is there and nothing else.
+    /// A crash leaves a prefix of the bytes. Replay must yield exactly the complete batches in it.
     #[test]
     fn every_prefix_of_the_log_is_an_image_that_was(steps in steps()) {
         let disk = run(&steps);
         let nothing = (0, MetadataImage::default());
-        for cut in 0..=disk.bytes.len() {
+        for length in 0..=disk.bytes.len() {
             let mut replay = Replay::new();
-            let end = replay.segment(LOG, Bytes::copy_from_slice(&disk.bytes[..cut]), true).unwrap();
-            let (good_end, expected) = disk.images.iter().rev().find(|(end, _)| *end <= cut).unwrap_or(&nothing);
+            let end = replay.segment(LOG, Bytes::copy_from_slice(&disk.bytes[..length]), true).unwrap();
+            let (good_end, expected) = disk.images.iter().rev().find(|(end, _)| *end <= length).unwrap_or(&nothing);
             prop_assert_eq!(end.good_end, FilePosition(*good_end as u64));
             let recovered = replay.finish().unwrap();
             prop_assert_eq!(recovered.image.position, expected.position);
@@ -188,7 +188,7 @@ proptest! {
     fn a_snapshot_stands_for_the_log_before_it(steps in steps(), at in any::<prop::sample::Index>()) {
         let disk = run(&steps);
         let (_, image) = &disk.images[at.index(disk.images.len())];
-        // The first batch alone is no cluster yet: it only tells the voters.
+        // The first batch alone is no cluster yet: it only lists the voters.
         prop_assume!(!image.features.is_empty());
         let name = format!("{:020}-{:010}.checkpoint", image.position.end_offset.0, image.position.epoch.0);
         let snapshot = Bytes::from(encode_snapshot(image, disk.log.voters(), Timestamp(5)).unwrap().concat());
@@ -205,8 +205,8 @@ proptest! {
         prop_assert_eq!(&recovered.image, &**disk.log.durable());
         prop_assert_eq!(recovered.image.position, disk.log.durable().position);
 
-        for cut in 0..snapshot.len() {
-            prop_assert!(Replay::new().snapshot(&name, snapshot.slice(..cut)).is_err());
+        for length in 0..snapshot.len() {
+            prop_assert!(Replay::new().snapshot(&name, snapshot.slice(..length)).is_err());
         }
     }
 
@@ -283,7 +283,7 @@ fn damage_before_the_last_batch_is_refused_by_file_and_position() {
 }
 
 #[test]
-fn a_torn_end_is_cut_only_in_the_last_segment() {
+fn a_torn_end_is_truncated_only_in_the_last_segment() {
     let mut disk = Disk::new();
     disk.create("a", 2, &[]);
     disk.sync();

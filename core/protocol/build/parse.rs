@@ -37,7 +37,7 @@ impl Line<'_> {
     }
 }
 
-/// What the first line of a block says.
+/// The first line of a block.
 struct Heading {
     name: String,
     key: Option<i16>,
@@ -106,7 +106,7 @@ fn content(text: &str) -> Result<Vec<Line<'_>>, ParseError> {
     Ok(lines)
 }
 
-/// `api 0 Produce, versions 0-13, flexible 9+` and its sisters.
+/// Parses a heading such as `api 0 Produce, versions 0-13, flexible 9+`.
 fn heading(line: &Line<'_>) -> Result<Heading, ParseError> {
     let mut parts = line.text.split(", ");
     let mut words = parts.next().unwrap_or_default().split(' ').skip(1).peekable();
@@ -143,7 +143,7 @@ fn message(
     let mut structs = vec![Struct { name: name.to_owned(), versions, fields: Vec::new() }];
     fields(body, 0, versions, &mut structs)?;
     let message = Message { name: name.to_owned(), kind, versions, flexible_from: heading.flexible_from, structs };
-    check(&message).map_err(|what| line.error(what))?;
+    check(line, &message)?;
     Ok(message)
 }
 
@@ -279,26 +279,26 @@ fn element(ty: &Type) -> Option<&str> {
     }
 }
 
-/// What can only be said of a whole message.
-fn check(message: &Message) -> Result<(), String> {
+/// Checks the rules that need the whole message.
+fn check(line: &Line<'_>, message: &Message) -> Result<(), ParseError> {
     for owner in &message.structs {
         for field in &owner.fields {
-            let place = format!("{}.{}", owner.name, field.name);
+            let path = format!("{}.{}", owner.name, field.name);
             if let Some(name) = element(&field.ty)
                 && !message.structs.iter().any(|known| known.name == name)
             {
-                return Err(format!("{place}: no struct `{name}`"));
+                return Err(line.error(format!("{path}: no struct `{name}`")));
             }
             if field.tag.is_some() && !message.is_flexible(field.versions.min) {
-                return Err(format!("{place}: tagged in a version that is not flexible"));
+                return Err(line.error(format!("{path}: tagged in a version that is not flexible")));
             }
             if field.default.as_deref() == Some("null") && field.nullable.is_none() {
-                return Err(format!("{place}: null by default but not nullable"));
+                return Err(line.error(format!("{path}: null by default but not nullable")));
             }
         }
         for (index, field) in owner.tagged().iter().enumerate() {
             if field.tag != u32::try_from(index).ok() {
-                return Err(format!("{}: tags are not 0, 1, 2, …", owner.name));
+                return Err(line.error(format!("{}: tags are not 0, 1, 2, …", owner.name)));
             }
         }
     }

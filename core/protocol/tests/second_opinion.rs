@@ -1,8 +1,7 @@
 //! A second opinion on the codec: the `kafka-protocol` crate, which was generated from Kafka's definitions by others.
 //!
-//! It decodes what we encode, encodes it again, and the bytes must be the same; what it makes of them must mean to us
-//! what we meant. It knows less than we do: only versions that both know are compared. LeaderChangeMessage and
-//! VotersRecord are left out, because it mixes up the voters of the two.
+//! The crate decodes our bytes and encodes them again, and the result must be identical. Only versions that both sides
+//! know are compared. LeaderChangeMessage and VotersRecord are left out, because the crate mixes up their voters.
 
 use bytes::{Bytes, BytesMut};
 use corelane_protocol::samples::{Sample, Source, decode_all, encode};
@@ -19,15 +18,15 @@ fn compare<Ours: Message + Sample, Theirs: TheirMessage + Encodable + Decodable>
         for number in 0..SAMPLES_PER_VERSION {
             let value = Ours::sample(&mut Source::of_case(Ours::NAME, version, number), version);
             let bytes = encode(&value, version);
-            let place = format!("{} version {version}, {value:?}", Ours::NAME);
+            let context = format!("{} version {version}, {value:?}", Ours::NAME);
 
             let mut rest = bytes.clone();
-            let theirs = Theirs::decode(&mut rest, version).unwrap_or_else(|error| panic!("{place}: {error}"));
-            assert!(rest.is_empty(), "{place}: they leave {} bytes", rest.len());
+            let theirs = Theirs::decode(&mut rest, version).unwrap_or_else(|error| panic!("{context}: {error}"));
+            assert!(rest.is_empty(), "{context}: they leave {} bytes", rest.len());
             let mut again = BytesMut::new();
-            theirs.encode(&mut again, version).unwrap_or_else(|error| panic!("{place}: {error}"));
+            theirs.encode(&mut again, version).unwrap_or_else(|error| panic!("{context}: {error}"));
             let again: Bytes = again.freeze();
-            assert_eq!(again, bytes, "{place}");
+            assert_eq!(again, bytes, "{context}");
             assert_eq!(decode_all::<Ours>(again, version), Ok(value));
         }
     }

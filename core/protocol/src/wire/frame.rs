@@ -1,31 +1,30 @@
-//! Cutting a byte stream into frames: a big-endian `i32` size, then that many bytes.
-
-use std::error::Error;
-use std::fmt;
+//! Splits a byte stream into frames: a big-endian `i32` size, then that many bytes.
 
 use bytes::{Buf, Bytes, BytesMut};
 
-/// What the front of a receive buffer holds.
+/// The result of [`next_frame`].
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame {
     /// Not a whole frame yet.
     Incomplete {
-        /// Bytes that are certainly still missing: those of the frame, or of the size while that is not whole itself.
+        /// Bytes missing from the frame, or from its size prefix while that is incomplete.
         missing_bytes: usize,
     },
-    /// A frame without its size, cut off the buffer.
+    /// A frame without its size prefix, removed from the buffer.
     Complete(Bytes),
 }
 
 /// A size that no frame may have; the connection is closed, as by Kafka.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The size is negative.
+    #[error("frame size {size} is negative")]
     Negative {
         /// The size as received.
         size: i32,
     },
     /// The size is above the maximum (`socket.request.max.bytes`).
+    #[error("frame size {size} is above the maximum of {size_max}")]
     TooLarge {
         /// The size as received.
         size: usize,
@@ -57,17 +56,6 @@ pub fn next_frame(buffer: &mut BytesMut, size_max: usize) -> Result<Frame, Frame
     Ok(Frame::Complete(buffer.split_to(frame_size).freeze()))
 }
 
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Negative { size } => write!(f, "frame size {size} is negative"),
-            Self::TooLarge { size, size_max } => write!(f, "frame size {size} is above the maximum of {size_max}"),
-        }
-    }
-}
-
-impl Error for FrameError {}
-
 #[cfg(test)]
 #[allow(clippy::indexing_slicing, clippy::unwrap_used)]
 mod tests {
@@ -97,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_the_same_however_the_stream_was_cut() {
+    fn frames_are_the_same_however_the_stream_was_split() {
         let frames: Vec<Vec<u8>> = (0..40_u8).map(|index| vec![index; usize::from(index) * 7 % 19]).collect();
         let size = |frame: &Vec<u8>| u32::try_from(frame.len()).unwrap().to_be_bytes();
         let stream: Vec<u8> = frames.iter().flat_map(|frame| [&size(frame)[..], frame].concat()).collect();

@@ -2,8 +2,6 @@
 //!
 //! A start reads the newest one and walks the log only from there on.
 
-use std::fmt;
-
 use bytes::{Buf as _, BufMut, Bytes, BytesMut};
 
 use super::{ProducerEntry, ProducerStates, StoredBatch};
@@ -16,31 +14,22 @@ const SNAPSHOT_CHECKSUM_START: usize = 6;
 const SNAPSHOT_ENTRY_BYTES: usize = 46;
 const SNAPSHOT_VERSION: i16 = 1;
 
-/// Why a `.snapshot` file is not used. The next older one is, and the log from there on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Why a `.snapshot` file is unusable. Recovery falls back to the previous one and replays the log from there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
     /// Its size is not that of a whole number of entries, or not that of the number it names.
+    #[error("its size does not match its number of entries")]
     Size,
     /// Its version is not known.
+    #[error("version {0} is not known")]
     Version(i16),
     /// Its checksum does not match.
+    #[error("its checksum does not match")]
     Checksum,
     /// It lists a producer twice.
+    #[error("producer {0} is listed twice")]
     DuplicateProducer(ProducerId),
 }
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Size => f.write_str("its size does not match its number of entries"),
-            Self::Version(version) => write!(f, "version {version} is not known"),
-            Self::Checksum => f.write_str("its checksum does not match"),
-            Self::DuplicateProducer(id) => write!(f, "producer {id} is listed twice"),
-        }
-    }
-}
-
-impl std::error::Error for SnapshotError {}
 
 impl ProducerStates {
     /// The `.snapshot` file: version, CRC-32C of what follows, count, entries. Only the last batch of each producer
@@ -69,11 +58,11 @@ impl ProducerStates {
         file.freeze()
     }
 
-    /// The producers in a `.snapshot` file named by `known_to`. Of more than are remembered those that wrote last are
-    /// kept.
+    /// Reads the `.snapshot` file whose name has the offset `known_to`. If it lists too many producers, the most recent
+    /// writers are kept.
     ///
     /// # Errors
-    /// What is wrong with the file.
+    /// The file is damaged or has an unknown version.
     pub fn from_snapshot(file: &[u8], known_to: Offset) -> Result<Self, SnapshotError> {
         let (head, entries) = file.split_first_chunk::<SNAPSHOT_HEAD_BYTES>().ok_or(SnapshotError::Size)?;
         let [v0, v1, c0, c1, c2, c3, n0, n1, n2, n3] = *head;
@@ -96,7 +85,7 @@ impl ProducerStates {
             if states.entries.contains_key(&id) {
                 return Err(SnapshotError::DuplicateProducer(id));
             }
-            states.make_room();
+            states.evict_excess();
             states.insert(id, entry);
         }
         Ok(states)
