@@ -114,7 +114,7 @@ impl<'a> Directories<'a> {
     pub(crate) fn add_users(&mut self, arguments: &[String]) -> Result<(), Failure> {
         let mut known = BTreeSet::new();
         for argument in arguments {
-            let failed = |why: &str| Failure::new(format!("--add-scram: {why}"));
+            let failed = |why: &dyn std::fmt::Display| Failure::new(format!("--add-scram: {why}"));
             let user = NewUser::parse(argument, random_bits()?).map_err(|why| failed(&why))?;
             if !known.insert((user.name.clone(), user.hash)) {
                 return Err(failed(&format!("{user:?} is given twice")));

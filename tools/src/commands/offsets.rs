@@ -8,6 +8,7 @@ use crate::support::admin::{Admin, TopicPartition};
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::{Failure, first_of};
 use crate::support::output::{OutputArguments, line, print_json};
+use crate::support::value_error::ValueError;
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
 use serde::Serialize;
 
@@ -53,16 +54,13 @@ pub(crate) struct Query {
 }
 
 /// A time by name or number.
-fn parse_time(text: &str) -> Result<i64, String> {
+fn parse_time(text: &str) -> Result<i64, ValueError> {
     if let Some((_, time)) = TIMES.iter().find(|(name, _)| *name == text) {
         return Ok(*time);
     }
     match text.parse() {
         Ok(time) if time >= -6 => Ok(time),
-        _ => {
-            let names: Vec<&str> = TIMES.iter().map(|(name, _)| *name).collect();
-            Err(format!("it is neither milliseconds since 1970 nor one of {}", names.join(", ")))
-        }
+        _ => Err(ValueError::NotATimestamp { names: TIMES.iter().map(|(name, _)| *name).collect() }),
     }
 }
 

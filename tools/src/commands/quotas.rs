@@ -12,6 +12,7 @@ use crate::support::admin::Admin;
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line, print_json, table};
+use crate::support::value_error::ValueError;
 
 /// Types of matches in a filter.
 const EXACT: i8 = 0;
@@ -97,9 +98,9 @@ struct Part {
     name: Option<String>,
 }
 
-fn parse_quota(text: &str) -> Result<(String, f64), String> {
-    let (name, value) = text.split_once('=').ok_or("it is not of the form QUOTA=VALUE")?;
-    let value = value.parse().map_err(|_| format!("`{value}` is no number"))?;
+fn parse_quota(text: &str) -> Result<(String, f64), ValueError> {
+    let (name, value) = text.split_once('=').ok_or(ValueError::NotAQuota)?;
+    let value = value.parse().map_err(|_| ValueError::NotANumber(value.to_owned()))?;
     Ok((name.to_owned(), value))
 }
 

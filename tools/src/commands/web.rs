@@ -16,6 +16,7 @@ use crate::support::arguments::{ClusterArguments, read_settings};
 use crate::support::client_properties::Properties;
 use crate::support::failure::Failure;
 use crate::support::output::note;
+use crate::support::value_error::ValueError;
 
 /// It is no flag because other users of the machine can read a command line.
 const PASSWORD_VARIABLE: &str = "CORELANE_CONSOLE_PASSWORD";
@@ -126,14 +127,14 @@ fn read_https_config(file: &Path) -> Result<ListenerSecurity, Failure> {
     }
 }
 
-fn parse_address(text: &str) -> Result<(String, u16), String> {
+fn parse_address(text: &str) -> Result<(String, u16), ValueError> {
     // Without a port, `Address` would take a broker's.
     if !text.contains(':') || text.ends_with(']') {
-        return Err("write it as host:port".to_owned());
+        return Err(ValueError::MissingPort);
     }
-    Address::parse(text).map(|address| (address.host, address.port))
+    Address::parse(text).map(|address| (address.host, address.port)).map_err(|error| ValueError::Other(error.into()))
 }
 
-fn parse_topic(name: &str) -> Result<String, String> {
-    check_topic_name(name).map(|()| name.to_owned()).map_err(|error| error.to_string())
+fn parse_topic(name: &str) -> Result<String, ValueError> {
+    check_topic_name(name).map(|()| name.to_owned()).map_err(|error| ValueError::Other(error.into()))
 }

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use corelane_core::record::{Header, TimestampType};
 
 use super::deserializer::Deserializer;
+use super::error::FormatterError;
 use super::internal_records::InternalTopic;
 use super::print::PlacedRecord;
 use crate::support::output::note;
@@ -69,7 +70,7 @@ impl Default for ConsoleFormat {
 
 impl ConsoleFormat {
     /// That of a Java class. Releases of Kafka have had the same ones in several packages, and within other classes.
-    pub(crate) fn of_class(class: &str) -> Result<Self, String> {
+    pub(crate) fn of_class(class: &str) -> Result<Self, FormatterError> {
         let formatter = match class.rsplit(['.', '$']).next().unwrap_or(class) {
             "DefaultMessageFormatter" => Formatter::Parts,
             "LoggingMessageFormatter" => Formatter::Logging,
@@ -77,19 +78,13 @@ impl ConsoleFormat {
             "OffsetsMessageFormatter" => Formatter::Internal(InternalTopic::Offsets),
             "GroupMetadataMessageFormatter" => Formatter::Internal(InternalTopic::Groups),
             "TransactionLogMessageFormatter" => Formatter::Internal(InternalTopic::Transactions),
-            _ => {
-                return Err(format!(
-                    "the Java class {class} cannot run here; there are DefaultMessageFormatter, LoggingMessageFormatter, \
-                     NoOpMessageFormatter, OffsetsMessageFormatter, GroupMetadataMessageFormatter, \
-                     TransactionLogMessageFormatter"
-                ));
-            }
+            _ => return Err(FormatterError::UnknownFormatter(class.to_owned())),
         };
         Ok(Self { formatter, ..Self::default() })
     }
 
     /// Sets a property; false if it has no effect here. An error tells why its value cannot be taken.
-    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<bool, String> {
+    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<bool, FormatterError> {
         // Anything else is false, as in Java.
         let is_on = value.trim().eq_ignore_ascii_case("true");
         match name {
@@ -143,7 +138,7 @@ impl ConsoleFormat {
         Ok(())
     }
 
-    fn parts(&self, placed: &PlacedRecord<'_>) -> Result<Vec<u8>, String> {
+    fn parts(&self, placed: &PlacedRecord<'_>) -> Result<Vec<u8>, FormatterError> {
         let PlacedRecord { partition, offset, timestamp, timestamp_type, epoch, record, .. } = placed;
         let mut parts: Vec<Vec<u8>> = Vec::new();
         if self.print_timestamp {
@@ -164,7 +159,7 @@ impl ConsoleFormat {
             let header = |Header { key, value }: Header<'_>| {
                 Ok([key, b":", read(self.headers_deserializer, value)?.as_slice()].concat())
             };
-            let headers: Vec<Vec<u8>> = record.headers.map(header).collect::<Result<_, String>>()?;
+            let headers: Vec<Vec<u8>> = record.headers.map(header).collect::<Result<_, FormatterError>>()?;
             parts.push(match headers.is_empty() {
                 true => b"NO_HEADERS".to_vec(),
                 false => headers.join(self.headers_separator.as_bytes()),

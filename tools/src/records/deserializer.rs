@@ -1,5 +1,7 @@
 //! Kafka's deserializers, as far as their values have a text.
 
+use super::error::FormatterError;
+
 /// What the bytes of a key, value or header are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Deserializer {
@@ -16,7 +18,7 @@ pub(crate) enum Deserializer {
 
 impl Deserializer {
     /// That of a Java class, which has no other name than Kafka's.
-    pub(crate) fn of_class(class: &str) -> Result<Self, String> {
+    pub(crate) fn of_class(class: &str) -> Result<Self, FormatterError> {
         Ok(match class.trim().rsplit('.').next().unwrap_or(class) {
             "StringDeserializer" | "ByteArrayDeserializer" | "ByteBufferDeserializer" | "BytesDeserializer" => {
                 Self::Bytes
@@ -28,18 +30,12 @@ impl Deserializer {
             "DoubleDeserializer" => Self::Double,
             "BooleanDeserializer" => Self::Boolean,
             "UUIDDeserializer" => Self::Uuid,
-            _ => {
-                return Err(format!(
-                    "the Java class {class} cannot run here; there are the deserializers of \
-                     org.apache.kafka.common.serialization for String, ByteArray, Short, Integer, Long, Float, Double, \
-                     Boolean and UUID"
-                ));
-            }
+            _ => return Err(FormatterError::UnknownDeserializer(class.to_owned())),
         })
     }
 
     /// The text of a value.
-    pub(crate) fn text(self, bytes: &[u8]) -> Result<Vec<u8>, String> {
+    pub(crate) fn text(self, bytes: &[u8]) -> Result<Vec<u8>, FormatterError> {
         let text = match self {
             Self::Bytes => return Ok(bytes.to_vec()),
             Self::Short => i16::from_be_bytes(exact(bytes)?).to_string(),
@@ -56,7 +52,7 @@ impl Deserializer {
             Self::Boolean => match exact(bytes)? {
                 [0] => "false".to_owned(),
                 [1] => "true".to_owned(),
-                [other] => return Err(format!("{other} is neither true (1) nor false (0)")),
+                [other] => return Err(FormatterError::InvalidBoolean(other)),
             },
             // Its serializer writes text.
             Self::Uuid => String::from_utf8_lossy(bytes).into_owned(),
@@ -65,8 +61,8 @@ impl Deserializer {
     }
 }
 
-fn exact<const N: usize>(bytes: &[u8]) -> Result<[u8; N], String> {
-    bytes.try_into().map_err(|_| format!("the deserializer wants {N} bytes, and there are {}", bytes.len()))
+fn exact<const N: usize>(bytes: &[u8]) -> Result<[u8; N], FormatterError> {
+    bytes.try_into().map_err(|_| FormatterError::WrongLength { expected: N, actual: bytes.len() })
 }
 
 /// As Java writes a number: always with a fraction, and with an exponent if it is large or small.
@@ -108,7 +104,7 @@ mod tests {
             ("Double", &f64::NEG_INFINITY.to_be_bytes(), "-Infinity"),
             ("Boolean", &[1], "true"),
         ] {
-            assert_eq!(text(class, bytes).as_deref(), Ok(expected), "{class}");
+            assert_eq!(text(class, bytes).unwrap(), expected, "{class}");
         }
         for (class, bytes) in [("Long", &b"text"[..]), ("Boolean", &[2]), ("Avro", &[])] {
             assert!(text(class, bytes).is_err(), "{class}");

@@ -11,6 +11,8 @@ use corelane_core::protocol::{Message, Record as _};
 use corelane_core::record::Record;
 use serde::Serialize;
 
+use super::error::FormatterError;
+
 /// Which records of which topic are printed; others are passed over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InternalTopic {
@@ -42,10 +44,10 @@ struct Value<V: Serialize> {
 
 impl InternalTopic {
     /// What a record says; nothing if it is not of the kind that is wanted.
-    pub(crate) fn explain(self, record: &Record<'_>) -> Result<Option<String>, String> {
+    pub(crate) fn explain(self, record: &Record<'_>) -> Result<Option<String>, FormatterError> {
         let Some(key) = record.key else { return Ok(None) };
         let mut key = Reader::new(Bytes::copy_from_slice(key));
-        let kind = key.i16().map_err(|error| format!("malformed key: {error}"))?;
+        let kind = key.i16().map_err(|source| FormatterError::Malformed { part: "key", source })?;
         match (self, kind) {
             (Self::Offsets, LegacyOffsetCommitKey::ID | OffsetCommitKey::ID) => {
                 let OffsetCommitKey { group, topic, partition } = decode(&mut key, 0, "key")?;
@@ -72,8 +74,8 @@ impl InternalTopic {
     }
 }
 
-fn decode<M: Message>(reader: &mut Reader, version: i16, part: &str) -> Result<M, String> {
-    M::decode(reader, version).map_err(|error| format!("malformed {part}: {error}"))
+fn decode<M: Message>(reader: &mut Reader, version: i16, part: &'static str) -> Result<M, FormatterError> {
+    M::decode(reader, version).map_err(|source| FormatterError::Malformed { part, source })
 }
 
 fn json<M: Message, V: Serialize>(
@@ -81,20 +83,20 @@ fn json<M: Message, V: Serialize>(
     key: impl Serialize,
     record: &Record<'_>,
     explain: impl Fn(i16, M) -> V,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, FormatterError> {
     let value = match record.value {
         None => None,
         Some(bytes) => {
             let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
-            let version = reader.i16().map_err(|error| format!("malformed value: {error}"))?;
+            let version = reader.i16().map_err(|source| FormatterError::Malformed { part: "value", source })?;
             if !M::VERSIONS.contains(&version) {
-                return Err(format!("version {version} of its value is not known"));
+                return Err(FormatterError::UnknownVersion(version));
             }
             Some(Value { version, data: explain(version, decode(&mut reader, version, "value")?) })
         }
     };
     let line = Line { key: Key { r#type: kind, data: key }, value };
-    serde_json::to_string(&line).map(Some).map_err(|error| error.to_string())
+    Ok(Some(serde_json::to_string(&line)?))
 }
 
 #[derive(Serialize)]

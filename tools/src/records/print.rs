@@ -45,10 +45,24 @@ pub(crate) enum Piece {
     Headers,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PatternError {
+    #[error("%{0} is none of %t %p %o %T %k %K %s %S %h %%")]
+    UnknownField(char),
+    #[error("a % at the end stands for nothing; write %% for the sign")]
+    TrailingPercent,
+    #[error("\\x{0} is not \\x and two hexadecimal digits")]
+    InvalidHex(String),
+    #[error("\\{0} is none of \\n \\t \\r \\0 \\\\ \\xHH")]
+    UnknownEscape(char),
+    #[error("a backslash at the end stands for nothing; write \\\\ for one")]
+    TrailingBackslash,
+}
+
 impl Format {
     /// Parses a pattern: `%t` topic, `%p` partition, `%o` offset, `%T` timestamp, `%k` key, `%K` its length, `%s` (or
     /// `%v`) value, `%S` its length, `%h` headers, `%%` a percent sign, and `\n`, `\t`, `\r`, `\0`, `\\`, `\xHH`.
-    pub(crate) fn parse(pattern: &str) -> Result<Self, String> {
+    pub(crate) fn parse(pattern: &str) -> Result<Self, PatternError> {
         let mut pieces = Vec::new();
         let mut text = Vec::new();
         let mut characters = pattern.chars();
@@ -68,8 +82,8 @@ impl Format {
                         text.push(b'%');
                         continue;
                     }
-                    Some(other) => return Err(format!("%{other} is none of %t %p %o %T %k %K %s %S %h %%")),
-                    None => return Err("a % at the end stands for nothing; write %% for the sign".to_owned()),
+                    Some(other) => return Err(PatternError::UnknownField(other)),
+                    None => return Err(PatternError::TrailingPercent),
                 },
                 '\\' => {
                     text.push(escape(&mut characters)?);
@@ -102,7 +116,7 @@ impl Format {
     }
 }
 
-fn escape(characters: &mut std::str::Chars<'_>) -> Result<u8, String> {
+fn escape(characters: &mut std::str::Chars<'_>) -> Result<u8, PatternError> {
     match characters.next() {
         Some('n') => Ok(b'\n'),
         Some('t') => Ok(b'\t'),
@@ -111,10 +125,10 @@ fn escape(characters: &mut std::str::Chars<'_>) -> Result<u8, String> {
         Some('\\') => Ok(b'\\'),
         Some('x') => {
             let digits: String = characters.take(2).collect();
-            u8::from_str_radix(&digits, 16).map_err(|_| format!("\\x{digits} is not \\x and two hexadecimal digits"))
+            u8::from_str_radix(&digits, 16).map_err(|_| PatternError::InvalidHex(digits))
         }
-        Some(other) => Err(format!("\\{other} is none of \\n \\t \\r \\0 \\\\ \\xHH")),
-        None => Err("a backslash at the end stands for nothing; write \\\\ for one".to_owned()),
+        Some(other) => Err(PatternError::UnknownEscape(other)),
+        None => Err(PatternError::TrailingBackslash),
     }
 }
 

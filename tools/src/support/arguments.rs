@@ -9,6 +9,7 @@ use corelane_core::config::{Setting, decode_properties, parse_properties};
 use super::admin::Admin;
 use super::client_properties::Properties;
 use super::failure::Failure;
+use super::value_error::ValueError;
 use corelane_perf::driver::{Cluster, Driver, SocketBuffers};
 use corelane_perf::groups::Access;
 
@@ -152,9 +153,9 @@ pub(crate) fn read_settings(path: &Path) -> Result<Vec<Setting>, Failure> {
 }
 
 /// Parses `name=value`.
-pub(crate) fn parse_pair(text: &str) -> Result<(String, String), String> {
+pub(crate) fn parse_pair(text: &str) -> Result<(String, String), ValueError> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("write it as name=value".to_owned()),
+        _ => Err(ValueError::NotAPair),
     }
 }

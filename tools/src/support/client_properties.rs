@@ -4,6 +4,7 @@
 //! one that would change what is written or who may see it, if it were passed over, is refused.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::Path;
 use std::str::FromStr;
 
@@ -24,6 +25,7 @@ use super::arguments::{ClusterArguments, parse_pair, read_settings};
 use super::failure::Failure;
 use super::output::note;
 use super::time::parse_duration;
+use super::value_error::ValueError;
 use crate::commands::produce::parse_acks;
 
 /// Heartbeats, at least, in the time after which a silent member is let go.
@@ -86,21 +88,24 @@ impl Properties {
         self.given.remove(name).map(|(value, _)| value.trim().to_owned())
     }
 
-    fn take<T>(&mut self, name: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, Failure> {
+    fn take<T, E: Display>(&mut self, name: &str, parse: impl Fn(&str) -> Result<T, E>) -> Result<Option<T>, Failure> {
         let Some((value, origin)) = self.given.remove(name) else { return Ok(None) };
         let wrong = |why| Failure::new(format!("{origin}: {name}={value}: {why}"));
         parse(value.trim()).map(Some).map_err(wrong)
     }
 
     /// Takes a number, which is at least `min`.
-    pub(crate) fn number<T: FromStr + PartialOrd + std::fmt::Display>(
+    pub(crate) fn number<T: FromStr + PartialOrd + Display>(
         &mut self,
         name: &str,
         min: T,
         into: &mut T,
     ) -> Result<(), Failure> {
         let parse = |text: &str| {
-            text.parse().ok().filter(|number| *number >= min).ok_or_else(|| format!("it is a number from {min} on"))
+            text.parse()
+                .ok()
+                .filter(|number| *number >= min)
+                .ok_or_else(|| ValueError::BelowMinimum { min: min.to_string() })
         };
         if let Some(number) = self.take(name, parse)? {
             *into = number;
@@ -109,7 +114,7 @@ impl Properties {
     }
 
     pub(crate) fn switch(&mut self, name: &str, into: &mut bool) -> Result<(), Failure> {
-        let parse = |text: &str| text.to_ascii_lowercase().parse().map_err(|_| "it is true or false".to_owned());
+        let parse = |text: &str| text.to_ascii_lowercase().parse().map_err(|_| ValueError::Expected("true or false"));
         if let Some(on) = self.take(name, parse)? {
             *into = on;
         }
@@ -125,7 +130,8 @@ impl Properties {
     pub(crate) fn reach(&mut self, mut arguments: ClusterArguments) -> Result<ClusterArguments, Failure> {
         arguments.take_file();
         arguments.connection.access = self.access()?;
-        let servers = self.take("bootstrap.servers", |text| text.split(',').map(Address::parse).collect())?;
+        let servers =
+            self.take("bootstrap.servers", |text| text.split(',').map(Address::parse).collect::<Result<Vec<_>, _>>())?;
         if let Some(servers) = servers.filter(|_| !arguments.has_servers()) {
             arguments = arguments.servers_of(servers);
         }
@@ -137,11 +143,11 @@ impl Properties {
         // The time that a question has in all, however often it is repeated: that is what our own timeout means.
         self.number("default.api.timeout.ms", 1, &mut timeout_ms)?;
         arguments = arguments.request_timeout_ms(timeout_ms);
-        let count = |text: &str| text.parse::<u64>().map(Some).map_err(|_| "it is a number from 0 on".to_owned());
+        let count = |text: &str| text.parse::<u64>().map(Some).map_err(|_| ValueError::Expected("a number from 0 on"));
         let bytes = |text: &str| match text.parse::<i64>() {
             Ok(-1) => Ok(None),
             Ok(bytes @ 0..) => Ok(usize::try_from(bytes).ok()),
-            _ => Err("it is a number of bytes, or -1 for what the system gives".to_owned()),
+            _ => Err(ValueError::Expected("a number of bytes, or -1 for what the system gives")),
         };
         let connection = &mut arguments.connection;
         connection.retry_backoff_ms = self.take("retry.backoff.ms", count)?.flatten().or(connection.retry_backoff_ms);
@@ -164,9 +170,9 @@ impl Properties {
             _ => return Ok(Vec::new()),
         };
         without_login.name().clone_into(protocol);
-        let remedy = format!("set it to one or more of {}", Credentials::MECHANISMS.join(", "));
-        let missing = Failure::new(format!("{place}: sasl.mechanism is missing; {remedy}"));
-        let known = |name: &str| Credentials::MECHANISMS.contains(&name).then(|| name.to_owned()).ok_or(remedy.clone());
+        let unknown = || ValueError::UnknownMechanism { supported: Credentials::MECHANISMS.to_vec() };
+        let missing = Failure::new(format!("{place}: sasl.mechanism is missing; {}", unknown()));
+        let known = |name: &str| Credentials::MECHANISMS.contains(&name).then(|| name.to_owned()).ok_or_else(unknown);
         self.take("sasl.mechanism", |text| text.split(',').map(str::trim).map(known).collect())?.ok_or(missing)
     }
 
@@ -204,7 +210,7 @@ impl Properties {
             "snappy" => Ok(Codec::Snappy),
             "lz4" => Ok(Codec::Lz4),
             "zstd" => Ok(Codec::Zstd),
-            _ => Err("it is one of none, gzip, snappy, lz4 and zstd".to_owned()),
+            _ => Err(ValueError::Expected("one of none, gzip, snappy, lz4 and zstd")),
         };
         if let Some(codec) = self.take("compression.type", codec)? {
             options.compression.codec = codec;
@@ -214,7 +220,7 @@ impl Properties {
             ("compression.lz4.level", Codec::Lz4),
             ("compression.zstd.level", Codec::Zstd),
         ] {
-            let level = self.take(name, |text| text.parse().map_err(|_| "it is a number".to_owned()))?;
+            let level = self.take(name, |text| text.parse().map_err(|_| ValueError::Expected("a number")))?;
             if options.compression.codec == codec && level.is_some() {
                 options.compression.level = level;
             }
@@ -233,7 +239,7 @@ impl Properties {
         let mut timeout_ms = 60_000;
         self.number("transaction.timeout.ms", 1, &mut timeout_ms)?;
         let transactional_id = self.take("transactional.id", |text| match text {
-            "" => Err("it is not empty".to_owned()),
+            "" => Err(ValueError::Expected("not empty")),
             text => Ok(text.to_owned()),
         })?;
         Ok((transactional_id, timeout_ms))
@@ -244,7 +250,7 @@ impl Properties {
         let isolation = |text: &str| match text {
             "read_uncommitted" => Ok(IsolationLevel::ReadUncommitted),
             "read_committed" => Ok(IsolationLevel::ReadCommitted),
-            _ => Err("it is read_uncommitted or read_committed".to_owned()),
+            _ => Err(ValueError::Expected("read_uncommitted or read_committed")),
         };
         if let Some(isolation) = self.take("isolation.level", isolation)? {
             options.isolation = isolation;
@@ -259,7 +265,7 @@ impl Properties {
 
     /// How a consumer takes part in its group, and where it begins where the group has committed nothing.
     pub(crate) fn member(&mut self, options: &mut MemberOptions, start: &mut StartOffset) -> Result<(), Failure> {
-        if let Some(group) = self.take("group.id", |text| Ok(text.to_owned()))? {
+        if let Some(group) = self.text("group.id") {
             options.group = group;
         }
         let reset = |text: &str| match text.split_once(':') {
@@ -268,7 +274,7 @@ impl Properties {
             Some(("by_duration", duration)) => {
                 Ok(StartOffset::Time(Timestamp(wall_clock().0.saturating_sub(parse_duration(duration)?))))
             }
-            _ => Err("it is earliest, latest or by_duration:PT1H".to_owned()),
+            _ => Err(ValueError::Expected("earliest, latest or by_duration:PT1H")),
         };
         if let Some(reset) = self.take("auto.offset.reset", reset)? {
             *start = reset;
@@ -329,11 +335,11 @@ fn refusal(name: &str, value: &str) -> Option<&'static str> {
 }
 
 /// An assignor by its name in the protocol or by that of its Java class.
-pub(crate) fn assignor(name: &str) -> Result<Assignor, String> {
+pub(crate) fn assignor(name: &str) -> Result<Assignor, ValueError> {
     match name.rsplit('.').next().unwrap_or(name) {
         "range" | "RangeAssignor" => Ok(Assignor::Range),
         "cooperative-sticky" | "CooperativeStickyAssignor" => Ok(Assignor::CooperativeSticky),
-        _ => Err(format!("`{name}` is not there, only range and cooperative-sticky are")),
+        _ => Err(ValueError::UnknownAssignor(name.to_owned())),
     }
 }
 

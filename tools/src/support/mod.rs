@@ -9,3 +9,4 @@ pub(crate) mod logging;
 pub(crate) mod name_pattern;
 pub(crate) mod output;
 pub(crate) mod time;
+pub(crate) mod value_error;

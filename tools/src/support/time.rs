@@ -7,6 +7,14 @@ const MINUTE_MS: i64 = 60 * SECOND_MS;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
 const DAY_MS: i64 = 24 * HOUR_MS;
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TimeError {
+    #[error("`{0}` is no time; write it as 2026-01-31T08:30:00.000, with Z or +01:00 if it is not UTC")]
+    InvalidDatetime(String),
+    #[error("`{0}` is no duration; write it as P1DT2H30M5S: days, hours, minutes, seconds")]
+    InvalidDuration(String),
+}
+
 /// Days from 1970-01-01 to a date of the Gregorian calendar.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
     // Years that begin in March, so that the leap day is their last; 400 of them have 146,097 days.
@@ -29,10 +37,8 @@ fn number(text: &str, digits_max: usize, range: std::ops::RangeInclusive<i64>) -
 
 /// A time as `2026-01-31T08:30:00.000`, with `Z` or `+01:00` behind it or in UTC; the seconds and what is behind them may
 /// be left out.
-pub(crate) fn parse_datetime(text: &str) -> Result<Timestamp, String> {
-    datetime(text).ok_or_else(|| {
-        format!("`{text}` is no time; write it as 2026-01-31T08:30:00.000, with Z or +01:00 if it is not UTC")
-    })
+pub(crate) fn parse_datetime(text: &str) -> Result<Timestamp, TimeError> {
+    datetime(text).ok_or_else(|| TimeError::InvalidDatetime(text.to_owned()))
 }
 
 fn datetime(text: &str) -> Option<Timestamp> {
@@ -73,9 +79,8 @@ fn zone(text: &str) -> Option<i64> {
 }
 
 /// Milliseconds of a duration as `P1DT2H30M5.5S`.
-pub(crate) fn parse_duration(text: &str) -> Result<i64, String> {
-    duration(text)
-        .ok_or_else(|| format!("`{text}` is no duration; write it as P1DT2H30M5S: days, hours, minutes, seconds"))
+pub(crate) fn parse_duration(text: &str) -> Result<i64, TimeError> {
+    duration(text).ok_or_else(|| TimeError::InvalidDuration(text.to_owned()))
 }
 
 fn duration(text: &str) -> Option<i64> {

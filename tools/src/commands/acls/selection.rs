@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 use corelane_core::security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
 
 use crate::support::failure::Failure;
+use crate::support::value_error::ValueError;
 
 /// What may be done with resources of a type, as kafka-acls.sh has it.
 const OPERATIONS: &[(ResourceType, &[Operation])] = &[
@@ -154,22 +155,21 @@ pub(crate) struct Rights {
     consumer: bool,
 }
 
-fn parse_principal(text: &str) -> Result<String, String> {
+fn parse_principal(text: &str) -> Result<String, ValueError> {
     match text.trim().split_once(':') {
         Some((kind, _)) if !kind.is_empty() => Ok(text.trim().to_owned()),
-        _ => Err(format!("write it with its type, as User:{text}")),
+        _ => Err(ValueError::PrincipalWithoutType(text.to_owned())),
     }
 }
 
 /// Takes `DescribeConfigs` and `DESCRIBE_CONFIGS`.
-fn parse_operation(text: &str) -> Result<Operation, String> {
+fn parse_operation(text: &str) -> Result<Operation, ValueError> {
     let plain = |text: &str| text.trim().replace(['_', '-'], "").to_uppercase();
     let mut all = (Operation::ALL.0..=Operation::TWO_PHASE_COMMIT.0).map(Operation);
-    all.find(|operation| plain(&operation.to_string()) == plain(text)).ok_or_else(|| {
-        "it is one of All, Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, \
-         IdempotentWrite, CreateTokens, DescribeTokens and TwoPhaseCommit"
-            .to_owned()
-    })
+    all.find(|operation| plain(&operation.to_string()) == plain(text)).ok_or(ValueError::Expected(
+        "one of All, Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, \
+         IdempotentWrite, CreateTokens, DescribeTokens and TwoPhaseCommit",
+    ))
 }
 
 impl Resources {

@@ -24,6 +24,7 @@ use rcgen::{
 use super::format::random_bits;
 use crate::support::failure::Failure;
 use crate::support::output::line;
+use crate::support::value_error::ValueError;
 
 /// Of the authority. It signs for as long as anybody develops with it.
 const AUTHORITY_DAYS: u32 = 3_650;
@@ -49,21 +50,21 @@ pub(crate) struct Certificates {
     days: u32,
 }
 
-fn parse_host(text: &str) -> Result<String, String> {
+fn parse_host(text: &str) -> Result<String, ValueError> {
     let is_address = text.parse::<std::net::IpAddr>().is_ok();
     let is_name = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '*');
     match !text.is_empty() && (is_address || text.chars().all(is_name)) {
         true => Ok(text.to_owned()),
-        false => Err("write a name or an address without a port, such as broker1.example.org or 10.0.0.7".to_owned()),
+        false => Err(ValueError::InvalidHost),
     }
 }
 
-fn parse_client(text: &str) -> Result<String, String> {
+fn parse_client(text: &str) -> Result<String, ValueError> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | '@');
     match text {
-        "ca" | "broker" | "client" => Err("files of this name are for something else".to_owned()),
+        "ca" | "broker" | "client" => Err(ValueError::ReservedClientName),
         _ if text.is_empty() || text.starts_with(['.', '-']) || !text.chars().all(is_plain) => {
-            Err("use letters, digits and . _ - @; files get this name too".to_owned())
+            Err(ValueError::InvalidClientName)
         }
         _ => Ok(text.to_owned()),
     }

@@ -18,6 +18,7 @@ use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
 use crate::support::name_pattern::included_topics;
 use crate::support::output::note;
+use crate::support::value_error::ValueError;
 use corelane_perf::driver::Driver;
 
 /// Bytes that are collected before they are written while more records are at hand.
@@ -130,7 +131,7 @@ pub(crate) enum Isolation {
     ReadCommitted,
 }
 
-pub(crate) fn parse_offset(text: &str) -> Result<StartOffset, String> {
+pub(crate) fn parse_offset(text: &str) -> Result<StartOffset, ValueError> {
     match text {
         "earliest" | "beginning" => return Ok(StartOffset::Earliest),
         "latest" | "end" => return Ok(StartOffset::Latest),
@@ -139,7 +140,7 @@ pub(crate) fn parse_offset(text: &str) -> Result<StartOffset, String> {
     match text.parse::<i64>() {
         Ok(offset) if offset >= 0 => Ok(StartOffset::At(Offset(offset))),
         Ok(before_end) => Ok(StartOffset::BeforeEnd(before_end.saturating_neg())),
-        Err(_) => Err("it is neither a number nor earliest or latest".to_owned()),
+        Err(_) => Err(ValueError::NotAnOffset),
     }
 }
 

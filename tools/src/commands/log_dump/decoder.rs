@@ -1,8 +1,8 @@
 //! What the records of internal logs say.
 
 use bytes::Bytes;
-use corelane_core::group::decode_log_record;
-use corelane_core::metadata::{ControlRecord, decode_record};
+use corelane_core::group::{LogRecordError, decode_log_record};
+use corelane_core::metadata::{ControlRecord, ControlRecordError, MetadataRecordError, decode_record};
 use corelane_core::protocol::records::{TransactionLogKey, TransactionLogValue};
 use corelane_core::protocol::wire::{DecodeError, Reader};
 use corelane_core::protocol::{Message, Record as _};
@@ -24,9 +24,28 @@ pub(super) enum Decoder {
     Transactions,
 }
 
+/// Why a record cannot be decoded.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ExplainError {
+    #[error("it has no key")]
+    MissingKey,
+    #[error("malformed {part}: {source}")]
+    Malformed { part: &'static str, source: DecodeError },
+    #[error("its end marker of a transaction is malformed")]
+    MalformedEndMarker,
+    #[error("its key names no control record")]
+    UnknownControlType,
+    #[error(transparent)]
+    Control(#[from] ControlRecordError),
+    #[error(transparent)]
+    Metadata(#[from] MetadataRecordError),
+    #[error(transparent)]
+    Group(#[from] LogRecordError),
+}
+
 impl Decoder {
     /// What a record says, or what is wrong with it.
-    pub(super) fn explain(self, record: &Record<'_>) -> Result<String, String> {
+    pub(super) fn explain(self, record: &Record<'_>) -> Result<String, ExplainError> {
         let copied = |bytes: Option<&[u8]>| bytes.map(Bytes::copy_from_slice);
         match self {
             Self::Text => {
@@ -36,21 +55,21 @@ impl Decoder {
             }
             Self::Metadata => {
                 let value = copied(record.value).unwrap_or_default();
-                let record = decode_record(value).map_err(|error| error.to_string())?;
+                let record = decode_record(value)?;
                 Ok(format!("payload: {}", metadata::explain(&record)))
             }
             Self::Offsets => decode_log_record(copied(record.key), copied(record.value))
                 .map(|record| format!("payload: {record:?}"))
-                .map_err(|error| error.to_string()),
+                .map_err(ExplainError::from),
             Self::Transactions => explain_transaction(copied(record.key), copied(record.value)),
         }
     }
 }
 
 /// What a record of `__transaction_state` says: a transactional id, and how it stands unless it was deleted.
-fn explain_transaction(key: Option<Bytes>, value: Option<Bytes>) -> Result<String, String> {
-    let named = |part: &'static str| move |error: DecodeError| format!("malformed {part}: {error}");
-    let mut key = Reader::new(key.ok_or("it has no key")?);
+fn explain_transaction(key: Option<Bytes>, value: Option<Bytes>) -> Result<String, ExplainError> {
+    let named = |part: &'static str| move |source| ExplainError::Malformed { part, source };
+    let mut key = Reader::new(key.ok_or(ExplainError::MissingKey)?);
     let kind = key.field("type").i16().map_err(named("key"))?;
     if kind != TransactionLogKey::ID {
         return Ok(format!("payload: of type {kind}, which is not known"));
@@ -65,7 +84,7 @@ fn explain_transaction(key: Option<Bytes>, value: Option<Bytes>) -> Result<Strin
 }
 
 /// What a record of a control batch says; `payload` is that of its batch.
-pub(super) fn explain_control(record: &Record<'_>, payload: &[u8]) -> Result<String, String> {
+pub(super) fn explain_control(record: &Record<'_>, payload: &[u8]) -> Result<String, ExplainError> {
     let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
     match ControlType::of_key(key) {
         Some(kind @ (ControlType::Abort | ControlType::Commit)) => match EndMarker::parse(payload) {
@@ -74,12 +93,12 @@ pub(super) fn explain_control(record: &Record<'_>, payload: &[u8]) -> Result<Str
                 let kind = if kind == ControlType::Commit { "COMMIT" } else { "ABORT" };
                 Ok(format!("endTxnMarker: {kind} coordinatorEpoch: {epoch}"))
             }
-            None => Err("its end marker of a transaction is malformed".to_owned()),
+            None => Err(ExplainError::MalformedEndMarker),
         },
         Some(kind) => match ControlRecord::decode(key, value) {
             Ok(record) => Ok(format!("{kind:?}: {record:?}")),
-            Err(error) => Err(error.to_string()),
+            Err(error) => Err(error.into()),
         },
-        None => Err("its key names no control record".to_owned()),
+        None => Err(ExplainError::UnknownControlType),
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use corelane_core::base::Offset;
 use corelane_core::limits::OPENED_BYTES_MAX;
 use corelane_core::record::header::{HEADER_BYTES, LENGTH_PREFIX_BYTES};
-use corelane_core::record::{Batch, BatchHeader, TimestampType};
+use corelane_core::record::{Batch, BatchError, BatchHeader, CodecError, RecordError, TimestampType};
 use serde::Serialize;
 
 use super::DumpOptions;
@@ -216,13 +216,24 @@ pub(super) fn dump(path: &Path, base: Option<Offset>, options: &DumpOptions, jso
     })
 }
 
-fn open(batch: &Batch, decoder: Decoder) -> Result<Vec<RecordRow>, String> {
-    let batch = batch.clone().upgraded().map_err(|error| error.to_string())?;
+/// Why the records of a batch cannot be read.
+#[derive(Debug, thiserror::Error)]
+enum OpenError {
+    #[error(transparent)]
+    Upgrade(#[from] BatchError),
+    #[error(transparent)]
+    Decompress(#[from] CodecError),
+    #[error("record {index}: {source}")]
+    Record { index: usize, source: RecordError },
+}
+
+fn open(batch: &Batch, decoder: Decoder) -> Result<Vec<RecordRow>, OpenError> {
+    let batch = batch.clone().upgraded()?;
     let header = *batch.header();
-    let opened = batch.open(OPENED_BYTES_MAX).map_err(|error| error.to_string())?;
+    let opened = batch.open(OPENED_BYTES_MAX)?;
     let mut rows = Vec::new();
     for record in batch.records(&opened) {
-        let record = record.map_err(|error| format!("record {}: {error}", rows.len()))?;
+        let record = record.map_err(|source| OpenError::Record { index: rows.len(), source })?;
         let content = match header.attributes().is_control() {
             true => explain_control(&record, &opened),
             false => decoder.explain(&record),

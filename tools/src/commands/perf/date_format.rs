@@ -18,10 +18,20 @@ enum Part {
 /// Letters that are known.
 const FIELDS: &str = "yMdHmsS";
 
-impl FromStr for DateFormat {
-    type Err = String;
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DateFormatError {
+    #[error("a quotation mark is not closed")]
+    UnclosedQuote,
+    #[error("the letter {0} is not known here; there are {known}", known = FIELDS)]
+    UnknownLetter(char),
+    #[error("months are written as numbers here: M or MM")]
+    MonthName,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for DateFormat {
+    type Err = DateFormatError;
+
+    fn from_str(text: &str) -> Result<Self, DateFormatError> {
         let mut parts: Vec<Part> = Vec::new();
         let mut letters = text.chars().peekable();
         let push = |parts: &mut Vec<Part>, letter| match parts.last_mut() {
@@ -39,12 +49,12 @@ impl FromStr for DateFormat {
                     match letters.next() {
                         Some('\'') if letters.next_if_eq(&'\'').is_none() => break,
                         Some(letter) => push(&mut parts, letter),
-                        None => return Err("a quotation mark is not closed".to_owned()),
+                        None => return Err(DateFormatError::UnclosedQuote),
                     }
                 }
             } else if letter.is_ascii_alphabetic() {
                 if !FIELDS.contains(letter) {
-                    return Err(format!("the letter {letter} is not known here; there are {FIELDS}"));
+                    return Err(DateFormatError::UnknownLetter(letter));
                 }
                 match parts.last_mut() {
                     Some(Part::Field(last, digits)) if *last == letter => *digits += 1,
@@ -55,7 +65,7 @@ impl FromStr for DateFormat {
             }
         }
         if parts.iter().any(|part| matches!(part, Part::Field('M', 3..))) {
-            return Err("months are written as numbers here: M or MM".to_owned());
+            return Err(DateFormatError::MonthName);
         }
         Ok(Self(parts))
     }

@@ -17,6 +17,7 @@ use super::sending::{
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::PropertyArguments;
 use crate::support::failure::Failure;
+use crate::support::value_error::ValueError;
 
 /// Time between two lines about how it goes.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
@@ -68,9 +69,9 @@ pub(crate) struct EndToEndArguments {
     json: bool,
 }
 
-fn parse_readers(text: &str) -> Result<usize, String> {
+fn parse_readers(text: &str) -> Result<usize, ValueError> {
     let count = text.parse().ok().filter(|count| (1..=READERS_MAX).contains(count));
-    count.ok_or_else(|| format!("it is a number from 1 to {READERS_MAX}"))
+    count.ok_or(ValueError::CountOutOfRange { max: READERS_MAX })
 }
 
 impl EndToEndArguments {

@@ -8,6 +8,7 @@ use corelane_perf::groups::{self, Access, GroupLoad};
 
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
+use crate::support::value_error::ValueError;
 
 /// Time that groups have for each phase of a load.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -38,8 +39,8 @@ pub(super) struct GroupsArguments {
     topic: Option<String>,
 }
 
-fn parse_count(text: &str) -> Result<usize, String> {
-    text.parse().ok().filter(|count| *count > 0).ok_or_else(|| format!("{text} is not a number from 1 on"))
+fn parse_count(text: &str) -> Result<usize, ValueError> {
+    text.parse().ok().filter(|count| *count > 0).ok_or_else(|| ValueError::NotPositive(text.to_owned()))
 }
 
 impl GroupsArguments {

@@ -13,6 +13,7 @@ use regex::Regex;
 use crate::commands::produce::{CodecName, parse_acks};
 use crate::support::client_properties::Properties;
 use crate::support::failure::Failure;
+use crate::support::value_error::ValueError;
 
 /// How a load sends. What is not given is as with Kafka's Java producer.
 #[derive(Args, Debug)]
@@ -111,9 +112,9 @@ pub(super) struct RecordArguments {
     seed: u64,
 }
 
-fn parse_key_size(text: &str) -> Result<usize, String> {
+fn parse_key_size(text: &str) -> Result<usize, ValueError> {
     let size = text.parse().ok().filter(|size| *size <= 32_767);
-    size.ok_or_else(|| "it is a number of bytes up to 32767".to_owned())
+    size.ok_or(ValueError::Expected("a number of bytes up to 32767"))
 }
 
 /// Headers of records.
@@ -207,11 +208,11 @@ impl PlacementArguments {
 pub(super) struct Rate(pub(super) Option<f64>);
 
 /// A rate as Kafka's tools take it, where -1 is no limit.
-pub(super) fn parse_rate(text: &str) -> Result<Rate, String> {
+pub(super) fn parse_rate(text: &str) -> Result<Rate, ValueError> {
     match text.parse::<f64>() {
         Ok(-1.0) => Ok(Rate(None)),
         Ok(rate) if rate > 0.0 && rate.is_finite() => Ok(Rate(Some(rate))),
-        _ => Err("it is a number of records a second above 0, or -1 for no limit".to_owned()),
+        _ => Err(ValueError::Expected("a number of records a second above 0, or -1 for no limit")),
     }
 }
 
@@ -222,9 +223,9 @@ impl std::fmt::Display for Rate {
 }
 
 /// A count of threads.
-pub(super) fn parse_threads(text: &str) -> Result<usize, String> {
+pub(super) fn parse_threads(text: &str) -> Result<usize, ValueError> {
     let count = text.parse().ok().filter(|count| (1..=1_000).contains(count));
-    count.ok_or_else(|| "it is a number from 1 to 1000".to_owned())
+    count.ok_or(ValueError::CountOutOfRange { max: 1_000 })
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@ use corelane_core::record::{Codec, Compression, Header};
 use crate::support::arguments::{ClusterArguments, parse_pair};
 use crate::support::failure::Failure;
 use crate::support::output::note;
+use crate::support::value_error::ValueError;
 use corelane_perf::driver::Driver;
 use corelane_perf::report::wall_clock;
 
@@ -111,12 +112,12 @@ impl CodecName {
     }
 }
 
-pub(crate) fn parse_acks(text: &str) -> Result<Acks, String> {
+pub(crate) fn parse_acks(text: &str) -> Result<Acks, ValueError> {
     match text {
         "0" => Ok(Acks::None),
         "1" => Ok(Acks::Leader),
         "all" | "-1" => Ok(Acks::All),
-        _ => Err("it is one of 0, 1 and all".to_owned()),
+        _ => Err(ValueError::Expected("one of 0, 1 and all")),
     }
 }
 

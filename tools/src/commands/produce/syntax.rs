@@ -40,6 +40,17 @@ pub(super) struct Parsed<'a> {
     pub(super) value: Option<&'a [u8]>,
 }
 
+/// The part of a line that lacks its separator.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LineError {
+    #[error("there is no {delimiter:?} behind headers")]
+    Headers { delimiter: String },
+    #[error("there is no {separator:?} behind a key")]
+    Key { separator: String },
+    #[error("there is no {separator:?} in the header `{header}`")]
+    HeaderKey { separator: String, header: String },
+}
+
 fn split_at<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
     let at = line.windows(separator.len().max(1)).position(|window| window == separator)?;
     Some((line.get(..at)?, line.get(at + separator.len()..)?))
@@ -47,7 +58,7 @@ fn split_at<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])
 
 impl LineSyntax {
     /// Takes a line apart.
-    pub(super) fn parse<'a>(&self, line: &'a [u8]) -> Result<Parsed<'a>, String> {
+    pub(super) fn parse<'a>(&self, line: &'a [u8]) -> Result<Parsed<'a>, LineError> {
         let mut rest = line;
         let mut headers = Vec::new();
         if let Some(syntax) = &self.headers {
@@ -57,7 +68,7 @@ impl LineSyntax {
                     rest = behind;
                 }
                 None if self.requires_parts => {
-                    return Err(format!("there is no {:?} behind headers", syntax.delimiter));
+                    return Err(LineError::Headers { delimiter: syntax.delimiter.clone() });
                 }
                 None => {}
             }
@@ -66,7 +77,7 @@ impl LineSyntax {
             None => (None, rest),
             Some(separator) => match split_at(rest, separator.as_bytes()) {
                 Some((key, value)) => (Some(key), value),
-                None if self.requires_parts => return Err(format!("there is no {separator:?} behind a key")),
+                None if self.requires_parts => return Err(LineError::Key { separator: separator.clone() }),
                 None => (None, rest),
             },
         };
@@ -81,7 +92,7 @@ impl LineSyntax {
         self.null_marker.as_ref().is_some_and(|marker| bytes == marker.as_bytes())
     }
 
-    fn parse_headers<'a>(&self, text: &'a [u8], syntax: &HeaderSyntax) -> Result<Vec<HeaderParts<'a>>, String> {
+    fn parse_headers<'a>(&self, text: &'a [u8], syntax: &HeaderSyntax) -> Result<Vec<HeaderParts<'a>>, LineError> {
         if self.is_null(text) {
             return Ok(Vec::new());
         }
@@ -95,8 +106,8 @@ impl LineSyntax {
             match split_at(header, syntax.key_separator.as_bytes()) {
                 Some((key, value)) => headers.push((key, Some(value).filter(|value| !self.is_null(value)))),
                 None if self.requires_parts => {
-                    let header = String::from_utf8_lossy(header);
-                    return Err(format!("there is no {:?} in the header `{header}`", syntax.key_separator));
+                    let header = String::from_utf8_lossy(header).into_owned();
+                    return Err(LineError::HeaderKey { separator: syntax.key_separator.clone(), header });
                 }
                 None => headers.push((header, None)),
             }

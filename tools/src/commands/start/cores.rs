@@ -9,9 +9,25 @@ pub(super) enum Cores {
     List(Vec<usize>),
 }
 
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum CoresError {
+    #[error("`{0}` is neither a number of cores nor a list like 0,1 or 2-5")]
+    Malformed(String),
+    #[error("`{0}` names a core twice")]
+    Duplicate(String),
+    #[error("--cores asks for {count} cores, and this process may use {} only", comma_separated(.allowed))]
+    TooMany { count: usize, allowed: Vec<usize> },
+    #[error("--cores names core {core}, and this process may use {} only", comma_separated(.allowed))]
+    NotAllowed { core: usize, allowed: Vec<usize> },
+}
+
+fn comma_separated(cores: &[usize]) -> String {
+    cores.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
 impl Cores {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let wrong = || format!("`{text}` is neither a number of cores nor a list like 0,1 or 2-5");
+    pub(super) fn parse(text: &str) -> Result<Self, CoresError> {
+        let wrong = || CoresError::Malformed(text.to_owned());
         if let Ok(count) = text.parse::<usize>() {
             // No node runs on no core, so 0 can only be the first one's number.
             return Ok(if count > 0 { Self::Count(count) } else { Self::List(vec![0]) });
@@ -32,22 +48,18 @@ impl Cores {
         if list.is_empty() {
             return Err(wrong());
         }
-        if list.len() < named { Err(format!("`{text}` names a core twice")) } else { Ok(Self::List(list)) }
+        if list.len() < named { Err(CoresError::Duplicate(text.to_owned())) } else { Ok(Self::List(list)) }
     }
 
     /// The numbers of the cores, out of those that the process may use.
-    pub(super) fn choose(self, allowed: &[usize]) -> Result<Vec<usize>, String> {
-        let may_use = || {
-            let numbers: Vec<String> = allowed.iter().map(ToString::to_string).collect();
-            format!("this process may use {} only", numbers.join(","))
-        };
+    pub(super) fn choose(self, allowed: &[usize]) -> Result<Vec<usize>, CoresError> {
         match self {
             Self::Count(count) if count > allowed.len() => {
-                Err(format!("--cores asks for {count} cores, and {}", may_use()))
+                Err(CoresError::TooMany { count, allowed: allowed.to_vec() })
             }
             Self::Count(count) => Ok(allowed[..count].to_vec()),
             Self::List(list) => match list.iter().find(|core| !allowed.contains(core)) {
-                Some(core) => Err(format!("--cores names core {core}, and {}", may_use())),
+                Some(core) => Err(CoresError::NotAllowed { core: *core, allowed: allowed.to_vec() }),
                 None => Ok(list),
             },
         }
@@ -72,7 +84,7 @@ mod tests {
 
     #[test]
     fn only_cores_that_the_process_may_use_are_chosen() {
-        let choose = |text: &str| Cores::parse(text).unwrap().choose(&[2, 3, 7]);
+        let choose = |text: &str| Cores::parse(text).unwrap().choose(&[2, 3, 7]).map_err(|error| error.to_string());
         assert_eq!(choose("1"), Ok(vec![2]));
         assert_eq!(choose("3"), Ok(vec![2, 3, 7]));
         assert_eq!(choose("7,2"), Ok(vec![2, 7]));

@@ -1,18 +1,27 @@
 //! The name under which other machines know this one, for listeners whose settings name no host.
 
 use std::fs;
+use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HostNameError {
+    #[error("the name of this machine cannot be read: {0}")]
+    Unreadable(#[source] io::Error),
+    #[error("this machine's name {name}: {source}")]
+    Unresolved { name: String, source: io::Error },
+}
 
 /// This machine's canonical host name, or why it has none that clients could connect to.
 ///
 /// It is found as Kafka's `InetAddress.getLocalHost().getCanonicalHostName()` finds it: the machine's name, its address,
 /// and the first name that `/etc/hosts` has for that address. A name that only a name server has for the address is not
 /// looked up; the machine's own name stands for it.
-pub(super) fn canonical_host_name() -> Result<String, String> {
-    let name = fs::read_to_string("/proc/sys/kernel/hostname")
-        .map_err(|error| format!("the name of this machine cannot be read: {error}"))?;
+pub(super) fn canonical_host_name() -> Result<String, HostNameError> {
+    let name = fs::read_to_string("/proc/sys/kernel/hostname").map_err(HostNameError::Unreadable)?;
     let name = name.trim();
-    let addresses = (name, 0).to_socket_addrs().map_err(|error| format!("this machine's name {name}: {error}"))?;
+    let addresses =
+        (name, 0).to_socket_addrs().map_err(|source| HostNameError::Unresolved { name: name.to_owned(), source })?;
     let hosts = fs::read("/etc/hosts").unwrap_or_default();
     let addresses: Vec<IpAddr> = addresses.map(|address| address.ip()).collect();
     Ok(canonical(name, &addresses, &String::from_utf8_lossy(&hosts)))

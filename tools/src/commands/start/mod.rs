@@ -94,7 +94,7 @@ impl Start {
 fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: Logging) -> Result<(), Failure> {
     let allowed = allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
     let cores: Vec<usize> = match cores {
-        Some(cores) => cores.choose(&allowed).map_err(Failure::new)?,
+        Some(cores) => cores.choose(&allowed).map_err(|error| Failure::new(error.to_string()))?,
         // A container may be given less time than its cores have.
         None => allowed.into_iter().take(std::thread::available_parallelism().map_or(1, usize::from)).collect(),
     };
