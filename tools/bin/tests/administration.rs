@@ -24,7 +24,7 @@ fn filled(broker: &Broker, topic: &str) {
 }
 
 #[test]
-fn topics_are_told_as_json() {
+fn topics_are_printed_as_json() {
     let broker = Broker::start(&[]);
     let created = broker.ok("topics create", &["t", "--partitions", "2", "--config", "flush.ms=5", "--json"], b"");
     assert_eq!(created, "{\"topic\":\"t\",\"outcome\":\"created\"}\n");
@@ -146,7 +146,7 @@ fn a_group_reads_on_where_it_was() {
     let read = |more: &[&str]| broker.ok("consume", &[&how[..], more].concat(), b"");
     let first = read(&["--max-messages", "7"]);
     let rest = read(&["--exit"]);
-    let mut all: Vec<&str> = first.split(' ').chain(rest.split(' ')).filter(|place| !place.is_empty()).collect();
+    let mut all: Vec<&str> = first.split(' ').chain(rest.split(' ')).filter(|position| !position.is_empty()).collect();
     all.sort_unstable();
     let expected: Vec<String> = (0..2).flat_map(|p| (0..10).map(move |o| format!("{p}:{o}"))).collect();
     assert_eq!(all, expected);
@@ -314,7 +314,7 @@ fn completions_are_printed_for_every_shell() {
 }
 
 #[test]
-fn transactions_are_told_and_ended() {
+fn transactions_are_listed_and_ended() {
     let broker = Broker::start(&[]);
     broker.ok("topics create", &["ledger"], b"");
     let done = ["-t", "ledger", "--num-records", "20", "--record-size", "10", "--transactional-id", "done"];
@@ -367,8 +367,8 @@ fn transactions_are_told_and_ended() {
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.code() == Some(2) && said.contains(missing), "{command}: {said}");
     }
-    let asked = broker.ok("transactions producers", &["ledger:0", "--broker-id", "1", "--json"], b"");
-    assert!(asked.lines().any(|line| field(line, "producer_id") == id), "{asked}");
+    let of_broker = broker.ok("transactions producers", &["ledger:0", "--broker-id", "1", "--json"], b"");
+    assert!(of_broker.lines().any(|line| field(line, "producer_id") == id), "{of_broker}");
     assert_eq!(broker.ok("transactions hanging", &["--broker-id", "1", "--minutes", "0", "--json"], b""), "");
     let said = broker.ok("transactions terminate", &["open"], b"");
     assert!(said.contains("nothing is open"), "{said}");

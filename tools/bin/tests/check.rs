@@ -90,8 +90,8 @@ fn the_directories_come_from_the_settings_of_the_broker() {
         let (status, text) = result(check(root.path(), arguments));
         assert_eq!(status, Some(0), "{text}");
         assert!(text.contains(&format!("\n{}:\n", first.display())), "{text}");
-        let place = format!("\n{} (not there yet, so {}):\n", second.display(), root.path().display());
-        assert!(text.contains(&place), "{text}");
+        let heading = format!("\n{} (not there yet, so {}):\n", second.display(), root.path().display());
+        assert!(text.contains(&heading), "{text}");
     }
     assert!(!second.exists());
 }

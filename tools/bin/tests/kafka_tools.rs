@@ -144,8 +144,8 @@ fn a_directory_is_formatted_and_a_broker_started_and_stopped_by_kafkas_names() {
     let until = |what: &str, is_so: &dyn Fn() -> bool| {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(30);
         while !is_so() {
-            let told = std::fs::read_to_string(at("logs/kafkaServer.out"));
-            assert!(std::time::Instant::now() < deadline, "{what}: {told:?}");
+            let log = std::fs::read_to_string(at("logs/kafkaServer.out"));
+            assert!(std::time::Instant::now() < deadline, "{what}: {log:?}");
             std::thread::sleep(std::time::Duration::from_millis(20));
         }
     };

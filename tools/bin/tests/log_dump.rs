@@ -77,10 +77,10 @@ fn every_file_of_a_directory_is_explained() {
     assert!(recovery.contains("topic: t partition: 0 offset: 30"), "{recovery}");
     assert!(dump(&directory.join(".kafka_cleanshutdown"), &[]).contains("brokerEpoch: "));
     assert!(dump(&directory.join("__cluster_metadata-0/quorum-state"), &[]).contains("leader"));
-    damaged_files_are_told_with_the_position(&directory);
+    damaged_files_are_reported_with_the_position(&directory);
 }
 
-fn damaged_files_are_told_with_the_position(directory: &Path) {
+fn damaged_files_are_reported_with_the_position(directory: &Path) {
     let copy = directory.join("../t-0");
     std::fs::create_dir_all(&copy).unwrap();
     let whole = std::fs::read(directory.join("t-0/00000000000000000000.log")).unwrap();

@@ -155,8 +155,8 @@ fn settings_have_kafkas_names() {
     let file = broker.directory().join("../client.properties");
     std::fs::write(&file, "acks=0\nlinger.ms=1\nclient.id=mine\n").unwrap();
     let load = ["--topic", "set", "--num-records", "100", "--record-size", "10"];
-    let told = ["--command-config", file.to_str().unwrap(), "--command-property", "acks=1", "compression.type=lz4"];
-    let text = broker.ok("perf producer", &[&load[..], &told[..], &["--print-metrics"]].concat(), b"");
+    let settings = ["--command-config", file.to_str().unwrap(), "--command-property", "acks=1", "compression.type=lz4"];
+    let text = broker.ok("perf producer", &[&load[..], &settings[..], &["--print-metrics"]].concat(), b"");
     assert_eq!(metric(&text, "record-send-total"), 100.0);
     assert!(metric(&text, "outgoing-byte-total") > 100.0 && metric(&text, "incoming-byte-total") > 10.0, "{text}");
     let segment = broker.directory().join("set-0/00000000000000000000.log");

@@ -311,7 +311,7 @@ fn source_name(number: i8) -> &'static str {
     SOURCES.iter().find(|(source, _)| *source == number).map_or("UNKNOWN", |(_, name)| name)
 }
 
-fn ask(admin: &mut Admin, entity: &Entity) -> Result<Vec<ConfigRow>, Failure> {
+fn fetch_configs(admin: &mut Admin, entity: &Entity) -> Result<Vec<ConfigRow>, Failure> {
     let destination = entity.destination(admin)?;
     let resource = DescribeConfigsResource {
         resource_type: entity.kind(),
@@ -336,7 +336,7 @@ fn ask(admin: &mut Admin, entity: &Entity) -> Result<Vec<ConfigRow>, Failure> {
 /// What the broker that is asked first is set to, where it differs from the defaults. Secrets are left out.
 pub(crate) fn broker_settings(admin: &mut Admin) -> Result<Vec<(String, String)>, Failure> {
     let Some(broker) = admin.brokers()?.first().copied() else { return Ok(Vec::new()) };
-    let rows = ask(admin, &Entity::Broker(broker.0))?;
+    let rows = fetch_configs(admin, &Entity::Broker(broker.0))?;
     let rows = rows.into_iter().filter(|row| row.config_source != DEFAULT_SOURCE && !row.is_sensitive);
     Ok(rows.map(|row| (row.name.to_string(), row.value.map_or_else(String::new, |value| value.to_string()))).collect())
 }
@@ -355,7 +355,7 @@ struct Row {
 /// Prints settings: those that were set on each thing itself, or all that it has.
 pub(crate) fn describe(admin: &mut Admin, wanted: &EntityArguments, all: bool, json: bool) -> Result<(), Failure> {
     for entity in wanted.resolve(admin)? {
-        let mut rows = ask(admin, &entity)?;
+        let mut rows = fetch_configs(admin, &entity)?;
         rows.retain(|row| all || row.config_source == entity.own_source());
         if json {
             print_json(rows.into_iter().map(|row| Row {
@@ -446,7 +446,7 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
     let mut additions: BTreeMap<String, String> = of_file.into_iter().collect();
     additions.extend(parse_additions(&changes.add_config)?);
     if !changes.delete_config.is_empty() && !changes.deletes_unset {
-        let set = ask(admin, entity)?;
+        let set = fetch_configs(admin, entity)?;
         let is_set = |name: &&String| {
             set.iter().any(|row| row.name == name.as_str() && row.config_source == entity.own_source())
         };

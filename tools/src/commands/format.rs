@@ -62,7 +62,7 @@ impl Format {
         check_cluster_id(cluster_id, "corelane format")?;
         // The notices are for the start.
         let (config, _) = self.settings.read()?;
-        let mut directories = Directories::look(&config, cluster_id)?;
+        let mut directories = Directories::scan(&config, cluster_id)?;
         directories.add_users(&self.add_scram)?;
         if config.cluster.is_none() && config.log_dirs.len() == 1 && self.add_scram.is_empty() {
             note(
@@ -95,7 +95,7 @@ pub(crate) struct Directories<'a> {
 
 impl<'a> Directories<'a> {
     /// Looks which directories have an identity. The errors are in the words of Kafka's tool.
-    pub(crate) fn look(config: &'a BrokerConfig, cluster_id: &'a str) -> Result<Self, Failure> {
+    pub(crate) fn scan(config: &'a BrokerConfig, cluster_id: &'a str) -> Result<Self, Failure> {
         let (formatted, empty, users) = (Vec::new(), Vec::new(), Vec::new());
         let mut directories = Self { config, cluster_id, formatted, empty, users };
         for directory in all(config) {

@@ -146,23 +146,23 @@ impl Transactions {
             Action::Producers { cluster, output, topics, broker_id } => {
                 let admin = &mut cluster.admin()?;
                 let partitions = parse_topics(admin, topics)?;
-                let places = places(admin, &partitions, broker_id.map(NodeId))?;
-                print_producers(&producers(admin, &places)?, output.json)
+                let by_broker = route_partitions(admin, &partitions, broker_id.map(NodeId))?;
+                print_producers(&producers(admin, &by_broker)?, output.json)
             }
             Action::Hanging { cluster, output, topics, broker_id, minutes } => {
                 let admin = &mut cluster.admin()?;
                 let named = parse_topics(admin, topics)?;
-                let places = match broker_id {
-                    None => places(admin, &named, None)?,
+                let by_broker = match broker_id {
+                    None => route_partitions(admin, &named, None)?,
                     Some(broker) => {
-                        let mut places = places_on(admin, NodeId(*broker))?;
+                        let mut by_broker = partitions_on(admin, NodeId(*broker))?;
                         if !named.is_empty() {
-                            places.values_mut().for_each(|here| here.retain(|at| named.contains(at)));
+                            by_broker.values_mut().for_each(|here| here.retain(|at| named.contains(at)));
                         }
-                        places
+                        by_broker
                     }
                 };
-                let found = hanging(admin, &places, minutes.saturating_mul(MINUTE_MS))?;
+                let found = hanging(admin, &by_broker, minutes.saturating_mul(MINUTE_MS))?;
                 print_producers(&found, output.json)
             }
             Action::Abort { cluster, partition, start_offset, producer_id, producer_epoch, coordinator_epoch } => {
@@ -171,9 +171,11 @@ impl Transactions {
                 let ids = producer_id.zip(*producer_epoch).zip(*coordinator_epoch);
                 let (producer, what) = match (ids, start_offset) {
                     (Some(((id, epoch), coordinator_epoch)), _) => {
-                        (Ended { id, epoch, coordinator_epoch }, format!("of producer {id}"))
+                        (AbortTarget { id, epoch, coordinator_epoch }, format!("of producer {id}"))
                     }
-                    (None, Some(offset)) => (who_began(admin, &at, *offset)?, format!("that began at offset {offset}")),
+                    (None, Some(offset)) => {
+                        (transaction_at(admin, &at, *offset)?, format!("that began at offset {offset}"))
+                    }
                     (None, None) => return Err(Failure::new("say which: --start-offset, or --producer-id")),
                 };
                 abort(admin, &at, &producer)?;
@@ -325,10 +327,14 @@ fn describe(admin: &mut Admin, ids: &[String], json: bool) -> Result<(), Failure
 type Producers = Vec<(TopicPartition, ProducerState)>;
 
 /// Partitions, by the broker that is asked about them.
-type Places = BTreeMap<NodeId, Vec<TopicPartition>>;
+type PartitionsByBroker = BTreeMap<NodeId, Vec<TopicPartition>>;
 
 /// Whom to ask about partitions: this broker, or else those that lead them.
-fn places(admin: &mut Admin, partitions: &[TopicPartition], broker: Option<NodeId>) -> Result<Places, Failure> {
+fn route_partitions(
+    admin: &mut Admin,
+    partitions: &[TopicPartition],
+    broker: Option<NodeId>,
+) -> Result<PartitionsByBroker, Failure> {
     if let Some(broker) = broker {
         known_broker(admin, broker)?;
         return Ok(BTreeMap::from([(broker, partitions.to_vec())]));
@@ -341,7 +347,7 @@ fn places(admin: &mut Admin, partitions: &[TopicPartition], broker: Option<NodeI
 }
 
 /// Every partition of which a broker has a replica.
-fn places_on(admin: &mut Admin, broker: NodeId) -> Result<Places, Failure> {
+fn partitions_on(admin: &mut Admin, broker: NodeId) -> Result<PartitionsByBroker, Failure> {
     known_broker(admin, broker)?;
     let topics = admin.topics(None)?;
     let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |each| (topic, each)));
@@ -360,9 +366,9 @@ fn known_broker(admin: &mut Admin, broker: NodeId) -> Result<(), Failure> {
 }
 
 /// The producers that partitions know.
-fn producers(admin: &mut Admin, places: &Places) -> Result<Producers, Failure> {
+fn producers(admin: &mut Admin, by_broker: &PartitionsByBroker) -> Result<Producers, Failure> {
     let mut found = Vec::new();
-    for (node, partitions) in places {
+    for (node, partitions) in by_broker {
         let topics = by_topic(partitions.iter().map(|at| (at, ()))).into_iter();
         let topics = topics.map(|(name, partitions)| TopicRequest {
             name: KafkaString::copied(name),
@@ -445,10 +451,10 @@ fn print_producers(found: &Producers, json: bool) -> Result<(), Failure> {
 
 /// The open transactions in these partitions that are older than `age_ms` and that their coordinators do not know to be open
 /// there (KIP-664).
-fn hanging(admin: &mut Admin, places: &Places, age_ms: i64) -> Result<Producers, Failure> {
+fn hanging(admin: &mut Admin, by_broker: &PartitionsByBroker, age_ms: i64) -> Result<Producers, Failure> {
     let now = wall_clock().0;
     let is_old = |producer: &ProducerState| now.saturating_sub(producer.last_timestamp.0) >= age_ms;
-    let mut candidates = producers(admin, places)?;
+    let mut candidates = producers(admin, by_broker)?;
     candidates.retain(|(_, producer)| producer.current_txn_start_offset >= Offset(0) && is_old(producer));
     if candidates.is_empty() {
         return Ok(candidates);
@@ -494,16 +500,16 @@ fn one_partition(admin: &mut Admin, text: &str) -> Result<TopicPartition, Failur
 }
 
 /// Whose transaction is ended, and in whose name.
-struct Ended {
+struct AbortTarget {
     id: i64,
     epoch: i16,
     coordinator_epoch: i32,
 }
 
 /// Whose transaction begins at an offset.
-fn who_began(admin: &mut Admin, at: &TopicPartition, offset: i64) -> Result<Ended, Failure> {
-    let places = places(admin, std::slice::from_ref(at), None)?;
-    let found = producers(admin, &places)?;
+fn transaction_at(admin: &mut Admin, at: &TopicPartition, offset: i64) -> Result<AbortTarget, Failure> {
+    let by_broker = route_partitions(admin, std::slice::from_ref(at), None)?;
+    let found = producers(admin, &by_broker)?;
     let begins_there = |(_, producer): &&(_, ProducerState)| producer.current_txn_start_offset == Offset(offset);
     let Some((_, producer)) = found.iter().find(begins_there) else {
         return Err(Failure::new(format!("{at}: no open transaction begins at offset {offset}")).remedy(format!(
@@ -511,7 +517,7 @@ fn who_began(admin: &mut Admin, at: &TopicPartition, offset: i64) -> Result<Ende
             at.topic, at.partition
         )));
     };
-    Ok(Ended {
+    Ok(AbortTarget {
         id: producer.producer_id.0,
         epoch: i16::try_from(producer.producer_epoch).unwrap_or(-1),
         // No coordinator has ended anything of it there yet: any may.
@@ -519,7 +525,7 @@ fn who_began(admin: &mut Admin, at: &TopicPartition, offset: i64) -> Result<Ende
     })
 }
 
-fn abort(admin: &mut Admin, at: &TopicPartition, producer: &Ended) -> Result<(), Failure> {
+fn abort(admin: &mut Admin, at: &TopicPartition, producer: &AbortTarget) -> Result<(), Failure> {
     let marker = WritableTxnMarker {
         producer_id: producer.id,
         producer_epoch: producer.epoch,

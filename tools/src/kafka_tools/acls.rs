@@ -6,7 +6,9 @@ use std::io::BufRead;
 use clap::{ArgGroup, Parser};
 
 use super::Bootstrap;
-use crate::commands::acls::{Entry, Resource, Resources, Rights, Wanted, add, list, list_of, print, remove, to_add};
+use crate::commands::acls::{
+    AclsByResource, Entry, Resource, Resources, Rights, add, list, list_of, print, remove, to_add,
+};
 use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 use crate::support::output::line;
@@ -51,15 +53,15 @@ impl Acls {
             return wanted.into_iter().try_for_each(|(resource, entries)| add_new(admin, &resource, entries));
         }
         for (resource, entries) in self.rights.on(&self.resources)? {
-            let question = if entries.is_empty() {
+            let prompt = if entries.is_empty() {
                 format!("Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)")
             } else {
                 let entries: Vec<String> = entries.iter().map(|entry| format!("\t{entry}")).collect();
                 let entries = entries.join("\n");
                 format!("Are you sure you want to remove ACLs: \n {entries}\n from resource filter `{resource}`? (y/n)")
             };
-            if self.force || is_confirmed(&question)? {
-                remove(admin, &Wanted::from([(resource, entries)]))?;
+            if self.force || is_confirmed(&prompt)? {
+                remove(admin, &AclsByResource::from([(resource, entries)]))?;
             }
         }
         Ok(())
@@ -91,11 +93,11 @@ fn add_new(admin: &mut Admin, resource: &Resource, entries: BTreeSet<Entry>) -> 
     }
     let entries: Vec<String> = new.iter().map(|entry| format!("\t{entry}")).collect();
     line(format!("Adding ACLs for resource `{resource}`: \n {}\n", entries.join("\n")))?;
-    add(admin, &Wanted::from([(resource.clone(), new)]))
+    add(admin, &AclsByResource::from([(resource.clone(), new)]))
 }
 
-fn is_confirmed(question: &str) -> Result<bool, Failure> {
-    line(question)?;
+fn is_confirmed(prompt: &str) -> Result<bool, Failure> {
+    line(prompt)?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
     Ok(answer.trim().eq_ignore_ascii_case("y"))

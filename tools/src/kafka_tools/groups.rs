@@ -4,9 +4,9 @@ use clap::{ArgGroup, Parser};
 use corelane_client::ErrorCode;
 
 use super::Bootstrap;
-use super::telling::{exception, words};
+use super::failure_style::{exception, words};
 use crate::commands::groups::{
-    Listing, ResetOptions, View, Whose, delete_groups, delete_offsets, describe, group_names, list, list_all,
+    GroupFilter, Listing, ResetOptions, View, delete_groups, delete_offsets, describe, group_names, list, list_all,
     parse_topics, reset, validate_regex,
 };
 use crate::support::admin::Admin;
@@ -81,7 +81,7 @@ impl ConsumerGroups {
         if self.list {
             return list(
                 admin,
-                &Listing { states: named(&self.state), types: named(&self.kind), of: Whose::Consumers },
+                &Listing { states: named(&self.state), types: named(&self.kind), of: GroupFilter::Consumers },
                 false,
             );
         }
@@ -221,7 +221,7 @@ impl Groups {
             (_, true, _) => Some("streams".to_owned()),
             (.., kind) => kind.clone(),
         };
-        let of = if self.consumer { Whose::Consumers } else { Whose::All };
+        let of = if self.consumer { GroupFilter::Consumers } else { GroupFilter::All };
         list_all(&mut self.bootstrap.admin()?, &of, kind.as_deref(), self.protocol.as_deref())
     }
 }

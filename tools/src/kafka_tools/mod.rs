@@ -7,6 +7,7 @@ mod cluster;
 mod configs;
 mod consumer;
 mod dump_log;
+mod failure_style;
 mod groups;
 mod offsets;
 mod perf;
@@ -14,7 +15,6 @@ mod producer;
 mod reassign;
 mod server;
 mod storage;
-mod telling;
 mod topics;
 
 use std::error::Error as _;
@@ -31,8 +31,8 @@ use crate::support::admin::Admin;
 use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::Properties;
 use crate::support::failure::Failure;
+use failure_style::FailureStyle;
 pub(crate) use server::ServerStart;
-use telling::Telling;
 
 /// The cluster that a tool works on.
 #[derive(Args, Debug)]
@@ -132,17 +132,17 @@ pub(crate) fn run(mut line: Vec<OsString>) -> Option<ExitCode> {
     if let Some(first) = line.first_mut() {
         *first = OsString::from(&called);
     }
-    let telling = match name.as_str() {
-        "kafka-topics" => Telling::OfTopics,
-        "kafka-consumer-groups" => Telling::OfGroups,
-        "kafka-acls" => Telling::OfAcls,
-        _ => Telling::OnErrors,
+    let style = match name.as_str() {
+        "kafka-topics" => FailureStyle::Topics,
+        "kafka-consumer-groups" => FailureStyle::Groups,
+        "kafka-acls" => FailureStyle::Acls,
+        _ => FailureStyle::Stderr,
     };
     Some(match tool(line) {
-        Ok(outcome) => telling.exit_code(outcome, &name),
+        Ok(outcome) => style.exit_code(outcome, &name),
         // Kafka's tool looks at values when it needs them, and then ends well.
-        Err(error) if telling == Telling::OfGroups && is_of_value(&error) => {
-            telling.exit_code(Err(Failure::new(error.source().map_or_else(String::new, ToString::to_string))), &name)
+        Err(error) if style == FailureStyle::Groups && is_of_value(&error) => {
+            style.exit_code(Err(Failure::new(error.source().map_or_else(String::new, ToString::to_string))), &name)
         }
         Err(error) if error.use_stderr() || HELP_IS_NO_FAILURE.contains(&name.as_str()) => {
             let _ = error.print();

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn arguments_with_places_get_their_names() {
+    fn positional_arguments_get_their_names() {
         let line = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
         let named =
             "kafka-e2e-latency --bootstrap-server h:1 --topic t --num-records 5 --producer-acks 1 --record-size 8";

@@ -87,7 +87,7 @@ impl ConsoleProducer {
         let mut produce = Produce::to_topic(&self.topic);
         produce.syntax = self.syntax()?;
         produce.split = Split::JavaLines;
-        produce.in_turn = self.sync;
+        produce.is_synchronous = self.sync;
         // Kafka's tool logs such a record and ends well, unless it waits for each.
         produce.skips_failures = !self.sync;
 

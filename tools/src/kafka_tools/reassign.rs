@@ -13,7 +13,7 @@ use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
 use serde::{Deserialize, Serialize};
 
 use super::Bootstrap;
-use super::telling::{exception, words};
+use super::failure_style::{exception, words};
 use crate::commands::reassignment::throttle::{self, Move};
 use crate::commands::reassignment::{self, moving, stored};
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic, numbers};
@@ -86,11 +86,11 @@ struct TopicName {
 struct Plan {
     #[serde(default)]
     version: i32,
-    partitions: Vec<Place>,
+    partitions: Vec<PartitionAssignment>,
 }
 
 #[derive(Deserialize, Serialize)]
-struct Place {
+struct PartitionAssignment {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
@@ -108,8 +108,8 @@ fn write_json(plan: &Plan) -> Result<(), Failure> {
     line(serde_json::to_string(plan).map_err(|error| Failure::new(error.to_string()))?)
 }
 
-fn places(plan: &Plan) -> Vec<TopicPartition> {
-    plan.partitions.iter().map(|place| TopicPartition::new(&place.topic, place.partition)).collect()
+fn plan_partitions(plan: &Plan) -> Vec<TopicPartition> {
+    plan.partitions.iter().map(|assignment| TopicPartition::new(&assignment.topic, assignment.partition)).collect()
 }
 
 impl Reassign {
@@ -132,7 +132,7 @@ impl Reassign {
 
     fn execute(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
         let there = admin.brokers()?;
-        let mut wanted = plan.partitions.iter().flat_map(|place| &place.replicas);
+        let mut wanted = plan.partitions.iter().flat_map(|assignment| &assignment.replicas);
         if let Some(id) = wanted.find(|id| !there.contains(&NodeId(**id))) {
             line(format!("Error: Unknown broker id {id}"))?;
             return Err(Failure::new(format!("there is no broker {id}; there are {there:?}")));
@@ -145,7 +145,7 @@ impl Reassign {
             return Err(Failure::new("partitions are being moved already; --additional moves these too"));
         }
         line("Current partition replica assignment\n")?;
-        let partitions = places(plan);
+        let partitions = plan_partitions(plan);
         let current = current(admin, &partitions)?;
         write_json(&current)?;
         line("\nSave this to use as the --reassignment-json-file option during rollback")?;
@@ -162,7 +162,7 @@ impl Reassign {
             throttle::limit(admin, &moves.collect::<Vec<_>>(), rate)?;
             line(format!("The inter-broker throttle limit was set to {rate} B/s"))?;
         }
-        let replicas = plan.partitions.iter().map(|place| Some(place.replicas.clone()));
+        let replicas = plan.partitions.iter().map(|assignment| Some(assignment.replicas.clone()));
         reassign(admin, partitions.iter().cloned().zip(replicas), "reassigning")?;
         let (plural, names) = names(&partitions);
         line(format!("Successfully started partition reassignment{plural} for {names}"))
@@ -171,7 +171,7 @@ impl Reassign {
     fn verify(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
         line("Status of partition reassignment:")?;
         let moving = moving(admin)?;
-        let now = current(admin, &places(plan))?;
+        let now = current(admin, &plan_partitions(plan))?;
         for (wanted, found) in plan.partitions.iter().zip(&now.partitions) {
             let at = TopicPartition::new(&wanted.topic, wanted.partition);
             if moving.contains_key(&at) {
@@ -190,7 +190,8 @@ impl Reassign {
 
     fn cancel(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
         let moving = moving(admin)?;
-        let moved: Vec<TopicPartition> = places(plan).into_iter().filter(|at| moving.contains_key(at)).collect();
+        let moved: Vec<TopicPartition> =
+            plan_partitions(plan).into_iter().filter(|at| moving.contains_key(at)).collect();
         if moved.is_empty() {
             line("None of the specified partition reassignments are active.")?;
         } else {
@@ -210,11 +211,12 @@ impl Reassign {
         let partitions = admin.partitions_of(&names)?;
         let current = current(admin, &partitions)?;
         // Each partition keeps its number of replicas, on the brokers that were named.
-        let proposed = current.partitions.iter().zip(0..).map(|(place, start): (&Place, usize)| {
+        let proposed = current.partitions.iter().zip(0..).map(|(assignment, start): (&PartitionAssignment, usize)| {
             let targets = targets.iter().cycle().skip(start % targets.len().max(1));
-            let replicas: Vec<i32> = targets.take(place.replicas.len().min(self.broker_list.len())).copied().collect();
+            let replicas: Vec<i32> =
+                targets.take(assignment.replicas.len().min(self.broker_list.len())).copied().collect();
             let log_dirs = vec!["any".to_owned(); replicas.len()];
-            Place { topic: place.topic.clone(), partition: place.partition, replicas, log_dirs }
+            PartitionAssignment { topic: assignment.topic.clone(), partition: assignment.partition, replicas, log_dirs }
         });
         let proposed = Plan { version: 1, partitions: proposed.collect() };
         if targets.is_empty() {
@@ -238,15 +240,15 @@ fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Fai
         }
     }
     let stored = stored(admin)?;
-    let place = |at: &TopicPartition| {
+    let assignment = |at: &TopicPartition| {
         let replicas = replicas.get(at).cloned().unwrap_or_default();
         let log_dir = |node: &i32| {
             stored.get(&(at.clone(), *node)).map_or_else(|| "any".to_owned(), |replica| replica.log_dir.clone())
         };
         let log_dirs = replicas.iter().map(log_dir).collect();
-        Place { topic: at.topic.clone(), partition: at.partition, replicas, log_dirs }
+        PartitionAssignment { topic: at.topic.clone(), partition: at.partition, replicas, log_dirs }
     };
-    Ok(Plan { version: 1, partitions: partitions.iter().map(place).collect() })
+    Ok(Plan { version: 1, partitions: partitions.iter().map(assignment).collect() })
 }
 
 fn list(admin: &mut Admin) -> Result<(), Failure> {
@@ -287,8 +289,7 @@ fn reassign(
     if refused.is_empty() {
         return Ok(());
     }
-    let refused: Vec<String> =
-        refused.iter().map(|refusal| refusal.say(&words(refusal.code, &refusal.message))).collect();
+    let refused: Vec<String> = refused.iter().map(|error| error.prefixed(&words(error.code, &error.message))).collect();
     let refused = refused.join("\n");
     line(format!("Error: Error {what} partition(s):\n{refused}"))?;
     Err(Failure::new(refused))
@@ -296,9 +297,9 @@ fn reassign(
 
 /// Takes every throttle away, as Kafka's tool does.
 fn clear_throttles(admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
-    let named = plan.partitions.iter().flat_map(|place| place.replicas.iter().copied());
+    let named = plan.partitions.iter().flat_map(|assignment| assignment.replicas.iter().copied());
     let brokers: BTreeSet<i32> = admin.brokers()?.into_iter().map(|id| id.0).chain(named).collect();
-    let topics: BTreeSet<String> = plan.partitions.iter().map(|place| place.topic.clone()).collect();
+    let topics: BTreeSet<String> = plan.partitions.iter().map(|assignment| assignment.topic.clone()).collect();
     throttle::lift(admin, &brokers, &topics)?;
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let ids = ids(&brokers.iter().copied().collect::<Vec<_>>());

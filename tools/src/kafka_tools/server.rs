@@ -67,14 +67,14 @@ fn start_in_background(line: &[OsString]) -> Result<(), Failure> {
         Some(folder) => PathBuf::from(folder),
         None => program.parent().unwrap_or(Path::new("")).join("../logs"),
     };
-    let told = |error: io::Error| {
+    let failed = |error: io::Error| {
         Failure::from(error)
             .during(&folder.join(OUTPUT).display().to_string())
             .remedy("The environment variable LOG_DIR names another folder for what the broker says.")
     };
-    fs::create_dir_all(&folder).map_err(told)?;
-    let output = File::create(folder.join(OUTPUT)).map_err(told)?;
-    let errors = output.try_clone().map_err(told)?;
+    fs::create_dir_all(&folder).map_err(failed)?;
+    let output = File::create(folder.join(OUTPUT)).map_err(failed)?;
+    let errors = output.try_clone().map_err(failed)?;
     Command::new(std::env::current_exe()?)
         .arg0(&program)
         .args(line.iter().skip(2))

@@ -144,7 +144,7 @@ impl Format {
         if are_several && config.cluster.is_none() {
             return Err(Failure::new("--initial-controllers: a single node is its only controller"));
         }
-        let mut directories = Directories::look(&config, &self.cluster_id)?;
+        let mut directories = Directories::scan(&config, &self.cluster_id)?;
         directories.add_users(&self.add_scram)?;
         directories.check_formatted(self.ignore_formatted)?;
         if directories.empty.is_empty() {

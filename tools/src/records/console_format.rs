@@ -7,7 +7,7 @@ use corelane_core::record::{Header, TimestampType};
 use super::deserializer::Deserializer;
 use super::error::FormatterError;
 use super::internal_records::InternalTopic;
-use super::print::PlacedRecord;
+use super::print::ConsumedRecord;
 use crate::support::output::note;
 
 /// Which of Kafka's formatters prints.
@@ -110,17 +110,17 @@ impl ConsoleFormat {
     }
 
     /// Prints one record.
-    pub(crate) fn print(&self, out: &mut impl Write, placed: &PlacedRecord<'_>) -> io::Result<()> {
+    pub(crate) fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
         let text = match self.formatter {
             Formatter::Silent => return Ok(()),
-            Formatter::Internal(topic) => topic.explain(placed.record).map(|json| json.map(String::into_bytes)),
-            Formatter::Parts | Formatter::Logging => self.parts(placed).map(Some),
+            Formatter::Internal(topic) => topic.explain(consumed.record).map(|json| json.map(String::into_bytes)),
+            Formatter::Parts | Formatter::Logging => self.parts(consumed).map(Some),
         };
         match text {
             Ok(Some(text)) => out.write_all(&text)?,
             Ok(None) => return Ok(()),
             Err(why) => {
-                let PlacedRecord { topic, partition, offset, .. } = placed;
+                let ConsumedRecord { topic, partition, offset, .. } = consumed;
                 let why = format!("{topic}-{partition}, offset {offset}: {why}");
                 if self.skips_failures {
                     note(why);
@@ -133,13 +133,13 @@ impl ConsoleFormat {
             let text = |bytes: Option<&[u8]>| {
                 bytes.map_or_else(|| "null".to_owned(), |bytes| String::from_utf8_lossy(bytes).into_owned())
             };
-            note(format!("key:{}, value:{}", text(placed.record.key), text(placed.record.value)));
+            note(format!("key:{}, value:{}", text(consumed.record.key), text(consumed.record.value)));
         }
         Ok(())
     }
 
-    fn parts(&self, placed: &PlacedRecord<'_>) -> Result<Vec<u8>, FormatterError> {
-        let PlacedRecord { partition, offset, timestamp, timestamp_type, epoch, record, .. } = placed;
+    fn parts(&self, consumed: &ConsumedRecord<'_>) -> Result<Vec<u8>, FormatterError> {
+        let ConsumedRecord { partition, offset, timestamp, timestamp_type, epoch, record, .. } = consumed;
         let mut parts: Vec<Vec<u8>> = Vec::new();
         if self.print_timestamp {
             let kind = match timestamp_type {

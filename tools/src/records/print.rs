@@ -9,7 +9,7 @@ use corelane_core::record::{Header, Record, TimestampType};
 use super::console_format::ConsoleFormat;
 
 /// A record with its place.
-pub(crate) struct PlacedRecord<'a> {
+pub(crate) struct ConsumedRecord<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: PartitionIndex,
     pub(crate) offset: Offset,
@@ -107,11 +107,11 @@ impl Format {
     }
 
     /// Prints one record.
-    pub(crate) fn print(&self, out: &mut impl Write, placed: &PlacedRecord<'_>) -> io::Result<()> {
+    pub(crate) fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
         match self {
-            Self::Json => print_json(out, placed),
-            Self::Console(format) => format.print(out, placed),
-            Self::Pattern(pieces) => pieces.iter().try_for_each(|piece| piece.print(out, placed)),
+            Self::Json => print_json(out, consumed),
+            Self::Console(format) => format.print(out, consumed),
+            Self::Pattern(pieces) => pieces.iter().try_for_each(|piece| piece.print(out, consumed)),
         }
     }
 }
@@ -133,8 +133,8 @@ fn escape(characters: &mut std::str::Chars<'_>) -> Result<u8, PatternError> {
 }
 
 impl Piece {
-    fn print(&self, out: &mut impl Write, placed: &PlacedRecord<'_>) -> io::Result<()> {
-        let PlacedRecord { topic, partition, offset, timestamp, record, .. } = placed;
+    fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
+        let ConsumedRecord { topic, partition, offset, timestamp, record, .. } = consumed;
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| i64::try_from(bytes.len()).unwrap_or(i64::MAX));
         match self {
             Self::Text(text) => out.write_all(text),
@@ -163,8 +163,8 @@ impl Piece {
 
 /// One object: `topic`, `partition`, `offset`, `timestamp`, `key`, `value`, and `headers` as a list of objects with
 /// `key` and `value`. Bytes that are not UTF-8 are in `key_hex` or `value_hex` instead.
-fn print_json(out: &mut impl Write, placed: &PlacedRecord<'_>) -> io::Result<()> {
-    let PlacedRecord { topic, partition, offset, timestamp, record, .. } = placed;
+fn print_json(out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
+    let ConsumedRecord { topic, partition, offset, timestamp, record, .. } = consumed;
     let mut line = String::from("{\"topic\":");
     push_text(&mut line, topic);
     // Writing to a string does not fail.
@@ -235,7 +235,7 @@ mod tests {
         let payload = batch.payload();
         let record = batch.records(&payload).next().unwrap().unwrap();
         let mut out = Vec::new();
-        let placed = PlacedRecord {
+        let consumed = ConsumedRecord {
             topic: "t",
             partition: PartitionIndex(2),
             offset: Offset(7),
@@ -244,7 +244,7 @@ mod tests {
             epoch: LeaderEpoch(0),
             record: &record,
         };
-        format.print(&mut out, &placed).unwrap();
+        format.print(&mut out, &consumed).unwrap();
         String::from_utf8(out).unwrap()
     }
 

@@ -50,7 +50,7 @@ pub(crate) fn by_topic<'a, T>(
 }
 
 /// Partitions under the brokers that lead them.
-pub(crate) type Led = BTreeMap<NodeId, Vec<TopicPartition>>;
+pub(crate) type PartitionsByLeader = BTreeMap<NodeId, Vec<TopicPartition>>;
 /// Partitions that cannot be asked about, and why.
 pub(crate) type Leaderless = Vec<(TopicPartition, ErrorCode)>;
 
@@ -80,10 +80,10 @@ impl Admin {
     }
 
     /// Asks with another time limit than that of the settings, if it is shorter.
-    pub(crate) fn within<T>(&mut self, timeout_ms: u64, ask: impl FnOnce(&mut Self) -> T) -> T {
+    pub(crate) fn within<T>(&mut self, timeout_ms: u64, calls: impl FnOnce(&mut Self) -> T) -> T {
         let usual_ms = self.timeout_ms;
         self.timeout_ms = timeout_ms.min(usual_ms);
-        let answer = ask(self);
+        let answer = calls(self);
         self.timeout_ms = usual_ms;
         answer
     }
@@ -152,7 +152,10 @@ impl Admin {
     }
 
     /// Puts partitions under the brokers that lead them; whose leader is not known comes back with the reason.
-    pub(crate) fn by_leader(&mut self, partitions: &[TopicPartition]) -> Result<(Led, Leaderless), Failure> {
+    pub(crate) fn by_leader(
+        &mut self,
+        partitions: &[TopicPartition],
+    ) -> Result<(PartitionsByLeader, Leaderless), Failure> {
         let mut names: Vec<String> = partitions.iter().map(|each| each.topic.clone()).collect();
         names.sort();
         names.dedup();

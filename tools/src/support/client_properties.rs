@@ -163,7 +163,7 @@ impl Properties {
     /// The remaining settings then describe the connection without a login.
     pub(crate) fn user_mechanisms(&mut self) -> Result<Vec<String>, Failure> {
         let names_user = self.get("sasl.jaas.config").is_some();
-        let Some((protocol, place)) = self.given.get_mut("security.protocol") else { return Ok(Vec::new()) };
+        let Some((protocol, origin)) = self.given.get_mut("security.protocol") else { return Ok(Vec::new()) };
         let without_login = match SecurityProtocol::parse(protocol.trim()) {
             Some(SecurityProtocol::SaslPlaintext) if !names_user => SecurityProtocol::Plaintext,
             Some(SecurityProtocol::SaslSsl) if !names_user => SecurityProtocol::Ssl,
@@ -171,7 +171,7 @@ impl Properties {
         };
         without_login.name().clone_into(protocol);
         let unknown = || ValueError::UnknownMechanism { supported: Credentials::MECHANISMS.to_vec() };
-        let missing = Failure::new(format!("{place}: sasl.mechanism is missing; {}", unknown()));
+        let missing = Failure::new(format!("{origin}: sasl.mechanism is missing; {}", unknown()));
         let known = |name: &str| Credentials::MECHANISMS.contains(&name).then(|| name.to_owned()).ok_or_else(unknown);
         self.take("sasl.mechanism", |text| text.split(',').map(str::trim).map(known).collect())?.ok_or(missing)
     }
@@ -300,7 +300,7 @@ impl Properties {
     pub(crate) fn finish(self) -> Result<(), Failure> {
         let mut passed_over: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (name, (value, origin)) in self.given {
-            if let Some(why) = refusal(&name, value.trim()) {
+            if let Some(why) = rejection_reason(&name, value.trim()) {
                 return Err(Failure::new(format!("{origin}: {name}={value}: {why}")));
             }
             if !REPLACED.contains(&name.as_str()) {
@@ -319,7 +319,7 @@ impl Properties {
 }
 
 /// Why a setting cannot be passed over: records would become others, or go elsewhere.
-fn refusal(name: &str, value: &str) -> Option<&'static str> {
+fn rejection_reason(name: &str, value: &str) -> Option<&'static str> {
     match (name, value) {
         (_, "") | ("partitioner.ignore.keys" | "transaction.two.phase.commit.enable", "false") => None,
         ("interceptor.classes" | "partitioner.class", _) => {

@@ -48,9 +48,9 @@ impl Failure {
     }
 
     /// The same with the code and the message of the broker that refused.
-    pub(crate) fn refused(mut self, refusal: ErrorCode, message: &str) -> Self {
+    pub(crate) fn refused(mut self, code: ErrorCode, message: &str) -> Self {
         if let Self::Because { broker, .. } = &mut self {
-            *broker = Some((refusal, message.to_owned()));
+            *broker = Some((code, message.to_owned()));
         }
         self
     }

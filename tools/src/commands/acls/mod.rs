@@ -13,7 +13,7 @@ use corelane_core::protocol::messages::{CreateAclsRequest, DeleteAclsRequest, De
 use corelane_core::security::acl::{Operation, PatternType, Permission, ResourceType};
 use serde::Serialize;
 
-pub(crate) use self::selection::{Entry, Resource, Resources, Rights, Wanted};
+pub(crate) use self::selection::{AclsByResource, Entry, Resource, Resources, Rights};
 use crate::support::admin::Admin;
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
@@ -108,7 +108,7 @@ struct Row {
     permission: String,
 }
 
-fn rows(acls: &Wanted) -> Vec<Row> {
+fn rows(acls: &AclsByResource) -> Vec<Row> {
     let row = |resource: &Resource, entry: &Entry| Row {
         resource_type: resource.kind.to_string(),
         resource_name: resource.name.clone(),
@@ -122,7 +122,7 @@ fn rows(acls: &Wanted) -> Vec<Row> {
 }
 
 /// Prints ACLs in the layout of kafka-acls.sh.
-pub(crate) fn print(what: &str, acls: &Wanted) -> Result<(), Failure> {
+pub(crate) fn print(what: &str, acls: &AclsByResource) -> Result<(), Failure> {
     acls.iter().try_for_each(|(resource, entries)| {
         line(format!("{what} for resource `{resource}`:"))?;
         entries.iter().try_for_each(|entry| line(format!("\t{entry}")))?;
@@ -131,7 +131,7 @@ pub(crate) fn print(what: &str, acls: &Wanted) -> Result<(), Failure> {
 }
 
 /// What can be stored: each resource with those who may do something with it, or may not.
-pub(crate) fn to_add(resources: &Resources, rights: &Rights) -> Result<Wanted, Failure> {
+pub(crate) fn to_add(resources: &Resources, rights: &Rights) -> Result<AclsByResource, Failure> {
     if !resources.are_storable() {
         return Err(Failure::of_usage("--resource-pattern-type: an ACL is literal or prefixed"));
     }
@@ -158,12 +158,12 @@ fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Failure {
 }
 
 /// The ACLs of these resources; all if none is named.
-pub(crate) fn list(admin: &mut Admin, resources: &Resources) -> Result<Wanted, Failure> {
+pub(crate) fn list(admin: &mut Admin, resources: &Resources) -> Result<AclsByResource, Failure> {
     let all = resources.all();
     if all.is_empty() {
         return list_of(admin, None);
     }
-    let mut found = Wanted::new();
+    let mut found = AclsByResource::new();
     for resource in &all {
         for (resource, entries) in list_of(admin, Some(resource))? {
             found.entry(resource).or_default().extend(entries);
@@ -173,7 +173,7 @@ pub(crate) fn list(admin: &mut Admin, resources: &Resources) -> Result<Wanted, F
 }
 
 /// The ACLs of one resource, or all.
-pub(crate) fn list_of(admin: &mut Admin, resource: Option<&Resource>) -> Result<Wanted, Failure> {
+pub(crate) fn list_of(admin: &mut Admin, resource: Option<&Resource>) -> Result<AclsByResource, Failure> {
     let request = DescribeAclsRequest {
         resource_type_filter: resource.map_or(ResourceType::ANY, |each| each.kind).0,
         pattern_type_filter: resource.map_or(PatternType::ANY, |each| each.pattern).0,
@@ -187,7 +187,7 @@ pub(crate) fn list_of(admin: &mut Admin, resource: Option<&Resource>) -> Result<
     if !response.error_code.is_none() {
         return Err(refused(response.error_code, response.error_message.as_ref()));
     }
-    let mut found = Wanted::new();
+    let mut found = AclsByResource::new();
     for resource in response.resources {
         let entries = resource.acls.iter().map(|acl| Entry {
             principal: acl.principal.to_string(),
@@ -206,7 +206,7 @@ pub(crate) fn list_of(admin: &mut Admin, resource: Option<&Resource>) -> Result<
 }
 
 /// Adds ACLs; what is there already stays.
-pub(crate) fn add(admin: &mut Admin, wanted: &Wanted) -> Result<(), Failure> {
+pub(crate) fn add(admin: &mut Admin, wanted: &AclsByResource) -> Result<(), Failure> {
     let creation = |resource: &Resource, entry: &Entry| AclCreation {
         resource_type: resource.kind.0,
         resource_name: KafkaString::copied(&resource.name),
@@ -223,7 +223,7 @@ pub(crate) fn add(admin: &mut Admin, wanted: &Wanted) -> Result<(), Failure> {
 }
 
 /// Removes ACLs, and gives those that were there. A resource without entries means all of its ACLs.
-pub(crate) fn remove(admin: &mut Admin, wanted: &Wanted) -> Result<Wanted, Failure> {
+pub(crate) fn remove(admin: &mut Admin, wanted: &AclsByResource) -> Result<AclsByResource, Failure> {
     let filter = |resource: &Resource, entry: Option<&Entry>| DeleteAclsFilter {
         resource_type_filter: resource.kind.0,
         resource_name_filter: Some(KafkaString::copied(&resource.name)),

@@ -85,7 +85,7 @@ impl fmt::Display for Entry {
 }
 
 /// Resources with the entries that are meant; none means all.
-pub(crate) type Wanted = BTreeMap<Resource, BTreeSet<Entry>>;
+pub(crate) type AclsByResource = BTreeMap<Resource, BTreeSet<Entry>>;
 
 /// How names are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -212,7 +212,7 @@ impl Rights {
     }
 
     /// What they come to for these resources.
-    pub(crate) fn on(&self, resources: &Resources) -> Result<Wanted, Failure> {
+    pub(crate) fn on(&self, resources: &Resources) -> Result<AclsByResource, Failure> {
         let all = resources.all();
         if all.is_empty() {
             return Err(Failure::of_usage(
@@ -220,7 +220,7 @@ impl Rights {
                  --user-principal",
             ));
         }
-        let mut wanted = Wanted::new();
+        let mut wanted = AclsByResource::new();
         let mut add = |resource: &Resource, operations: &[Operation]| {
             wanted.entry(resource.clone()).or_default().extend(self.entries(operations));
         };

@@ -136,10 +136,10 @@ impl Certificates {
                 .remedy("Say what it signs: --client NAME, or --host HOST for a broker."));
         }
         write_all(&directory, &files)?;
-        self.tell(&directory, &files, hosts.first())
+        self.print_summary(&directory, &files, hosts.first())
     }
 
-    fn tell(&self, directory: &Path, files: &[NewFile], host: Option<&String>) -> Result<(), Failure> {
+    fn print_summary(&self, directory: &Path, files: &[NewFile], host: Option<&String>) -> Result<(), Failure> {
         let names: Vec<&str> = files.iter().map(|file| file.name.as_str()).collect();
         line(format!("Created in {}: {}", directory.display(), names.join(", ")))?;
         let client = self.client.first().map_or("client", String::as_str);

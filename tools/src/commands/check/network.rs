@@ -12,9 +12,9 @@ const PACKETS_PER_DROP_MIN: u64 = 1_000_000;
 
 /// How many connections may wait to be accepted.
 pub(super) fn connection_queue(machine: &Machine) -> Outcome {
-    let places = machine.number("/proc/sys/net/core/somaxconn")?;
-    let found = format!("{places} places");
-    if places >= u64::from(LISTEN_BACKLOG.unsigned_abs()) {
+    let backlog = machine.number("/proc/sys/net/core/somaxconn")?;
+    let found = format!("{backlog} places");
+    if backlog >= u64::from(LISTEN_BACKLOG.unsigned_abs()) {
         return Ok(Finding::fine(found));
     }
     Ok(Finding::costs(
@@ -42,11 +42,11 @@ pub(super) fn packet_queues(machine: &Machine) -> Outcome {
     if dropped.saturating_mul(PACKETS_PER_DROP_MIN) <= received {
         return Ok(Finding::fine(found));
     }
-    let places = machine.number("/proc/sys/net/core/netdev_max_backlog").unwrap_or(1000);
+    let backlog = machine.number("/proc/sys/net/core/netdev_max_backlog").unwrap_or(1000);
     Ok(Finding::costs(
         found,
         "The sender notices a lost packet late, and sends it again after up to 200 ms or more.",
-        format!("`sysctl net.core.netdev_max_backlog={}`", places.saturating_mul(4)),
+        format!("`sysctl net.core.netdev_max_backlog={}`", backlog.saturating_mul(4)),
     ))
 }
 
@@ -92,9 +92,9 @@ mod tests {
     use crate::commands::check::machine::sample::machine;
 
     #[test]
-    fn the_connection_queue_needs_the_places_that_the_broker_asks_for() {
-        let judged = |places: &str| {
-            connection_queue(&machine(&[("/proc/sys/net/core/somaxconn", places)]).machine).map(|found| found.verdict)
+    fn the_connection_queue_must_hold_the_listen_backlog() {
+        let judged = |backlog: &str| {
+            connection_queue(&machine(&[("/proc/sys/net/core/somaxconn", backlog)]).machine).map(|found| found.verdict)
         };
         assert_eq!(judged("128\n"), Ok(Verdict::Costs));
         assert_eq!(judged(&LISTEN_BACKLOG.to_string()), Ok(Verdict::Fine));

@@ -144,7 +144,7 @@ fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Result<(), Failure
     }
 }
 
-fn ask_cluster(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
+fn describe_cluster(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
     let mut response = admin.call(Destination::Any, DescribeClusterRequest::default())?;
     refused(response.error_code, response.error_message.as_ref())?;
     response.brokers.sort_by_key(|broker| broker.broker_id);
@@ -152,9 +152,9 @@ fn ask_cluster(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
 }
 
 /// The cluster with its fenced brokers too. Brokers before Kafka 4.0 list no fenced ones.
-pub(crate) fn ask_registered(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
+pub(crate) fn describe_registered_brokers(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
-    admin.call(Destination::Any, request).or_else(|_| ask_cluster(admin))
+    admin.call(Destination::Any, request).or_else(|_| describe_cluster(admin))
 }
 
 /// Removes the registration of a broker, as `kafka-cluster.sh unregister` does.
@@ -197,7 +197,7 @@ fn describe(admin: &mut Admin, json: bool) -> Result<(), Failure> {
         controller: i32,
         brokers: Vec<Broker>,
     }
-    let response = ask_cluster(admin)?;
+    let response = describe_cluster(admin)?;
     let brokers = response.brokers.iter().map(|broker| Broker {
         id: broker.broker_id.0,
         host: broker.host.to_string(),
@@ -225,12 +225,12 @@ fn describe(admin: &mut Admin, json: bool) -> Result<(), Failure> {
 
 /// Prints the id, as `kafka-cluster.sh cluster-id` does.
 pub(crate) fn cluster_id(admin: &mut Admin) -> Result<(), Failure> {
-    line(format!("Cluster ID: {}", ask_cluster(admin)?.cluster_id))
+    line(format!("Cluster ID: {}", describe_cluster(admin)?.cluster_id))
 }
 
 /// Prints brokers, as `kafka-cluster.sh list-endpoints` does.
 pub(crate) fn list_endpoints(admin: &mut Admin) -> Result<(), Failure> {
-    let rows = ask_cluster(admin)?.brokers.into_iter().map(|broker| {
+    let rows = describe_cluster(admin)?.brokers.into_iter().map(|broker| {
         let state = if broker.is_fenced { "fenced" } else { "unfenced" };
         vec![
             broker.broker_id.to_string(),
@@ -245,7 +245,7 @@ pub(crate) fn list_endpoints(admin: &mut Admin) -> Result<(), Failure> {
     table(&header, &[10, 9, 10, 10, 10, 15], &rows.collect::<Vec<_>>()).iter().try_for_each(line)
 }
 
-fn ask_versions(admin: &mut Admin, destination: Destination) -> Result<ApiVersionsResponse, Failure> {
+fn fetch_api_versions(admin: &mut Admin, destination: Destination) -> Result<ApiVersionsResponse, Failure> {
     let request = ApiVersionsRequest {
         client_software_name: KafkaString::from_static("corelane"),
         client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),
@@ -268,7 +268,7 @@ pub(crate) fn api_versions(admin: &mut Admin, json: bool) -> Result<(), Failure>
     }
     let metadata = admin.metadata(Some(&[]))?;
     for broker in metadata.brokers {
-        let mut served = ask_versions(admin, Destination::Node(broker.node_id))?.api_keys;
+        let mut served = fetch_api_versions(admin, Destination::Node(broker.node_id))?.api_keys;
         served.sort_by_key(|api| api.api_key);
         let rows: Vec<Row> = served
             .iter()
@@ -312,8 +312,8 @@ pub(crate) fn api_versions(admin: &mut Admin, json: bool) -> Result<(), Failure>
 }
 
 fn level_name(feature: &str, level: i16) -> String {
-    let place = usize::try_from(level - FIRST_METADATA_VERSION).ok();
-    let name = place.filter(|_| feature == "metadata.version").and_then(|place| METADATA_VERSIONS.get(place));
+    let index = usize::try_from(level - FIRST_METADATA_VERSION).ok();
+    let name = index.filter(|_| feature == "metadata.version").and_then(|index| METADATA_VERSIONS.get(index));
     name.map_or_else(|| level.to_string(), ToString::to_string)
 }
 
@@ -327,7 +327,7 @@ pub(crate) fn features(admin: &mut Admin, json: bool) -> Result<(), Failure> {
         finalized_level: i16,
         epoch: i64,
     }
-    let versions = ask_versions(admin, Destination::Any)?;
+    let versions = fetch_api_versions(admin, Destination::Any)?;
     let level = |name: &KafkaString| {
         let finalized = versions.finalized_features.iter().find(|feature| feature.name == *name);
         finalized.map_or(0, |feature| feature.max_version_level)
@@ -357,7 +357,7 @@ pub(crate) fn features(admin: &mut Admin, json: bool) -> Result<(), Failure> {
 }
 
 /// The replicas of the metadata log.
-pub(crate) fn ask_quorum(admin: &mut Admin) -> Result<(QuorumPartition, DescribeQuorumResponse), Failure> {
+pub(crate) fn describe_quorum(admin: &mut Admin) -> Result<(QuorumPartition, DescribeQuorumResponse), Failure> {
     let request = DescribeQuorumRequest {
         topics: vec![TopicData {
             topic_name: KafkaString::from_static("__cluster_metadata"),
@@ -427,8 +427,8 @@ pub(crate) fn quorum_status(admin: &mut Admin, json: bool) -> Result<(), Failure
         current_voters: Vec<QuorumNode>,
         current_observers: Vec<QuorumNode>,
     }
-    let cluster_id = ask_cluster(admin)?.cluster_id.to_string();
-    let (quorum, response) = ask_quorum(admin)?;
+    let cluster_id = describe_cluster(admin)?.cluster_id.to_string();
+    let (quorum, response) = describe_quorum(admin)?;
     let leader = leader_state(&quorum).cloned().unwrap_or_default();
     let followers = || quorum.current_voters.iter().filter(|replica| replica.replica_id != quorum.leader_id);
     let voter = |replica: &ReplicaState| {
@@ -480,7 +480,7 @@ pub(crate) fn quorum_replication(admin: &mut Admin, human_readable: bool, json: 
         last_caught_up_timestamp: i64,
         status: &'static str,
     }
-    let (quorum, _) = ask_quorum(admin)?;
+    let (quorum, _) = describe_quorum(admin)?;
     let leader_end = leader_state(&quorum).map_or(0, |leader| leader.log_end_offset.0);
     let row = |replica: &ReplicaState, status: &'static str| Row {
         node_id: replica.replica_id.0,

@@ -6,18 +6,18 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde::Serialize;
 
-use super::ask_registered;
-use crate::commands::reassignment::plan::{Layout, NoPlace, Step};
+use super::describe_registered_brokers;
+use crate::commands::reassignment::plan::{Layout, NoTargetBroker, Step};
 use crate::commands::reassignment::throttle::{self, Move};
-use crate::commands::reassignment::{ApiError, StoredReplica, moving, racks, reassign, stored};
+use crate::commands::reassignment::{ReassignmentError, StoredReplica, moving, racks, reassign, stored};
 use crate::support::admin::{Admin, TopicPartition, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{line, note, print_json, table};
 
 /// Between two looks at what is being moved.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two lines that say how far it is.
-const TELL: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What moves where.
 #[derive(Args, Debug)]
@@ -156,10 +156,10 @@ fn carry_out(
     if arguments.throttle.is_some() { lift_throttles(admin) } else { Ok(()) }
 }
 
-fn accepted(refused: &[ApiError]) -> Result<(), Failure> {
-    let words = |refusal: &ApiError| match refusal.message.as_str() {
-        "" => refusal.say(refusal.code.message()),
-        message => refusal.say(message),
+fn accepted(refused: &[ReassignmentError]) -> Result<(), Failure> {
+    let words = |error: &ReassignmentError| match error.message.as_str() {
+        "" => error.prefixed(error.code.message()),
+        message => error.prefixed(message),
     };
     if refused.is_empty() {
         Ok(())
@@ -192,7 +192,8 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout,
         );
     }
     // A broker that is down, or no longer registered, may still have replicas to take off it.
-    let mut known: BTreeSet<i32> = ask_registered(admin)?.brokers.iter().map(|broker| broker.broker_id.0).collect();
+    let mut known: BTreeSet<i32> =
+        describe_registered_brokers(admin)?.brokers.iter().map(|broker| broker.broker_id.0).collect();
     known.extend(before.replicas.values().flatten());
     if let Some(id) = arguments.from.iter().find(|id| !known.contains(id)) {
         let known = ids(&Vec::from_iter(known));
@@ -204,7 +205,7 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout,
     let steps = if from.is_empty() {
         after.even_out(&to)
     } else {
-        after.empty(&from, &to).map_err(|NoPlace(at, id)| {
+        after.empty(&from, &to).map_err(|NoTargetBroker(at, id)| {
             let failure = Failure::new(format!("{at} has no other broker to go to from {id}"));
             failure.remedy("name more brokers with --to, start another one, or give the topic fewer replicas")
         })?
@@ -218,7 +219,7 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
         wait(admin)?;
         return lift_throttles(admin);
     }
-    let moving = ask(admin)?;
+    let moving = fetch_progress(admin)?;
     if arguments.cancel {
         let partitions: Vec<TopicPartition> =
             moving.iter().map(|each| TopicPartition::new(&each.topic, each.partition)).collect();
@@ -243,7 +244,7 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
 }
 
 /// What is being moved, and how far it is.
-fn ask(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
+fn fetch_progress(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
     let moving = moving(admin)?;
     let stored = if moving.is_empty() { BTreeMap::new() } else { stored(admin)? };
     let progress = moving.into_iter().map(|(at, each)| {
@@ -264,19 +265,19 @@ fn ask(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
 
 /// Says how far the moves are until they have ended.
 fn wait(admin: &mut Admin) -> Result<(), Failure> {
-    let mut told: Option<Instant> = None;
+    let mut last_report: Option<Instant> = None;
     loop {
-        let moving = ask(admin)?;
+        let moving = fetch_progress(admin)?;
         if moving.is_empty() {
             break;
         }
-        if told.is_none_or(|at| at.elapsed() >= TELL) {
-            told = Some(Instant::now());
+        if last_report.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
+            last_report = Some(Instant::now());
             let sum = |bytes: fn(&Moving) -> u64| in_mib(moving.iter().map(bytes).sum());
             let (copied, all) = (sum(|each| each.copied_bytes), sum(|each| each.bytes));
             line(format!("{} partitions are being moved, {copied} of {all} copied", moving.len()))?;
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     line("Everything is where it should be.")
 }

@@ -7,7 +7,7 @@ use corelane_core::base::NodeId;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use serde::Serialize;
 
-use super::{ask_quorum, ask_registered};
+use super::{describe_quorum, describe_registered_brokers};
 use crate::support::admin::{Admin, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{line, print_json, table};
@@ -55,11 +55,11 @@ struct Lacking {
 
 /// Prints how the cluster is. If no controller answers, it prints what the brokers know and then fails.
 pub(crate) fn status(admin: &mut Admin, json: bool) -> Result<(), Failure> {
-    let mut status = ask_brokers(admin)?;
+    let mut status = describe_brokers(admin)?;
     // Last, since a question without an answer holds up its connection.
-    let asked = ask_controllers(admin).map(|controllers| status.controllers = controllers);
+    let quorum_result = describe_controllers(admin).map(|controllers| status.controllers = controllers);
     if json { print_json([status]) } else { print(&status) }?;
-    asked
+    quorum_result
 }
 
 fn print(status: &Status) -> Result<(), Failure> {
@@ -103,8 +103,8 @@ fn print_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resu
     table(header, &[], &rows.collect::<Vec<_>>()).iter().try_for_each(line)
 }
 
-fn ask_controllers(admin: &mut Admin) -> Result<Vec<Controller>, Failure> {
-    let (quorum, _) = admin.within(QUORUM_TIMEOUT_MS, ask_quorum).map_err(|failure| match failure.code() {
+fn describe_controllers(admin: &mut Admin) -> Result<Vec<Controller>, Failure> {
+    let (quorum, _) = admin.within(QUORUM_TIMEOUT_MS, describe_quorum).map_err(|failure| match failure.code() {
         // A broker has just answered, so the silence is not its own.
         None | Some(ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_CONTROLLER) => Failure::new("no controller answers")
             .remedy(
@@ -122,8 +122,8 @@ fn ask_controllers(admin: &mut Admin) -> Result<Vec<Controller>, Failure> {
     Ok(controllers.collect())
 }
 
-fn ask_brokers(admin: &mut Admin) -> Result<Status, Failure> {
-    let cluster = ask_registered(admin)?;
+fn describe_brokers(admin: &mut Admin) -> Result<Status, Failure> {
+    let cluster = describe_registered_brokers(admin)?;
     let (mut leads, mut replicas) = (BTreeMap::new(), BTreeMap::new());
     let mut lacking = Vec::new();
     for topic in admin.topics(None)? {

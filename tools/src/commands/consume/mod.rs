@@ -13,7 +13,7 @@ use corelane_client::{
 };
 use corelane_core::base::{Offset, PartitionIndex, Timestamp};
 
-use crate::records::print::{Format, PlacedRecord};
+use crate::records::print::{ConsumedRecord, Format};
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
 use crate::support::name_pattern::included_topics;
@@ -263,8 +263,8 @@ impl Consume {
             }
             let (topic, partition, record) = (&*batch.topic, batch.partition, &record);
             let epoch = batch.batch.header().leader_epoch();
-            let placed = PlacedRecord { topic, partition, offset, timestamp, timestamp_type, epoch, record };
-            format.print(out, &placed)?;
+            let consumed = ConsumedRecord { topic, partition, offset, timestamp, timestamp_type, epoch, record };
+            format.print(out, &consumed)?;
             *printed += 1;
         }
         Ok(batch.batch.header().last_offset().plus(1))

@@ -61,7 +61,7 @@ impl Group {
 }
 
 /// Asks the coordinator about a group, of the old kind or the new (KIP-848).
-pub(super) fn ask(admin: &mut Admin, name: &str) -> Result<Group, Failure> {
+pub(super) fn describe_group(admin: &mut Admin, name: &str) -> Result<Group, Failure> {
     let request = DescribeGroupsRequest { groups: vec![KafkaString::copied(name)], ..DescribeGroupsRequest::default() };
     let verdict =
         |response: &DescribeGroupsResponse| response.groups.first().map_or(ErrorCode::NONE, |group| group.error_code);
@@ -73,7 +73,7 @@ pub(super) fn ask(admin: &mut Admin, name: &str) -> Result<Group, Failure> {
     // Until version 6 a group that is not there is dead.
     if code == ErrorCode::GROUP_ID_NOT_FOUND || (code.is_none() && group.group_state == "Dead") {
         let missing = || failure_of_group(name, ErrorCode::GROUP_ID_NOT_FOUND, group.error_message.as_deref());
-        return ask_new(admin, name)?.ok_or_else(missing);
+        return describe_consumer_group(admin, name)?.ok_or_else(missing);
     }
     if !code.is_none() {
         return Err(failure_of_group(name, code, group.error_message.as_deref()));
@@ -100,7 +100,7 @@ pub(super) fn ask(admin: &mut Admin, name: &str) -> Result<Group, Failure> {
 }
 
 /// Asks about a group of KIP-848; none if there is none, or the broker has no such groups.
-fn ask_new(admin: &mut Admin, name: &str) -> Result<Option<Group>, Failure> {
+fn describe_consumer_group(admin: &mut Admin, name: &str) -> Result<Option<Group>, Failure> {
     let request = ConsumerGroupDescribeRequest {
         group_ids: vec![KafkaString::copied(name)],
         ..ConsumerGroupDescribeRequest::default()
@@ -151,7 +151,7 @@ pub(crate) fn describe(
 ) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for name in groups {
-        let outcome = ask(admin, name).and_then(|group| match view {
+        let outcome = describe_group(admin, name).and_then(|group| match view {
             View::Offsets => offsets(admin, name, &group, verbose, json),
             View::Members => members(name, &group, verbose, json),
             View::State => state(admin, name, &group, verbose, json),

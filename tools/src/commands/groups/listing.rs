@@ -20,12 +20,12 @@ pub(crate) struct Listing {
     /// Print types, of these only if there are any.
     pub(crate) types: Option<Vec<String>>,
     /// Groups of whom.
-    pub(crate) of: Whose,
+    pub(crate) of: GroupFilter,
 }
 
 /// Whose groups to list. Other kinds of clients, such as Connect's workers, use groups for their own purposes.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) enum Whose {
+pub(crate) enum GroupFilter {
     /// Those of consumers, and those that have offsets only.
     #[default]
     Consumers,
@@ -35,7 +35,7 @@ pub(crate) enum Whose {
     All,
 }
 
-impl Whose {
+impl GroupFilter {
     fn includes(&self, listed: &Listed) -> bool {
         match self {
             Self::Consumers => listed.protocol_type.is_empty() || listed.protocol_type == "consumer",
@@ -76,7 +76,11 @@ fn all(admin: &mut Admin) -> Result<Vec<Listed>, Failure> {
 
 /// Names of all consumer groups.
 pub(crate) fn names(admin: &mut Admin) -> Result<Vec<String>, Failure> {
-    Ok(all(admin)?.into_iter().filter(|each| Whose::Consumers.includes(each)).map(|listed| listed.group).collect())
+    Ok(all(admin)?
+        .into_iter()
+        .filter(|each| GroupFilter::Consumers.includes(each))
+        .map(|listed| listed.group)
+        .collect())
 }
 
 /// One of the names that there are, whatever its letters' case.
@@ -99,7 +103,7 @@ pub(crate) fn list(admin: &mut Admin, listing: &Listing, json: bool) -> Result<(
         return print_json(found);
     }
     let (has_types, has_protocols) =
-        (listing.types.is_some() || listing.of == Whose::All, listing.of != Whose::Consumers);
+        (listing.types.is_some() || listing.of == GroupFilter::All, listing.of != GroupFilter::Consumers);
     let mut header = vec!["GROUP"];
     header.extend(has_types.then_some("TYPE"));
     header.extend(has_protocols.then_some("PROTOCOL"));
@@ -123,7 +127,7 @@ pub(crate) fn list(admin: &mut Admin, listing: &Listing, json: bool) -> Result<(
 /// Prints groups with types and protocols, as kafka-groups.sh does.
 pub(crate) fn list_all(
     admin: &mut Admin,
-    of: &Whose,
+    of: &GroupFilter,
     kind: Option<&str>,
     protocol: Option<&str>,
 ) -> Result<(), Failure> {

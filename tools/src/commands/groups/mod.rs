@@ -16,9 +16,9 @@ use corelane_core::protocol::messages::offset_fetch_request::OffsetFetchRequestT
 use corelane_core::protocol::messages::{OffsetFetchRequest, OffsetFetchResponse};
 
 pub(crate) use self::describe::{View, describe};
-pub(crate) use self::listing::{Listing, Whose, list, list_all, names as group_names};
+pub(crate) use self::listing::{GroupFilter, Listing, list, list_all, names as group_names};
 pub(crate) use self::removal::{delete_groups, delete_offsets};
-pub(crate) use self::reset::{Mode, Reset, Scope, Where, reset};
+pub(crate) use self::reset::{Mode, Reset, ResetTarget, Scope, reset};
 
 use crate::support::admin::{Admin, TopicPartition, by_topic};
 use crate::support::arguments::{ClusterArguments, read_text};
@@ -196,19 +196,19 @@ impl ResetOptions {
     pub(crate) fn resolve(&self, groups: Vec<String>) -> Result<Reset, Failure> {
         let Self { to_earliest, to_latest, to_current, to_offset, shift_by, by_duration, to_datetime, .. } = self;
         let to = match (&self.from_file, to_offset, shift_by, by_duration, to_datetime) {
-            (Some(file), ..) => Where::Planned(
+            (Some(file), ..) => ResetTarget::Planned(
                 reset::parse_plan(&read_text(file)?, &groups)
                     .map_err(|error| error.during(&file.display().to_string()))?,
             ),
-            (_, Some(offset), ..) => Where::Offset(Offset(*offset)),
-            (_, _, Some(count), ..) => Where::Shift(*count),
+            (_, Some(offset), ..) => ResetTarget::Offset(Offset(*offset)),
+            (_, _, Some(count), ..) => ResetTarget::Shift(*count),
             (_, _, _, Some(ms), _) => {
-                Where::Time(corelane_core::base::Timestamp(corelane_perf::report::wall_clock().0 - ms))
+                ResetTarget::Time(corelane_core::base::Timestamp(corelane_perf::report::wall_clock().0 - ms))
             }
-            (_, _, _, _, Some(time)) => Where::Time(*time),
-            _ if *to_earliest => Where::Earliest,
-            _ if *to_latest => Where::Latest,
-            _ if *to_current => Where::Current,
+            (_, _, _, _, Some(time)) => ResetTarget::Time(*time),
+            _ if *to_earliest => ResetTarget::Earliest,
+            _ if *to_latest => ResetTarget::Latest,
+            _ if *to_current => ResetTarget::Current,
             _ => {
                 return Err(Failure::of_usage(
                     "say where to: one of --to-earliest, --to-latest, --to-current, --to-offset, \
@@ -217,7 +217,7 @@ impl ResetOptions {
             }
         };
         let scope = match (&self.topic[..], self.all_topics, &to) {
-            ([], false, Where::Planned(_)) => Scope::Plan,
+            ([], false, ResetTarget::Planned(_)) => Scope::Plan,
             ([], true, _) => Scope::Committed,
             ([], false, _) => {
                 return Err(Failure::of_usage("say which topics: --topic TOPIC[:PARTITIONS], or --all-topics"));
@@ -248,9 +248,9 @@ impl Groups {
         match &self.action {
             Action::List { cluster, output, state, kind, all, protocol } => {
                 let of = match (all, protocol) {
-                    (true, _) => Whose::All,
-                    (_, Some(name)) => Whose::Protocol(name.clone()),
-                    _ => Whose::Consumers,
+                    (true, _) => GroupFilter::All,
+                    (_, Some(name)) => GroupFilter::Protocol(name.clone()),
+                    _ => GroupFilter::Consumers,
                 };
                 let listing = Listing { states: state.clone(), types: kind.clone(), of };
                 list(&mut cluster.admin()?, &listing, output.json)

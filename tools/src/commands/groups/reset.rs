@@ -11,7 +11,7 @@ use corelane_core::protocol::messages::offset_commit_request::{
 use corelane_core::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use serde::Serialize;
 
-use super::describe::ask;
+use super::describe::describe_group;
 use super::{Admin, TopicPartition, by_topic, committed, failure_of_group, parse_topics};
 use crate::support::admin::{EARLIEST, LATEST};
 use crate::support::failure::{Failure, first_of};
@@ -36,7 +36,7 @@ pub(crate) type Plans = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
 
 /// Where to.
 #[derive(Clone, Debug)]
-pub(crate) enum Where {
+pub(crate) enum ResetTarget {
     Earliest,
     Latest,
     Current,
@@ -60,7 +60,7 @@ pub(crate) struct Mode {
 pub(crate) struct Reset {
     pub(crate) groups: Vec<String>,
     pub(crate) scope: Scope,
-    pub(crate) to: Where,
+    pub(crate) to: ResetTarget,
     pub(crate) mode: Mode,
 }
 
@@ -143,7 +143,7 @@ pub(crate) fn reset(admin: &mut Admin, reset: &Reset, json: bool) -> Result<(), 
 
 fn one(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     // A group that is not there yet gets its first offsets in this way.
-    if let Ok(described) = ask(admin, group)
+    if let Ok(described) = describe_group(admin, group)
         && described.is_active()
     {
         return Err(Failure::new(format!(
@@ -170,7 +170,7 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
     let partitions = match (&reset.scope, &reset.to) {
         (Scope::Topics(topics), _) => parse_topics(admin, topics)?,
         (Scope::Committed, _) => committed(admin, group, None)?.into_keys().collect(),
-        (Scope::Plan, Where::Planned(plans)) => {
+        (Scope::Plan, ResetTarget::Planned(plans)) => {
             plans.get(group).into_iter().flat_map(BTreeMap::keys).cloned().collect()
         }
         (Scope::Plan, _) => Vec::new(),
@@ -187,11 +187,11 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
     let starts = at_time(admin, EARLIEST)?;
     let ends = at_time(admin, LATEST)?;
     let by_time = match reset.to {
-        Where::Time(time) => at_time(admin, time.0)?,
+        ResetTarget::Time(time) => at_time(admin, time.0)?,
         _ => BTreeMap::new(),
     };
     let current = match reset.to {
-        Where::Current | Where::Shift(_) => committed(admin, group, Some(&partitions))?,
+        ResetTarget::Current | ResetTarget::Shift(_) => committed(admin, group, Some(&partitions))?,
         _ => BTreeMap::new(),
     };
     let mut plan = BTreeMap::new();
@@ -200,11 +200,11 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
         let (start, end) = (bound(&starts), bound(&ends));
         let is_at = current.get(at).map(|(offset, _)| offset.0);
         let wanted = match &reset.to {
-            Where::Earliest => start,
-            Where::Latest => end,
-            Where::Current => is_at.unwrap_or(end),
-            Where::Offset(offset) => offset.0,
-            Where::Shift(count) => match is_at {
+            ResetTarget::Earliest => start,
+            ResetTarget::Latest => end,
+            ResetTarget::Current => is_at.unwrap_or(end),
+            ResetTarget::Offset(offset) => offset.0,
+            ResetTarget::Shift(count) => match is_at {
                 Some(offset) => offset.saturating_add(*count),
                 None => {
                     return Err(Failure::new(format!(
@@ -213,11 +213,11 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
                     .remedy("Set one with --to-offset, --to-earliest or --to-latest."));
                 }
             },
-            Where::Time(_) => by_time.get(at).copied().flatten().unwrap_or_else(|| {
+            ResetTarget::Time(_) => by_time.get(at).copied().flatten().unwrap_or_else(|| {
                 note(format!("no record of {at} is that young, so its end is taken"));
                 end
             }),
-            Where::Planned(plans) => plans.get(group).and_then(|plan| plan.get(at)).copied().unwrap_or(end),
+            ResetTarget::Planned(plans) => plans.get(group).and_then(|plan| plan.get(at)).copied().unwrap_or(end),
         };
         plan.insert(at.clone(), within(at, wanted, start, end));
     }

@@ -43,7 +43,7 @@ impl Kind {
     }
 }
 
-fn tell(json: bool, value: &serde_json::Value, text: impl std::fmt::Display) -> Result<(), Failure> {
+fn print_entry(json: bool, value: &serde_json::Value, text: impl std::fmt::Display) -> Result<(), Failure> {
     if json { print_json([value]) } else { line(text) }
 }
 
@@ -58,14 +58,18 @@ pub(super) fn dump(path: &Path, kind: Kind, json: bool) -> Result<(), Failure> {
             {
                 let partition = partition.0;
                 let value = json!({"file": file, "topic": topic, "partition": partition, "offset": offset.0});
-                tell(json, &value, format_args!("topic: {topic} partition: {partition} offset: {offset}"))?;
+                print_entry(json, &value, format_args!("topic: {topic} partition: {partition} offset: {offset}"))?;
             }
             Ok(())
         }
         Kind::LeaderEpochs => {
             for entry in LeaderEpochs::parse(&text).map_err(|error| wrong(&error))?.entries() {
                 let value = json!({"file": file, "leader_epoch": entry.epoch.0, "start_offset": entry.start_offset.0});
-                tell(json, &value, format_args!("leaderEpoch: {} startOffset: {}", entry.epoch, entry.start_offset))?;
+                print_entry(
+                    json,
+                    &value,
+                    format_args!("leaderEpoch: {} startOffset: {}", entry.epoch, entry.start_offset),
+                )?;
             }
             Ok(())
         }
@@ -76,21 +80,25 @@ pub(super) fn dump(path: &Path, kind: Kind, json: bool) -> Result<(), Failure> {
             let value =
                 json!({"file": file, "cluster_id": cluster_id, "node_id": node_id.0, "directory_id": directory});
             let directory = directory.as_deref().unwrap_or("none");
-            tell(json, &value, format_args!("cluster.id: {cluster_id} node.id: {node_id} directory.id: {directory}"))
+            print_entry(
+                json,
+                &value,
+                format_args!("cluster.id: {cluster_id} node.id: {node_id} directory.id: {directory}"),
+            )
         }
         Kind::PartitionMetadata => {
             let id = PartitionMetadata::parse(&text).map_err(|error| wrong(&error))?.topic_id.to_string();
-            tell(json, &json!({"file": file, "topic_id": id}), format_args!("topicId: {id}"))
+            print_entry(json, &json!({"file": file, "topic_id": id}), format_args!("topicId: {id}"))
         }
         Kind::QuorumState => {
             let state = QuorumState::parse(&text).map_err(|error| wrong(&error))?;
-            tell(json, &json!({"file": file, "state": format!("{state:?}")}), format_args!("{state:?}"))
+            print_entry(json, &json!({"file": file, "state": format!("{state:?}")}), format_args!("{state:?}"))
         }
         Kind::CleanShutdown => {
             let epoch =
                 CleanShutdown::parse(&text).ok_or_else(|| Failure::new("its text is none that a broker writes"))?;
             let epoch = epoch.broker_epoch;
-            tell(json, &json!({"file": file, "broker_epoch": epoch}), format_args!("brokerEpoch: {epoch}"))
+            print_entry(json, &json!({"file": file, "broker_epoch": epoch}), format_args!("brokerEpoch: {epoch}"))
         }
     }
 }

@@ -62,13 +62,15 @@ pub(super) fn explain(record: &MetadataRecord) -> String {
     let text = match record {
         MetadataRecord::RegisterBroker(broker) => Text(format!("RegisterBroker({:?})", registration(broker))),
         MetadataRecord::UnregisterBroker(broker) => {
-            Text(format!("UnregisterBroker({:?})", life(broker.broker_id, broker.broker_epoch)))
+            Text(format!("UnregisterBroker({:?})", broker_id(broker.broker_id, broker.broker_epoch)))
         }
-        MetadataRecord::FenceBroker(broker) => Text(format!("FenceBroker({:?})", life(broker.id, broker.epoch))),
-        MetadataRecord::UnfenceBroker(broker) => Text(format!("UnfenceBroker({:?})", life(broker.id, broker.epoch))),
+        MetadataRecord::FenceBroker(broker) => Text(format!("FenceBroker({:?})", broker_id(broker.id, broker.epoch))),
+        MetadataRecord::UnfenceBroker(broker) => {
+            Text(format!("UnfenceBroker({:?})", broker_id(broker.id, broker.epoch)))
+        }
         MetadataRecord::BrokerRegistrationChange(change) => {
             let change = text!(BrokerRegistrationChange {
-                broker: life(change.broker_id, change.broker_epoch),
+                broker: broker_id(change.broker_id, change.broker_epoch),
                 fenced: (change.fenced != 0).then_some(change.fenced > 0),
                 in_controlled_shutdown: change.in_controlled_shutdown > 0,
                 log_dirs: Some(&change.log_dirs).filter(|ids| !ids.is_empty()),
@@ -98,7 +100,7 @@ pub(super) fn explain(record: &MetadataRecord) -> String {
             text!(Config { resource: ConfigResource { kind, name }, name: config.name, value: config.value })
         }
         MetadataRecord::ProducerIds(ids) => {
-            let broker = life(ids.broker_id, ids.broker_epoch);
+            let broker = broker_id(ids.broker_id, ids.broker_epoch);
             text!(ProducerIds { broker: broker, next_producer_id: ids.next_producer_id })
         }
         MetadataRecord::BeginTransaction(begin) => text!(BeginTransaction { name: begin.name }),
@@ -131,7 +133,7 @@ pub(super) fn explain(record: &MetadataRecord) -> String {
     text.0
 }
 
-fn life(id: NodeId, broker_epoch: BrokerEpoch) -> BrokerId {
+fn broker_id(id: NodeId, broker_epoch: BrokerEpoch) -> BrokerId {
     BrokerId { id, broker_epoch }
 }
 

@@ -19,7 +19,7 @@ const INPUT_BYTES: usize = 64 * 1024;
 /// What some programs write in front of UTF-8 text. It is no part of the first line.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// What UTF-16 text begins with. Its line ends are no single bytes, so its lines would be cut inside of characters.
-const UTF_16_MARKS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
+const UTF_16_BOMS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
 /// Where records end.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -170,7 +170,7 @@ impl<R: Read> Lines<R> {
         }
         if std::mem::take(&mut self.is_first) {
             // Other bytes than text may begin like this too, but have no zero before the first line end.
-            if UTF_16_MARKS.iter().any(|mark| line.starts_with(mark)) && line.contains(&0) {
+            if UTF_16_BOMS.iter().any(|mark| line.starts_with(mark)) && line.contains(&0) {
                 let why = "it is UTF-16 text; save it as UTF-8, or send it through `iconv -f UTF-16 -t UTF-8`";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, why));
             }

@@ -79,7 +79,7 @@ pub(crate) struct Produce {
     pub(crate) print_offsets: bool,
     /// Send the next line when the last one is acknowledged.
     #[arg(skip)]
-    pub(crate) in_turn: bool,
+    pub(crate) is_synchronous: bool,
     /// Where lines end.
     #[arg(skip)]
     pub(crate) split: Split,
@@ -143,7 +143,7 @@ impl Produce {
         loop {
             let now = driver.now();
             // Takes lines until there is none or the producer is full.
-            while !(self.in_turn && held.is_none() && !run.producer.is_idle()) {
+            while !(self.is_synchronous && held.is_none() && !run.producer.is_idle()) {
                 let line = match held.take().or_else(|| waiting.next()) {
                     Some(line) => line,
                     None if is_read => break,
@@ -165,7 +165,7 @@ impl Produce {
                     break;
                 }
             }
-            let waits_its_turn = self.in_turn && !run.producer.is_idle();
+            let awaits_ack = self.is_synchronous && !run.producer.is_idle();
             run.producer.advance(now, &mut driver.client);
             while let Some((id, result)) = driver.poll_answer() {
                 let _ = run.producer.handle_answer(driver.now(), &mut driver.client, id, result);
@@ -176,7 +176,7 @@ impl Produce {
             if is_read && held.is_none() && run.producer.is_idle() {
                 return if self.options().acks == Acks::None { self.wait_until_taken(&mut driver) } else { Ok(()) };
             }
-            if waits_its_turn && run.producer.is_idle() {
+            if awaits_ack && run.producer.is_idle() {
                 continue;
             }
             run.producer.advance(driver.now(), &mut driver.client);
@@ -204,7 +204,7 @@ impl Produce {
             max_request_size: 1_048_576,
             delivery_timeout_ms: 120_000,
             print_offsets: false,
-            in_turn: false,
+            is_synchronous: false,
             split: Split::Lines,
             skips_failures: false,
             sending: None,

@@ -61,21 +61,21 @@ pub(crate) fn moving(admin: &mut Admin) -> Result<BTreeMap<TopicPartition, Ongoi
 }
 
 /// Why controllers refuse to move a partition, or all of them.
-pub(crate) struct ApiError {
+pub(crate) struct ReassignmentError {
     pub(crate) partition: Option<TopicPartition>,
     pub(crate) code: ErrorCode,
     /// What they say themselves, which may be nothing.
     pub(crate) message: String,
 }
 
-impl ApiError {
+impl ReassignmentError {
     fn new(partition: Option<TopicPartition>, code: ErrorCode, message: Option<KafkaString>) -> Option<Self> {
         let message = message.map_or_else(String::new, |text| text.to_string());
         (!code.is_none()).then_some(Self { partition, code, message })
     }
 
     /// Puts the partition before these words.
-    pub(crate) fn say(&self, words: &str) -> String {
+    pub(crate) fn prefixed(&self, words: &str) -> String {
         self.partition.as_ref().map_or_else(|| words.to_owned(), |at| format!("{at}: {words}"))
     }
 }
@@ -84,7 +84,7 @@ impl ApiError {
 pub(crate) fn reassign<'a>(
     admin: &mut Admin,
     wanted: impl IntoIterator<Item = (&'a TopicPartition, Option<Vec<i32>>)>,
-) -> Result<Vec<ApiError>, Failure> {
+) -> Result<Vec<ReassignmentError>, Failure> {
     let mut topics = Vec::new();
     for (name, partitions) in by_topic(wanted) {
         let partitions = partitions
@@ -98,12 +98,12 @@ pub(crate) fn reassign<'a>(
         ..AlterPartitionReassignmentsRequest::default()
     };
     let response = admin.call(Destination::Controller, request)?;
-    let mut refused: Vec<ApiError> =
-        ApiError::new(None, response.error_code, response.error_message).into_iter().collect();
+    let mut refused: Vec<ReassignmentError> =
+        ReassignmentError::new(None, response.error_code, response.error_message).into_iter().collect();
     for topic in response.responses {
         refused.extend(topic.partitions.into_iter().filter_map(|each| {
             let at = TopicPartition::new(&topic.name, each.partition_index);
-            ApiError::new(Some(at), each.error_code, each.error_message)
+            ReassignmentError::new(Some(at), each.error_code, each.error_message)
         }));
     }
     Ok(refused)

@@ -23,19 +23,19 @@ pub(crate) struct Step {
 
 /// Why there is no plan.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NoPlace(pub(crate) TopicPartition, pub(crate) i32);
+pub(crate) struct NoTargetBroker(pub(crate) TopicPartition, pub(crate) i32);
 
 impl Layout {
     /// Takes every replica off `from`, each to the broker of `to` that has the fewest.
     ///
     /// # Errors
     /// A partition has a replica on every broker of `to` already.
-    pub(crate) fn empty(&mut self, from: &BTreeSet<i32>, to: &BTreeSet<i32>) -> Result<Vec<Step>, NoPlace> {
+    pub(crate) fn empty(&mut self, from: &BTreeSet<i32>, to: &BTreeSet<i32>) -> Result<Vec<Step>, NoTargetBroker> {
         let mut steps = Vec::new();
         let mut counts = self.counts();
         for (partition, replicas) in &mut self.replicas {
-            for place in 0..replicas.len() {
-                let leaving = replicas[place];
+            for position in 0..replicas.len() {
+                let leaving = replicas[position];
                 if !from.contains(&leaving) {
                     continue;
                 }
@@ -45,9 +45,9 @@ impl Layout {
                 let cost =
                     |id: &i32| (shares_rack(&self.racks, *id, &others), counts.get(id).copied().unwrap_or(0), *id);
                 let Some(target) = free.copied().min_by_key(cost) else {
-                    return Err(NoPlace(partition.clone(), leaving));
+                    return Err(NoTargetBroker(partition.clone(), leaving));
                 };
-                replicas[place] = target;
+                replicas[position] = target;
                 *counts.entry(target).or_default() += 1;
                 steps.push(Step { partition: partition.clone(), from: leaving, to: target });
             }
@@ -75,10 +75,10 @@ impl Layout {
             });
             let Some(step) = found else { return steps };
             let Some(replicas) = self.replicas.get_mut(&step.partition) else { return steps };
-            let Some(place) = replicas.iter().position(|id| *id == step.from) else { return steps };
-            replicas[place] = step.to;
+            let Some(position) = replicas.iter().position(|id| *id == step.from) else { return steps };
+            replicas[position] = step.to;
             let changed: &mut [&mut BTreeMap<i32, usize>] =
-                if place == 0 { &mut [&mut counts, &mut leads] } else { &mut [&mut counts] };
+                if position == 0 { &mut [&mut counts, &mut leads] } else { &mut [&mut counts] };
             for numbers in changed {
                 *numbers.entry(step.to).or_default() += 1;
                 *numbers.entry(step.from).or_default() -= 1;
@@ -152,7 +152,7 @@ mod tests {
     fn a_partition_that_is_everywhere_cannot_leave() {
         let mut layout = layout(&[(1, None), (2, None)], &[&[2, 1]]);
         let refused = layout.empty(&BTreeSet::from([1]), &BTreeSet::from([2]));
-        assert_eq!(refused, Err(NoPlace(TopicPartition::new("t", 0), 1)));
+        assert_eq!(refused, Err(NoTargetBroker(TopicPartition::new("t", 0), 1)));
     }
 
     #[test]

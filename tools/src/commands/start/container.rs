@@ -39,7 +39,7 @@ pub(super) struct Container {
 
 impl Container {
     /// Reads the variables of this process.
-    pub(super) fn look() -> Result<Self, Failure> {
+    pub(super) fn from_environment() -> Result<Self, Failure> {
         let text = |value: std::ffi::OsString| value.to_string_lossy().into_owned();
         let mut variables: BTreeMap<String, String> =
             std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
@@ -81,8 +81,8 @@ impl Container {
     pub(super) fn prepare(&self, config: &BrokerConfig) -> Result<(), Failure> {
         let directories = all(config);
         directories.iter().try_for_each(|directory| check_writable(directory))?;
-        let told = self.environment.cluster_id.as_deref();
-        let Some(mut cluster_id) = told.or(config.cluster.as_ref().map(|_| CLUSTER_ID)).map(str::to_owned) else {
+        let configured = self.environment.cluster_id.as_deref();
+        let Some(mut cluster_id) = configured.or(config.cluster.as_ref().map(|_| CLUSTER_ID)).map(str::to_owned) else {
             return Ok(());
         };
         if self.environment.is_bitnami {
@@ -90,7 +90,7 @@ impl Container {
             let found = directories.iter().find_map(|directory| identity(directory).transpose()).transpose()?;
             cluster_id = found.map_or(cluster_id, |found| found.cluster_id);
         }
-        let directories = Directories::look(config, &cluster_id).map_err(|failure| {
+        let directories = Directories::scan(config, &cluster_id).map_err(|failure| {
             failure.remedy("Mount an empty volume, or give the variables of the node that this one belongs to.")
         })?;
         directories.empty.iter().try_for_each(|directory| directories.format(directory))

@@ -37,17 +37,17 @@ pub(super) fn start(
     }
     // The threads inherit this: a SIGTERM must come to the shards and not to them, where it would end the process.
     block_signals()?;
-    let (asker, pushes, queries) = queries(shards);
+    let (metrics_client, pushes, queries) = queries(shards);
     if let Some(address) = &config.admin_address {
-        corelane_admin::start(address, asker.clone(), pushes)?;
+        corelane_admin::start(address, metrics_client.clone(), pushes)?;
     }
-    let web = config.web.clone().map(|web| OwnWeb::listen(config, web, asker)).transpose()?;
+    let web = config.web.clone().map(|web| OwnWeb::listen(config, web, metrics_client)).transpose()?;
     let has_console = config.web.as_ref().is_some_and(|web| web.console_address.is_some());
     Ok(((config.admin_address.is_some() || has_console).then_some(queries), web))
 }
 
 impl OwnWeb {
-    fn listen(config: &BrokerConfig, web: WebConfig, asker: MetricsClient) -> Result<Self, Failure> {
+    fn listen(config: &BrokerConfig, web: WebConfig, metrics_client: MetricsClient) -> Result<Self, Failure> {
         let ((cluster, mechanisms), advertised) = match web.access {
             WebAccess::Listener(index) => {
                 let security = &config.security[index];
@@ -73,7 +73,7 @@ impl OwnWeb {
             registry_topic: web.registry_topic,
             mechanisms,
             https: web.https,
-            shards: Some(asker),
+            shards: Some(metrics_client),
         };
         Ok(Self { web: listen(options, "corelane.console.password")?, cluster, advertised })
     }

@@ -44,7 +44,7 @@ pub(crate) struct Start {
 impl Start {
     /// Runs a broker until it is told to stop.
     pub(crate) fn run(&self, log: Logging) -> Result<(), Failure> {
-        let container = if self.from_environment { Some(Container::look()?) } else { None };
+        let container = if self.from_environment { Some(Container::from_environment()?) } else { None };
         let (mut config, mut notices) = match &container {
             Some(container) => container.read(&self.settings)?,
             None => self.settings.read()?,
@@ -116,7 +116,7 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
         if let Some(web) = web {
             web.serve(&ready);
         }
-        service::tell_ready();
+        service::notify_ready();
     };
     process::run(config, &cores, log, queries, Box::new(announce)).map_err(|error| Failure::new(error.to_string()))
 }

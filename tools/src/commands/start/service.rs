@@ -9,7 +9,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 const LOGGER: &str = "corelane::start::service";
 
 /// Says that clients can connect, if a service manager wants to know.
-pub(super) fn tell_ready() {
+pub(super) fn notify_ready() {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };
     if let Err(error) = send(&name, b"READY=1") {
         tracing::warn!(target: LOGGER, "the service manager cannot be told that the broker is ready: {error}");

@@ -65,7 +65,7 @@ impl Filter {
 }
 
 /// Topics with their partitions, in the order of their names.
-fn ask(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>, Failure> {
+fn describe_partitions(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>, Failure> {
     let mut found: BTreeMap<String, Topic> = BTreeMap::new();
     let mut cursor: Option<Cursor> = None;
     let mut names = names.to_vec();
@@ -83,7 +83,7 @@ fn ask(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>, Failure> {
         };
         let response = match admin.call(Destination::Any, request) {
             // Brokers before Kafka 3.7.
-            Err(RequestError::Unsupported(_)) => return ask_old(admin, &names),
+            Err(RequestError::Unsupported(_)) => return describe_by_metadata(admin, &names),
             other => other?,
         };
         for topic in response.topics {
@@ -105,7 +105,7 @@ fn ask(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>, Failure> {
 }
 
 /// The same as Metadata tells it: without eligible leaders.
-fn ask_old(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>, Failure> {
+fn describe_by_metadata(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>, Failure> {
     let partition =
         |partition: corelane_core::protocol::messages::metadata_response::MetadataResponsePartition| Partition {
             partition_index: partition.partition_index,
@@ -176,7 +176,7 @@ struct PartitionRow {
 pub(crate) fn describe(admin: &mut Admin, names: &[String], filter: Filter, json: bool) -> Result<(), Failure> {
     let mut known = Vec::new();
     let mut failures = Vec::new();
-    for mut topic in ask(admin, names)? {
+    for mut topic in describe_partitions(admin, names)? {
         let name = topic.name.clone().unwrap_or_default();
         match outcome(&name, topic.error_code, None, None) {
             Ok(()) => {

@@ -137,7 +137,7 @@ impl Topics {
                     ..CreatableTopic::default()
                 };
                 create(&mut cluster.admin()?, &names.at_least_one()?, &template, *if_not_exists)?
-                    .tell("created", output)
+                    .report("created", output)
             }
             Action::Describe { cluster, output, names } => {
                 let admin = &mut cluster.admin()?;
@@ -153,10 +153,10 @@ impl Topics {
                 describe(admin, &names, Filter::All, output.json)
             }
             Action::Alter { cluster, output, names, partitions } => {
-                alter(&mut cluster.admin()?, &names.at_least_one()?, *partitions, None)?.tell("changed", output)
+                alter(&mut cluster.admin()?, &names.at_least_one()?, *partitions, None)?.report("changed", output)
             }
             Action::Delete { cluster, output, names, if_exists } => {
-                delete(&mut cluster.admin()?, &names.at_least_one()?, *if_exists)?.tell("deleted", output)
+                delete(&mut cluster.admin()?, &names.at_least_one()?, *if_exists)?.report("deleted", output)
             }
         }
     }
@@ -207,7 +207,7 @@ impl Changed {
     }
 
     /// Tells which topics were created, changed or deleted, and which were not.
-    fn tell(self, done: &'static str, output: &OutputArguments) -> Result<(), Failure> {
+    fn report(self, done: &'static str, output: &OutputArguments) -> Result<(), Failure> {
         #[derive(Serialize)]
         struct Row {
             topic: String,

@@ -24,8 +24,8 @@ pub(super) fn read(user: &str, file: Option<&Path>) -> Result<String, Failure> {
         }
         None if !std::io::stdin().is_terminal() => first_line(std::io::stdin().lock())?,
         None => {
-            let password = ask(&format!("Password of user {user}: "))?;
-            if ask("Again: ")? != password {
+            let password = read_hidden(&format!("Password of user {user}: "))?;
+            if read_hidden("Again: ")? != password {
                 return Err(Failure::new("these are two different passwords; nothing was changed"));
             }
             password
@@ -68,7 +68,7 @@ impl Drop for Silent {
     }
 }
 
-fn ask(prompt: &str) -> Result<String, Failure> {
+fn read_hidden(prompt: &str) -> Result<String, Failure> {
     let mut silent = Silent::new()?;
     silent.terminal.write_all(prompt.as_bytes())?;
     typed(&mut silent.terminal)

@@ -9,22 +9,22 @@ use crate::support::output::{self, note};
 
 /// How one tool tells a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Telling {
+pub(super) enum FailureStyle {
     /// On the standard error, with status 1.
-    OnErrors,
+    Stderr,
     /// kafka-topics: on the standard output, with status 1.
-    OfTopics,
+    Topics,
     /// kafka-acls: the same in other words.
-    OfAcls,
+    Acls,
     /// kafka-consumer-groups: on the standard output, with status 0.
-    OfGroups,
+    Groups,
 }
 
-impl Telling {
+impl FailureStyle {
     /// Tells how it went; the status is that of Kafka's tool.
     pub(super) fn exit_code(self, outcome: Result<(), Failure>, program: &str) -> ExitCode {
         let failure = match outcome {
-            Err(failure) if self != Self::OnErrors && !failure.is_of_usage() => failure,
+            Err(failure) if self != Self::Stderr && !failure.is_of_usage() => failure,
             other => return crate::exit_code(other, program),
         };
         let Failure::Because { what, remedy, broker, .. } = &failure else { return ExitCode::SUCCESS };
@@ -33,13 +33,13 @@ impl Telling {
             None => ("java.lang.RuntimeException".to_owned(), what.clone()),
         };
         let (line, status) = match (self, broker) {
-            (Self::OfGroups, Some(_)) => {
+            (Self::Groups, Some(_)) => {
                 (format!("\nError: Executing consumer group command failed due to {class}: {words}"), ExitCode::SUCCESS)
             }
-            (Self::OfGroups, None) => {
+            (Self::Groups, None) => {
                 (format!("\nError: Executing consumer group command failed due to {words}"), ExitCode::SUCCESS)
             }
-            (Self::OfAcls, _) => (format!("Error while executing ACL command: {class}: {words}"), ExitCode::FAILURE),
+            (Self::Acls, _) => (format!("Error while executing ACL command: {class}: {words}"), ExitCode::FAILURE),
             _ => (format!("Error while executing topic command : {words}"), ExitCode::FAILURE),
         };
         // Nobody is left to tell if the output is closed.
