@@ -1,5 +1,7 @@
 //! Records of internal topics as JSON, in the words of Kafka's formatters.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use corelane_core::base::Uuid;
 use corelane_core::protocol::records::{
@@ -170,8 +172,8 @@ fn group_value(version: i16, value: GroupMetadataValue) -> GroupValue {
                 client_host: member.client_host.to_string(),
                 rebalance_timeout: (version >= 1).then_some(member.rebalance_timeout),
                 session_timeout: member.session_timeout,
-                subscription: base64(&member.subscription),
-                assignment: base64(&member.assignment),
+                subscription: BASE64.encode(&member.subscription),
+                assignment: BASE64.encode(&member.assignment),
             })
             .collect(),
     }
@@ -229,32 +231,5 @@ fn transaction_value(_: i16, value: TransactionLogValue) -> TransactionValue {
         transaction_last_update_timestamp_ms: value.transaction_last_update_timestamp_ms,
         transaction_start_timestamp_ms: value.transaction_start_timestamp_ms,
         client_transaction_version: Some(value.client_transaction_version).filter(|version| *version != 0),
-    }
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().chain(&[0; 2]).take(3).fold(0_u32, |bits, byte| bits << 8 | u32::from(*byte));
-        for digit in 0..4 {
-            let index = (bits >> (18 - 6 * digit) & 63) as usize;
-            text.push(if digit <= chunk.len() { char::from(DIGITS[index]) } else { '=' });
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bytes_are_padded_base64() {
-        for (bytes, text) in
-            [(&b""[..], ""), (b"f", "Zg=="), (b"fo", "Zm8="), (b"foo", "Zm9v"), (b"\xff\xfe\xfdx", "//79eA==")]
-        {
-            assert_eq!(base64(bytes), text);
-        }
     }
 }
