@@ -1,10 +1,12 @@
 //! How a record is printed: a pattern like kcat's, or JSON.
 
-use std::fmt::Write as _;
 use std::io::{self, Write};
 
 use corelane_core::base::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use corelane_core::record::{Header, Record, TimestampType};
+use serde::Serialize;
+use serde::ser::{SerializeMap, Serializer};
+use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 
 use super::console_format::ConsoleFormat;
 
@@ -165,60 +167,65 @@ impl Piece {
 /// `key` and `value`. Bytes that are not UTF-8 are in `key_hex` or `value_hex` instead.
 fn print_json(out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
     let ConsumedRecord { topic, partition, offset, timestamp, record, .. } = consumed;
-    let mut line = String::from("{\"topic\":");
-    push_text(&mut line, topic);
-    // Writing to a string does not fail.
-    let _ = write!(line, ",\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp},");
-    push_bytes(&mut line, "key", record.key);
-    line.push(',');
-    push_bytes(&mut line, "value", record.value);
-    line.push_str(",\"headers\":[");
-    for (i, Header { key, value }) in record.headers.enumerate() {
-        line.push_str(if i > 0 { ",{" } else { "{" });
-        push_bytes(&mut line, "key", Some(key));
-        line.push(',');
-        push_bytes(&mut line, "value", value);
-        line.push('}');
-    }
-    line.push_str("]}\n");
-    out.write_all(line.as_bytes())
+    let row = JsonRecord {
+        topic,
+        partition: partition.0,
+        offset: offset.0,
+        timestamp: timestamp.0,
+        content: KeyValue { key: record.key, value: record.value },
+        headers: record.headers.map(|Header { key, value }| KeyValue { key: Some(key), value }).collect(),
+    };
+    row.serialize(&mut serde_json::Serializer::with_formatter(&mut *out, NumericEscapes))?;
+    out.write_all(b"\n")
 }
 
-fn push_bytes(line: &mut String, name: &str, bytes: Option<&[u8]>) {
-    match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
-        None => {
-            let _ = write!(line, "\"{name}\":null");
-        }
-        Some((_, Ok(text))) => {
-            let _ = write!(line, "\"{name}\":");
-            push_text(line, text);
-        }
-        Some((bytes, Err(_))) => {
-            let _ = write!(line, "\"{name}_hex\":\"");
-            for byte in bytes {
-                let _ = write!(line, "{byte:02x}");
+#[derive(Serialize)]
+struct JsonRecord<'a> {
+    topic: &'a str,
+    partition: i32,
+    offset: i64,
+    timestamp: i64,
+    #[serde(flatten)]
+    content: KeyValue<'a>,
+    headers: Vec<KeyValue<'a>>,
+}
+
+/// The key and value of a record or a header.
+struct KeyValue<'a> {
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+}
+
+impl Serialize for KeyValue<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(2))?;
+        for (name, hex_name, bytes) in [("key", "key_hex", self.key), ("value", "value_hex", self.value)] {
+            match bytes.map(std::str::from_utf8).transpose() {
+                Ok(text) => map.serialize_entry(name, &text)?,
+                Err(_) => map.serialize_entry(hex_name, &hex(bytes.unwrap_or_default()))?,
             }
-            line.push('"');
         }
+        map.end()
     }
 }
 
-fn push_text(line: &mut String, text: &str) {
-    line.push('"');
-    for c in text.chars() {
-        match c {
-            '"' => line.push_str("\\\""),
-            '\\' => line.push_str("\\\\"),
-            '\n' => line.push_str("\\n"),
-            '\r' => line.push_str("\\r"),
-            '\t' => line.push_str("\\t"),
-            c if u32::from(c) < 0x20 => {
-                let _ = write!(line, "\\u{:04x}", u32::from(c));
-            }
-            c => line.push(c),
-        }
+fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+/// Compact JSON that writes backspace and form feed as `\u0008` and `\u000c` instead of `\b` and `\f`.
+struct NumericEscapes;
+
+impl Formatter for NumericEscapes {
+    fn write_char_escape<W: Write + ?Sized>(&mut self, writer: &mut W, escape: CharEscape) -> io::Result<()> {
+        let escape = match escape {
+            CharEscape::Backspace => CharEscape::AsciiControl(0x08),
+            CharEscape::FormFeed => CharEscape::AsciiControl(0x0c),
+            other => other,
+        };
+        CompactFormatter.write_char_escape(writer, escape)
     }
-    line.push('"');
 }
 
 #[cfg(test)]
@@ -265,6 +272,7 @@ mod tests {
             "{\"topic\":\"t\",\"partition\":2,\"offset\":7,\"timestamp\":5,\"key\":\"\\\"\\\\\\n\\u0001\",\
              \"value_hex\":\"ff00\",\"headers\":[{\"key\":\"a\",\"value\":\"1\"},{\"key\":\"b\",\"value\":null}]}\n"
         );
+        assert!(printed(&Format::Json, None, Some(b"\x08\x0c\x7f/")).contains("\"value\":\"\\u0008\\u000c\x7f/\""));
         assert!(printed(&Format::Json, None, Some(b"")).contains("\"key\":null,\"value\":\"\""));
     }
 }
