@@ -1,4 +1,7 @@
-"""`corelane check` on machines that lack something for real. tools/bin/tests/check.rs has its output and exit status."""
+"""`corelane check` on machines that lack something for real.
+
+tools/bin/tests/commands/check.rs has its output and exit status.
+"""
 
 import errno
 import json

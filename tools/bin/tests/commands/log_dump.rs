@@ -1,12 +1,8 @@
 //! `corelane log dump` on the files of a broker that was stopped, and on damaged ones.
 
-#![allow(missing_docs)]
-
-mod support;
-
 use std::path::Path;
 
-use support::{Broker, failure, run};
+use crate::support::{Broker, failure, run};
 
 fn dump(path: &Path, arguments: &[&str]) -> String {
     let output = run(&[&["log", "dump", path.to_str().unwrap()], arguments].concat(), b"");

@@ -1,12 +1,8 @@
 //! The loads of `corelane perf` against a broker of our own: that they count what they say they do.
 
-#![allow(missing_docs)]
-
-mod support;
-
 use std::time::{Duration, Instant};
 
-use support::{Broker, failure, run};
+use crate::support::{Broker, failure, run};
 
 fn field(json: &str, name: &str) -> f64 {
     let value: serde_json::Value = serde_json::from_str(json).unwrap();

@@ -1,14 +1,10 @@
 //! `corelane check` as a user and a script meet it. The machine is a folder of sample files, so that the result does not
 //! depend on the real one; what is measured and tried is left out, or is only read.
 
-#![allow(missing_docs)]
-
 use std::path::Path;
 use std::process::Output;
 
-mod support;
-
-use support::run;
+use crate::support::run;
 
 /// A machine on which nothing costs latency.
 const QUIET: &[(&str, &str)] = &[

@@ -1,13 +1,9 @@
 //! The stand-in for a broker as a command: loads run against it, and signals end it.
 
-#![allow(missing_docs)]
-
-mod support;
-
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
 
-use support::CORELANE;
+use crate::support::{self, CORELANE};
 
 /// `corelane perf sink` on a port of its own.
 struct Sink {

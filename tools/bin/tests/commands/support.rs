@@ -1,7 +1,5 @@
 //! A broker of our own, and the command run against it, for all tests of the command.
 
-#![allow(dead_code, missing_docs)]
-
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};

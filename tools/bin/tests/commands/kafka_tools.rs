@@ -1,10 +1,6 @@
 //! Our program under the names of Kafka's tools. What it prints is held against theirs in tests/clients/test_command_line.py.
 
-#![allow(missing_docs)]
-
-mod support;
-
-use support::Broker;
+use crate::support::{self, Broker};
 
 #[test]
 fn tools_take_the_options_of_kafka() {

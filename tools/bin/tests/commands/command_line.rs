@@ -1,14 +1,10 @@
 //! The `corelane` command as a user meets it: its output, its errors and its exit codes, against its own broker.
 
-#![allow(missing_docs)]
-
 use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-mod support;
-
-use support::{Broker, CORELANE, failure, run};
+use crate::support::{Broker, CORELANE, failure, run};
 
 #[test]
 fn topics_are_created_described_changed_and_deleted() {

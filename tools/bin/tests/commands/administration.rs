@@ -1,12 +1,8 @@
 //! What the command says of a cluster and changes in it: topics, settings, offsets, records, groups.
 
-#![allow(missing_docs)]
-
-mod support;
-
 use std::time::{Duration, Instant};
 
-use support::Broker;
+use crate::support::{self, Broker};
 
 /// The value of a field in a line of JSON, as it stands there.
 fn field<'a>(line: &'a str, name: &str) -> &'a str {
