@@ -1,7 +1,7 @@
-//! The `corelane` command: starts a broker, and speaks to any Kafka-compatible one.
+//! The `corelane` command: starts a broker, and works with any Kafka-compatible one.
 //!
-//! Each subcommand is a file of its own. They share the driver of `corelane_perf`, which moves the
-//! bytes of the client in `corelane_client`, and [`failure`], which words what went wrong.
+//! Each subcommand is a module of `commands`. They share the driver of `corelane_perf`, which does the I/O for
+//! `corelane_client`, and the error type in `support::failure`.
 
 mod commands;
 mod kafka_tools;
@@ -42,32 +42,33 @@ enum Command {
     Produce(produce::Produce),
     /// Print the records of a topic.
     Consume(consume::Consume),
-    /// List, describe, move and delete consumer groups.
+    /// List, describe and delete consumer groups, and reset their offsets.
     Groups(groups::Groups),
     /// List, describe and end transactions.
     Transactions(transactions::Transactions),
-    /// Describe and change what topics and brokers are set to.
+    /// Describe and change the settings of topics, brokers and groups.
     Configs(configs::Configs),
     /// List, set and remove quotas of clients.
     Quotas(quotas::Quotas),
-    /// List, add and remove ACLs: who may do what.
+    /// List, add and remove ACLs.
     Acls(acls::Acls),
     /// List users who log in by SCRAM, set their passwords, and remove them.
     Users(users::Users),
-    /// Create certificates for a broker and its clients, and settings that go with them.
+    /// Create certificates for a broker and its clients, with matching settings.
     ///
-    /// They are by an authority of your own, for development and tests.
+    /// They are signed by an authority of your own, for development and tests.
     Certificates(certificates::Certificates),
-    /// Print where partitions begin and end, and where a time is in them.
+    /// Print the start or end offsets of partitions, or the offsets for a timestamp.
     Offsets(offsets::Offsets),
     /// Delete the records before an offset.
     Records(delete_records::Records),
-    /// Print what the cluster is: brokers, versions, features, quorum, log directories.
+    /// Describe the cluster: brokers, versions, features, quorum, log directories.
     Cluster(cluster::Cluster),
     /// Serve the web console for a cluster of Corelane or Apache Kafka.
     ///
-    /// If --command-config has SASL but no sasl.jaas.config, users log in as themselves. Otherwise they log in as admin,
-    /// with the password in the environment variable CORELANE_CONSOLE_PASSWORD or one that is printed at the start.
+    /// If --command-config has SASL but no sasl.jaas.config, users log in as themselves. Otherwise they log in as
+    /// admin, with the password in the environment variable CORELANE_CONSOLE_PASSWORD or one that is printed at the
+    /// start.
     Console(web::Console),
     /// Serve a schema registry for a cluster of Corelane or Apache Kafka.
     ///
@@ -75,14 +76,14 @@ enum Command {
     Registry(web::Registry),
     /// Explain the files of a data directory.
     Log(log_dump::Log),
-    /// Find what costs latency on this machine.
+    /// Find causes of latency on this machine.
     ///
     /// Run it as the broker runs: as its user, in its container. The exit status is 0 if nothing costs latency, 1 if
     /// something does, and 2 if the arguments or settings are wrong.
     Check(check::Check),
     /// Put load on a broker and measure it.
     Perf(Box<perf::Perf>),
-    /// Print a script that lets a shell complete the words of this command.
+    /// Print a shell completion script.
     Completions {
         /// The shell.
         #[arg(value_enum)]
@@ -129,7 +130,7 @@ pub fn run() -> ExitCode {
     exit_code(outcome, "corelane")
 }
 
-/// Tells a failure in the name of the program; a reader that has gone is none.
+/// Prints a failure, prefixed by the program's name. A closed output counts as success.
 fn exit_code(outcome: Result<(), Failure>, program: &str) -> ExitCode {
     match outcome {
         Ok(()) | Err(Failure::OutputClosed) => ExitCode::SUCCESS,

@@ -1,7 +1,7 @@
 //! The `corelane` program.
 //!
-//! It is a package of its own because link-time optimisation follows the settings of the last crate, and the commands are
-//! optimised for size.
+//! It is a package of its own because link-time optimisation follows the settings of the last crate, and the commands
+//! are optimised for size.
 
 fn main() -> std::process::ExitCode {
     corelane_tools::run()

@@ -1,4 +1,4 @@
-//! `corelane configs`: what topics, brokers and groups are set to, and changing it.
+//! `corelane configs`: describes and alters the settings of topics, brokers and groups.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use crate::support::arguments::{ClusterArguments, read_properties};
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line, print_json};
 
-/// Numbers of resource types.
+/// Resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
@@ -28,9 +28,9 @@ const GROUP: i8 = 32;
 /// Operations of IncrementalAlterConfigs.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
-/// The source of what nobody has set.
+/// The source of a setting that has its default value.
 const DEFAULT_SOURCE: i8 = 5;
-/// Where a value can come from, by number.
+/// The names of config sources.
 const SOURCES: &[(i8, &str)] = &[
     (1, "DYNAMIC_TOPIC_CONFIG"),
     (2, "DYNAMIC_BROKER_CONFIG"),
@@ -51,7 +51,7 @@ pub(crate) struct Configs {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Print what topics, brokers or groups were set to.
+    /// Print the dynamic settings of topics, brokers or groups.
     Describe {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -59,11 +59,11 @@ enum Action {
         output: OutputArguments,
         #[command(flatten)]
         entity: EntityArguments,
-        /// Print everything, also defaults and what stands in the broker's file.
+        /// Print all settings, including defaults and those from the broker's file.
         #[arg(long)]
         all: bool,
     },
-    /// Change what a topic, broker or group is set to; what is not named stays.
+    /// Change settings of a topic, broker or group. Its other settings are kept.
     Alter {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -74,17 +74,17 @@ enum Action {
     },
 }
 
-/// What is described or changed; the same words as kafka-configs.sh has.
+/// The entity to describe or alter. The options are those of kafka-configs.sh.
 #[derive(Args, Debug)]
 pub(crate) struct EntityArguments {
-    /// What kind of thing.
+    /// The type of the entity.
     #[arg(long, value_enum, value_name = "KIND")]
     entity_type: Option<EntityType>,
-    /// Name of the topic or group, or id of the broker; may be left out to describe all of them, of groups those for
-    /// which something is set.
+    /// Name of the topic or group, or id of the broker. Omit it to describe all topics, all brokers, or all groups that
+    /// have settings.
     #[arg(long, value_name = "NAME", group = "named", requires = "entity_type")]
     entity_name: Option<String>,
-    /// What all brokers have that are set to nothing else.
+    /// The cluster-wide defaults of brokers.
     #[arg(long, group = "named", requires = "entity_type")]
     entity_default: bool,
     /// The same as --entity-type topics --entity-name.
@@ -112,31 +112,31 @@ enum EntityType {
     Groups,
 }
 
-/// What is changed.
+/// The settings to add and delete.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Changes {
     /// Settings and their values, as a=1,b=[x,y]; may be given several times.
     #[arg(long, value_name = "NAME=VALUE")]
     add_config: Vec<String>,
-    /// A file of properties with such settings. Those of --add-config come before them.
+    /// A properties file with settings to add. --add-config overrides it.
     #[arg(long, value_name = "FILE")]
     add_config_file: Option<PathBuf>,
-    /// Settings that go back to their defaults, separated by commas.
+    /// Settings to reset to their defaults, separated by commas.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     delete_config: Vec<String>,
-    /// Leave it to the broker what to say of a setting that goes back to its default and has it already.
+    /// Sends the deletion of an unset setting to the broker instead of rejecting it here.
     #[arg(skip)]
     deletes_unset: bool,
 }
 
 impl Changes {
-    /// The same, and the broker has the word on settings that are deleted and were not set.
+    /// Returns a copy that lets the broker decide about deleting a setting that is not set.
     pub(crate) fn deleting_unset(&self) -> Self {
         Self { deletes_unset: true, ..self.clone() }
     }
 }
 
-/// A thing with settings.
+/// A config resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Entity {
     Topic(String),
@@ -173,7 +173,7 @@ impl Entity {
         }
     }
 
-    /// Who can answer: a broker's own settings, that broker.
+    /// A broker's own settings must be requested from that broker. Any broker serves the others.
     fn destination(&self, admin: &mut Admin) -> Result<Destination, Failure> {
         let (Self::Broker(id) | Self::Loggers(id)) = self else { return Ok(Destination::Any) };
         let brokers = admin.brokers()?;
@@ -185,7 +185,7 @@ impl Entity {
             .refused(ErrorCode::BROKER_ID_NOT_REGISTERED, ""))
     }
 
-    /// Number of the source of what was set on it.
+    /// The config source of settings made on this entity itself.
     fn own_source(&self) -> i8 {
         match self {
             Self::Topic(_) => 1,
@@ -220,7 +220,7 @@ impl std::fmt::Display for Entity {
 }
 
 impl EntityArguments {
-    /// Kind and name of the one topic or broker that is named.
+    /// The type and name of the entity, if exactly one topic or broker is named.
     pub(crate) fn single(&self) -> Option<(&'static str, &str)> {
         let name = self.entity_name.as_deref();
         match self.entity_type {
@@ -233,7 +233,7 @@ impl EntityArguments {
         }
     }
 
-    /// The things that are meant: all of a kind if none is named.
+    /// The selected entities: all of a type if no name is given.
     fn resolve(&self, admin: &mut Admin) -> Result<Vec<Entity>, Failure> {
         let broker = |text: &String| {
             let id = text.parse().map_err(|_| Failure::new(format!("`{text}` is no broker id; it is a number")))?;
@@ -290,13 +290,12 @@ fn groups_with_settings(admin: &mut Admin) -> Result<Vec<Entity>, Failure> {
         ErrorCode::NONE => {}
         code => return Err(Failure::new(format!("groups with settings: {} ({})", code.message(), code.name()))),
     }
-    // Brokers before version 1 know of client metrics only.
+    // Version 0 of the API has no filter and lists only client metrics.
     let groups = response.config_resources.into_iter().filter(|each| each.resource_type == GROUP);
     Ok(groups.map(|each| Entity::Group(each.resource_name.to_string())).collect())
 }
 
 impl Configs {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             Action::Describe { cluster, output, entity, all } => {
@@ -333,7 +332,7 @@ fn fetch_configs(admin: &mut Admin, entity: &Entity) -> Result<Vec<ConfigRow>, F
     }
 }
 
-/// What the broker that is asked first is set to, where it differs from the defaults. Secrets are left out.
+/// The non-default settings of the broker with the lowest id, without sensitive ones.
 pub(crate) fn broker_settings(admin: &mut Admin) -> Result<Vec<(String, String)>, Failure> {
     let Some(broker) = admin.brokers()?.first().copied() else { return Ok(Vec::new()) };
     let rows = fetch_configs(admin, &Entity::Broker(broker.0))?;
@@ -352,7 +351,7 @@ struct Row {
     is_read_only: bool,
 }
 
-/// Prints settings: those that were set on each thing itself, or all that it has.
+/// Prints the settings made on each entity itself, or with `all` every setting.
 pub(crate) fn describe(admin: &mut Admin, wanted: &EntityArguments, all: bool, json: bool) -> Result<(), Failure> {
     for entity in wanted.resolve(admin)? {
         let mut rows = fetch_configs(admin, &entity)?;
@@ -389,7 +388,7 @@ pub(crate) fn describe(admin: &mut Admin, wanted: &EntityArguments, all: bool, j
     Ok(())
 }
 
-/// Takes `a=1,b=[x,y]` apart: brackets keep the commas of a list.
+/// Parses `a=1,b=[x,y]`. Commas inside brackets belong to the value.
 fn parse_additions(texts: &[String]) -> Result<BTreeMap<String, String>, Failure> {
     let mut additions = BTreeMap::new();
     for text in texts {
@@ -417,7 +416,7 @@ fn parse_additions(texts: &[String]) -> Result<BTreeMap<String, String>, Failure
     Ok(additions)
 }
 
-/// Changes the settings of one thing.
+/// Changes the settings of one entity.
 pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Changes) -> Result<(), Failure> {
     let entities = match wanted {
         EntityArguments {

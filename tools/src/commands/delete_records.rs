@@ -1,4 +1,4 @@
-//! `corelane records`: deletes what is before an offset.
+//! `corelane records`: deletes the records before an offset.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ pub(crate) struct Records {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Delete the records before an offset. They do not come back.
+    /// Delete the records before an offset. This cannot be undone.
     Delete {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -42,7 +42,7 @@ enum Action {
         /// The partition.
         #[arg(long, short = 'p', value_name = "NUMBER", default_value_t = 0, requires = "topic")]
         partition: i32,
-        /// The first record that stays; -1 deletes all there are.
+        /// The first offset to keep; -1 deletes all records.
         #[arg(long, short = 'o', value_name = "OFFSET", allow_negative_numbers = true, requires = "topic")]
         offset: Option<i64>,
         /// Several partitions: {"partitions": [{"topic": "orders", "partition": 0, "offset": 5}], "version": 1}.
@@ -52,7 +52,6 @@ enum Action {
 }
 
 impl Records {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let Action::Delete { cluster, output, topic, partition, offset, offset_json_file } = &self.action;
         let wanted = match (topic, offset, offset_json_file) {
@@ -82,7 +81,7 @@ struct FilePartition {
     offset: i64,
 }
 
-/// Reads what is to be deleted from a file as kafka-delete-records.sh has it.
+/// Reads an offsets file in the format of kafka-delete-records.sh.
 pub(crate) fn parse_file(path: &std::path::Path) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
     let named = |failure: Failure| failure.during(&path.display().to_string());
     let file: File = serde_json::from_str(&read_text(path)?).map_err(|error| {
@@ -103,7 +102,7 @@ pub(crate) fn parse_file(path: &std::path::Path) -> Result<BTreeMap<TopicPartiti
     Ok(wanted)
 }
 
-/// Asks each leader; yields where each log begins now.
+/// Sends DeleteRecords to each leader and returns the new log start offsets.
 pub(crate) fn delete(
     admin: &mut Admin,
     wanted: &BTreeMap<TopicPartition, i64>,
@@ -134,7 +133,7 @@ pub(crate) fn delete(
     Ok(outcomes)
 }
 
-/// Tells how that went, in the words of kafka-delete-records.sh.
+/// Prints the results as kafka-delete-records.sh does.
 pub(crate) fn report(outcomes: &BTreeMap<TopicPartition, Result<i64, ErrorCode>>) -> Result<(), Failure> {
     line("Executing records delete operation")?;
     line("Records delete operation completed:")?;

@@ -1,4 +1,4 @@
-//! `corelane format`: gives the data directories of a broker their identity, before it joins its cluster.
+//! `corelane format`: writes the cluster id and node id to a broker's data directories before it joins its cluster.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -35,13 +35,13 @@ pub(crate) struct Format {
     /// Id of the cluster, the same for all its nodes.
     #[arg(long, short = 't', value_name = "ID", allow_hyphen_values = true, required = true)]
     cluster_id: Option<String>,
-    /// Leave directories alone that have an identity already.
+    /// Skip directories that are already formatted.
     #[arg(long, short = 'g')]
     ignore_formatted: bool,
-    /// A user who can log in by SCRAM from the first start on: SCRAM-SHA-256=[name=alice,password=secret].
+    /// A SCRAM user that exists from the first start: SCRAM-SHA-256=[name=alice,password=secret].
     #[arg(long, short = 'S', value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
-    /// Without effect, as a broker holds no controllers; for scripts that call Kafka's tool.
+    /// Has no effect, since a broker hosts no controllers. Accepted for scripts that call Kafka's tool.
     #[arg(long, short = 'N')]
     no_initial_controllers: bool,
 }
@@ -53,14 +53,13 @@ enum Other {
 }
 
 impl Format {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         if let Some(Other::RandomUuid) = &self.other {
             return line(random_id()?);
         }
         let cluster_id = self.cluster_id.as_deref().unwrap_or_default();
         check_cluster_id(cluster_id, "corelane format")?;
-        // The notices are for the start.
+        // `corelane start` prints the notices.
         let (config, _) = self.settings.read()?;
         let mut directories = Directories::scan(&config, cluster_id)?;
         directories.add_users(&self.add_scram)?;
@@ -85,16 +84,16 @@ impl Format {
 pub(crate) struct Directories<'a> {
     config: &'a BrokerConfig,
     cluster_id: &'a str,
-    /// Those that have an identity, which is the right one.
+    /// Directories that are already formatted for this node and cluster.
     pub(crate) formatted: Vec<PathBuf>,
     /// The others, which may not exist yet.
     pub(crate) empty: Vec<PathBuf>,
-    /// Records that make the first users.
+    /// The records that create the initial users.
     users: Vec<MetadataRecord>,
 }
 
 impl<'a> Directories<'a> {
-    /// Looks which directories have an identity. The errors are in the words of Kafka's tool.
+    /// Finds the directories that are already formatted. The error texts are those of Kafka's tool.
     pub(crate) fn scan(config: &'a BrokerConfig, cluster_id: &'a str) -> Result<Self, Failure> {
         let (formatted, empty, users) = (Vec::new(), Vec::new(), Vec::new());
         let mut directories = Self { config, cluster_id, formatted, empty, users };
@@ -110,7 +109,7 @@ impl<'a> Directories<'a> {
         Ok(directories)
     }
 
-    /// Has the cluster begin with users who can log in by SCRAM.
+    /// Adds the SCRAM users that the cluster starts with.
     pub(crate) fn add_users(&mut self, arguments: &[String]) -> Result<(), Failure> {
         let mut known = BTreeSet::new();
         for argument in arguments {
@@ -147,7 +146,7 @@ impl<'a> Directories<'a> {
         Ok(())
     }
 
-    /// Refuses directories that have an identity, unless they are to be left alone.
+    /// Fails if a directory is already formatted, unless `ignores` is set.
     pub(crate) fn check_formatted(&self, ignores: bool) -> Result<(), Failure> {
         match self.formatted.first() {
             Some(directory) if !ignores => Err(Failure::new(format!(
@@ -170,8 +169,8 @@ impl<'a> Directories<'a> {
             written.map_err(|error| Failure::from(error).during(&directory.display().to_string()))
         };
         if self.config.cluster.is_none() && directory == Path::new(self.config.metadata_log_dir()) {
-            // Without the voters Kafka never elects a controller. It puts its own address there when it starts; a single node
-            // of ours needs none.
+            // Without a voters record, Kafka never elects a controller. It replaces this address with its own when it
+            // starts, and a single Corelane node does not use it.
             let controller =
                 VoterEndpoint { listener: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 };
             let voter = NodeIdentity { id: node_id, directory_id, controller }.voter();
@@ -186,7 +185,7 @@ impl<'a> Directories<'a> {
     }
 }
 
-/// Refuses what cannot be the id of a cluster. `tool` is the command that prints one.
+/// Rejects an invalid cluster id. The remedy names `tool` as the command that generates one.
 pub(crate) fn check_cluster_id(id: &str, tool: &str) -> Result<(), Failure> {
     if !id.is_empty() && !id.contains(char::is_whitespace) {
         return Ok(());
@@ -194,7 +193,7 @@ pub(crate) fn check_cluster_id(id: &str, tool: &str) -> Result<(), Failure> {
     Err(Failure::new(format!("--cluster-id: `{id}` is no id")).remedy(format!("{tool} random-uuid prints one.")))
 }
 
-/// The data directories of a node, in the order of their names, as Kafka's tool goes through them.
+/// The data directories of a node, sorted by name as in Kafka's tool.
 pub(crate) fn all(config: &BrokerConfig) -> Vec<PathBuf> {
     let metadata = PathBuf::from(config.metadata_log_dir());
     let mut directories: Vec<PathBuf> = config.log_dirs.iter().map(PathBuf::from).chain([metadata]).collect();
@@ -203,7 +202,7 @@ pub(crate) fn all(config: &BrokerConfig) -> Vec<PathBuf> {
     directories
 }
 
-/// Whose a directory is; none if nobody has formatted it.
+/// Reads a directory's `meta.properties`. Returns `None` if the directory is not formatted.
 pub(crate) fn identity(directory: &Path) -> Result<Option<MetaProperties>, Failure> {
     let path = directory.join(META_PROPERTIES);
     let text = match fs::read_to_string(&path) {
@@ -219,14 +218,13 @@ pub(crate) fn random_id() -> Result<Uuid, Failure> {
     Ok(Uuid::from_random(random_bits()?))
 }
 
-/// Random bits of the system.
 pub(crate) fn random_bits() -> Result<u128, Failure> {
     let mut bytes = [0; 16];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(u128::from_be_bytes(bytes))
 }
 
-/// The file appears whole or not at all, and stays after a loss of power.
+/// Writes a file atomically, so that it also survives a loss of power.
 fn write_durably(directory: &Path, name: &str, content: &[u8]) -> std::io::Result<()> {
     fs::create_dir_all(directory)?;
     let draft = directory.join(format!("{name}.tmp"));

@@ -1,4 +1,4 @@
-//! `corelane offsets`: where partitions begin and end, and where a time is in them.
+//! `corelane offsets`: prints the start or end offsets of partitions, or the offsets for a timestamp.
 
 use std::collections::BTreeMap;
 
@@ -32,28 +32,28 @@ pub(crate) struct Offsets {
     /// Topics; all of them if none is named.
     #[arg(value_name = "TOPIC")]
     plain: Vec<String>,
-    /// The same as naming the topic plainly.
+    /// The same as the positional argument.
     #[arg(long = "topic", short = 't', value_name = "TOPIC")]
     flagged: Vec<String>,
     #[command(flatten)]
     query: Query,
 }
 
-/// Which partitions, and where in them; the same words as kafka-get-offsets.sh has.
+/// The partitions and the timestamp to look up. The options are those of kafka-get-offsets.sh.
 #[derive(Args, Debug)]
 pub(crate) struct Query {
     /// Only these partitions.
     #[arg(long, value_name = "NUMBER", value_delimiter = ',')]
     partitions: Vec<i32>,
-    /// Where: latest, earliest, max-timestamp, or a time in milliseconds since 1970 UTC.
+    /// The offset to look up: latest, earliest, max-timestamp, or a time in milliseconds since 1970 UTC.
     #[arg(long, value_name = "TIME", default_value = "latest", value_parser = parse_time, allow_hyphen_values = true)]
     time: i64,
-    /// Leave out the topics that brokers use for themselves.
+    /// Exclude internal topics.
     #[arg(long)]
     exclude_internal_topics: bool,
 }
 
-/// A time by name or number.
+/// Parses a timestamp, or the name of a special one.
 fn parse_time(text: &str) -> Result<i64, ValueError> {
     if let Some((_, time)) = TIMES.iter().find(|(name, _)| *name == text) {
         return Ok(*time);
@@ -65,7 +65,6 @@ fn parse_time(text: &str) -> Result<i64, ValueError> {
 }
 
 impl Offsets {
-    /// Prints them.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let admin = &mut self.cluster.admin()?;
         let names: Vec<String> = self.plain.iter().chain(&self.flagged).cloned().collect();
@@ -88,7 +87,7 @@ struct Row<'a> {
 }
 
 impl Query {
-    /// Prints the offset of each partition of these topics that is wanted; a lack of any is a failure.
+    /// Prints the offset of each selected partition of these topics. Fails if none is selected.
     pub(crate) fn print(
         &self,
         admin: &mut Admin,
@@ -122,7 +121,7 @@ impl Query {
         let mut failures = Vec::new();
         for (TopicPartition { topic, partition }, found) in found {
             match found {
-                // Where no record is that young there is nothing to print, as in Kafka's tool.
+                // Like Kafka's tool, print nothing if no record is at or after the timestamp.
                 Ok(found) => {
                     if let Some(offset) = found.offset {
                         line(format!("{topic}:{partition}:{offset}"))?;

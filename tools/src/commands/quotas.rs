@@ -1,4 +1,4 @@
-//! `corelane quotas`: how much clients and addresses may use of each broker.
+//! `corelane quotas`: lists, sets and removes the quotas of users, clients and addresses.
 
 use clap::{Args, Subcommand};
 use corelane_client::{Destination, ErrorCode};
@@ -27,7 +27,7 @@ pub(crate) struct Quotas {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Print quotas: all, or those of the clients that are named.
+    /// Print all quotas, or those of the given entities.
     List {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -36,7 +36,7 @@ enum Action {
         #[command(flatten)]
         entity: EntityArguments,
     },
-    /// Set quotas; those that are not named stay.
+    /// Set quotas. The entity's other quotas are kept.
     ///
     /// Clients have producer_byte_rate and consumer_byte_rate (bytes a second), request_percentage (100 is one thread)
     /// and controller_mutation_rate (partitions a second). Addresses have connection_creation_rate.
@@ -55,13 +55,13 @@ enum Action {
         cluster: ClusterArguments,
         #[command(flatten)]
         entity: EntityArguments,
-        /// Those that are removed [default: all].
+        /// Quotas to remove [default: all].
         #[arg(value_name = "QUOTA")]
         quotas: Vec<String>,
     },
 }
 
-/// Whose quotas. A user and a client may be named together.
+/// The entity that the quotas apply to. A user and a client may be combined.
 #[derive(Args, Debug)]
 struct EntityArguments {
     /// A user.
@@ -84,7 +84,7 @@ struct EntityArguments {
     default_ip: bool,
 }
 
-/// A quota of an entity, whose parts without a name are defaults.
+/// One quota of an entity. A part without a name is the default of its type.
 #[derive(Serialize)]
 struct Row {
     entity: Vec<Part>,
@@ -105,7 +105,7 @@ fn parse_quota(text: &str) -> Result<(String, f64), ValueError> {
 }
 
 impl EntityArguments {
-    /// Types and names; none is the default.
+    /// The type and name of each part. `None` is the default of its type.
     fn parts(&self) -> Vec<(&'static str, Option<&str>)> {
         let all = [
             ("user", &self.user, self.default_user),
@@ -118,7 +118,6 @@ impl EntityArguments {
 }
 
 impl Quotas {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             Action::List { cluster, output, entity } => {
@@ -141,7 +140,7 @@ impl Quotas {
     }
 }
 
-/// The quotas of all entities with these parts, or with no others.
+/// The quotas of entities that have these parts. With `strict`, they must have no other parts.
 fn rows(admin: &mut Admin, parts: &[(&'static str, Option<&str>)], strict: bool) -> Result<Vec<Row>, Failure> {
     let component = |(kind, name): &(&'static str, Option<&str>)| ComponentData {
         entity_type: (*kind).into(),

@@ -24,8 +24,7 @@ use crate::support::arguments::ClusterArguments;
 use crate::support::failure::{Failure, first_of};
 use crate::support::output::{OutputArguments, line, print_json, table};
 
-/// Milliseconds that the broker waits before it aborts what a producer leaves open that ends a transaction here: it never
-/// begins one.
+/// The transaction timeout that `terminate` sends in InitProducerId. It never applies: no transaction follows.
 const TERMINATION_TIMEOUT_MS: i32 = 1;
 const MINUTE_MS: i64 = 60_000;
 
@@ -50,14 +49,14 @@ enum Action {
         /// Only those of these producers.
         #[arg(long, value_name = "ID", value_delimiter = ',')]
         producer_id: Vec<i64>,
-        /// Only those that have been open for longer.
+        /// Only transactions that have been open for longer than this.
         #[arg(long, value_name = "MS", value_parser = clap::value_parser!(i64).range(0..))]
         duration_ms: Option<i64>,
-        /// Only those that match this regular expression as a whole; brokers before Kafka 4.2 do not know it.
+        /// Only ids that fully match this regular expression; brokers before Kafka 4.2 do not support it.
         #[arg(long, value_name = "PATTERN")]
         pattern: Option<String>,
     },
-    /// Print what the coordinators know of transactional ids, with the partitions of open transactions.
+    /// Print the state of transactional ids, with the partitions of open transactions.
     Describe {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -67,7 +66,7 @@ enum Action {
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
     },
-    /// Print the producers that partitions know, and where those have transactions open.
+    /// Print the active producers of partitions, and the start offsets of their open transactions.
     Producers {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -76,7 +75,7 @@ enum Action {
         /// Topics, or some partitions of them, as orders:0,1.
         #[arg(value_name = "TOPIC[:PARTITIONS]", required = true)]
         topics: Vec<String>,
-        /// Ask this broker, which has a replica, instead of the leaders.
+        /// Query this broker, which must have a replica, instead of the leaders.
         #[arg(long, value_name = "ID")]
         broker_id: Option<i32>,
     },
@@ -89,37 +88,36 @@ enum Action {
         /// Topics, or some partitions of them, as orders:0,1.
         #[arg(value_name = "TOPIC[:PARTITIONS]", required_unless_present = "broker_id")]
         topics: Vec<String>,
-        /// Only where this broker has a replica, which it is asked about; in all topics if none are named.
+        /// Query this broker about its replicas; in all topics if none are given.
         #[arg(long, value_name = "ID")]
         broker_id: Option<i32>,
-        /// Minutes that a transaction may be open; use the broker's transaction.max.timeout.ms and some more.
+        /// Minutes that a transaction may be open; use a little more than the broker's transaction.max.timeout.ms.
         #[arg(long, value_name = "MINUTES", default_value_t = 20, value_parser = clap::value_parser!(i64).range(0..))]
         minutes: i64,
     },
-    /// Abort in one partition what no coordinator will end. Whatever the coordinator says of the transaction is ignored: ask
-    /// for those that are hanging first.
+    /// Abort a hanging transaction in one partition. This bypasses the coordinator, so confirm with `hanging` first.
     Abort {
         #[command(flatten)]
         cluster: ClusterArguments,
         /// The partition, as orders:0.
         #[arg(value_name = "TOPIC:PARTITION")]
         partition: String,
-        /// Offset at which the transaction begins there, as `producers` prints it.
+        /// The transaction's start offset in the partition, as `producers` prints it.
         #[arg(long, value_name = "OFFSET", value_parser = clap::value_parser!(i64).range(0..))]
         #[arg(required_unless_present = "producer_id")]
         start_offset: Option<i64>,
-        /// Its producer, instead of the offset; with the two epochs.
+        /// The transaction's producer, instead of the offset; requires both epochs.
         #[arg(long, value_name = "ID", conflicts_with = "start_offset")]
         #[arg(requires_all = ["producer_epoch", "coordinator_epoch"])]
         producer_id: Option<i64>,
         /// Epoch of the producer.
         #[arg(long, value_name = "EPOCH", requires = "producer_id")]
         producer_epoch: Option<i16>,
-        /// Epoch of the coordinator that ends it; not below the one that `producers` prints.
+        /// Epoch of the coordinator; at least the one that `producers` prints.
         #[arg(long, value_name = "EPOCH", requires = "producer_id")]
         coordinator_epoch: Option<i32>,
     },
-    /// Abort the open transaction of a transactional id, wherever it has written, and fence its producer.
+    /// Abort the open transaction of a transactional id in all its partitions, and fence its producer.
     Terminate {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -130,7 +128,6 @@ enum Action {
 }
 
 impl Transactions {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             Action::List { cluster, output, state, producer_id, duration_ms, pattern } => {
@@ -240,7 +237,7 @@ fn list(admin: &mut Admin, request: &ListTransactionsRequest, json: bool) -> Res
     print_table(&["TRANSACTIONAL-ID", "COORDINATOR", "PRODUCER-ID", "STATE"], &cells.collect::<Vec<_>>())
 }
 
-/// What the coordinator of a transactional id knows of it.
+/// Fetches the state of a transactional id from its coordinator.
 fn state_of(admin: &mut Admin, id: &str) -> Result<TransactionState, Failure> {
     let request = DescribeTransactionsRequest { transactional_ids: vec![KafkaString::copied(id)] };
     let verdict = |response: &DescribeTransactionsResponse| {
@@ -326,10 +323,10 @@ fn describe(admin: &mut Admin, ids: &[String], json: bool) -> Result<(), Failure
 
 type Producers = Vec<(TopicPartition, ProducerState)>;
 
-/// Partitions, by the broker that is asked about them.
+/// Partitions, grouped by the broker to query.
 type PartitionsByBroker = BTreeMap<NodeId, Vec<TopicPartition>>;
 
-/// Whom to ask about partitions: this broker, or else those that lead them.
+/// Routes the partitions to `broker` if given, or else to their leaders.
 fn route_partitions(
     admin: &mut Admin,
     partitions: &[TopicPartition],
@@ -365,7 +362,7 @@ fn known_broker(admin: &mut Admin, broker: NodeId) -> Result<(), Failure> {
     }
 }
 
-/// The producers that partitions know.
+/// Fetches the active producers of partitions.
 fn producers(admin: &mut Admin, by_broker: &PartitionsByBroker) -> Result<Producers, Failure> {
     let mut found = Vec::new();
     for (node, partitions) in by_broker {
@@ -396,7 +393,7 @@ struct ProducerRow<'a> {
     partition: i32,
     producer_id: i64,
     producer_epoch: i32,
-    /// Null if a coordinator has not ended anything of it there yet.
+    /// Null if the partition has no marker for this producer yet.
     coordinator_epoch: Option<i32>,
     last_sequence: i32,
     /// Milliseconds since 1970.
@@ -449,8 +446,7 @@ fn print_producers(found: &Producers, json: bool) -> Result<(), Failure> {
     print_table(&header, &cells.collect::<Vec<_>>())
 }
 
-/// The open transactions in these partitions that are older than `age_ms` and that their coordinators do not know to be open
-/// there (KIP-664).
+/// Finds open transactions that are older than `age_ms` and whose coordinator does not list the partition (KIP-664).
 fn hanging(admin: &mut Admin, by_broker: &PartitionsByBroker, age_ms: i64) -> Result<Producers, Failure> {
     let now = wall_clock().0;
     let is_old = |producer: &ProducerState| now.saturating_sub(producer.last_timestamp.0) >= age_ms;
@@ -499,14 +495,14 @@ fn one_partition(admin: &mut Admin, text: &str) -> Result<TopicPartition, Failur
     }
 }
 
-/// Whose transaction is ended, and in whose name.
+/// The producer and the epochs of an abort marker.
 struct AbortTarget {
     id: i64,
     epoch: i16,
     coordinator_epoch: i32,
 }
 
-/// Whose transaction begins at an offset.
+/// Finds the producer whose open transaction starts at `offset`.
 fn transaction_at(admin: &mut Admin, at: &TopicPartition, offset: i64) -> Result<AbortTarget, Failure> {
     let by_broker = route_partitions(admin, std::slice::from_ref(at), None)?;
     let found = producers(admin, &by_broker)?;
@@ -520,7 +516,7 @@ fn transaction_at(admin: &mut Admin, at: &TopicPartition, offset: i64) -> Result
     Ok(AbortTarget {
         id: producer.producer_id.0,
         epoch: i16::try_from(producer.producer_epoch).unwrap_or(-1),
-        // No coordinator has ended anything of it there yet: any may.
+        // The epoch is -1 if the partition has no marker for this producer yet. Any epoch is accepted then.
         coordinator_epoch: producer.coordinator_epoch.max(0),
     })
 }
@@ -548,7 +544,7 @@ fn abort(admin: &mut Admin, at: &TopicPartition, producer: &AbortTarget) -> Resu
 }
 
 fn terminate(admin: &mut Admin, id: &str) -> Result<(), Failure> {
-    // Not one that nobody knows: the request would make it.
+    // Check that the id exists first, because InitProducerId would create it.
     state_of(admin, id)?;
     let request = InitProducerIdRequest {
         transactional_id: Some(KafkaString::copied(id)),
@@ -557,7 +553,7 @@ fn terminate(admin: &mut Admin, id: &str) -> Result<(), Failure> {
         producer_epoch: -1,
         ..InitProducerIdRequest::default()
     };
-    // While the transaction is being aborted it says so, and is asked again.
+    // The coordinator returns a retriable error until the abort is complete.
     let verdict = |response: &InitProducerIdResponse| response.error_code;
     let response = admin.call_until(Destination::Transaction(id.to_owned()), request, i16::MAX, verdict)?;
     match response.error_code {

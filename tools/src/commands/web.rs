@@ -18,7 +18,7 @@ use crate::support::failure::Failure;
 use crate::support::output::note;
 use crate::support::value_error::ValueError;
 
-/// It is no flag because other users of the machine can read a command line.
+/// An environment variable rather than a flag, because other users of the machine can read a command line.
 const PASSWORD_VARIABLE: &str = "CORELANE_CONSOLE_PASSWORD";
 
 /// Arguments of `corelane console`.
@@ -98,7 +98,7 @@ impl ServerArguments {
     }
 }
 
-/// How a cluster is reached, and the mechanisms by which users log in there as themselves.
+/// Returns the cluster's connection settings, and the SASL mechanisms with which users log in as themselves.
 pub(crate) fn reach(
     mut properties: Properties,
     arguments: &ClusterArguments,
@@ -116,7 +116,7 @@ pub(crate) fn listen(options: WebOptions, password_source: &str) -> Result<Web, 
     Ok(web)
 }
 
-/// Refuses other settings than those of a key store: to ignore `ssl.client.auth` would let more clients in.
+/// Accepts only key store settings. Silently ignoring `ssl.client.auth` would admit more clients than intended.
 fn read_https_config(file: &Path) -> Result<ListenerSecurity, Failure> {
     let settings = read_settings(file)?;
     match settings.iter().find(|it| !(it.name.starts_with("ssl.key") && STORES.contains(&it.name.as_str()))) {
@@ -128,7 +128,7 @@ fn read_https_config(file: &Path) -> Result<ListenerSecurity, Failure> {
 }
 
 fn parse_address(text: &str) -> Result<(String, u16), ValueError> {
-    // Without a port, `Address` would take a broker's.
+    // Without a port, `Address` would default to a broker's port.
     if !text.contains(':') || text.ends_with(']') {
         return Err(ValueError::MissingPort);
     }

@@ -20,13 +20,13 @@ use crate::support::output::line;
 pub(super) struct Acls {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Print ACLs: all of them, or those of the resources that are named.
+    /// Print all ACLs, or those of the given resources.
     #[arg(long, conflicts_with_all = ["producer", "consumer", "allow_principal", "deny_principal"])]
     list: bool,
-    /// Allow or deny something.
+    /// Add ACLs that allow or deny operations.
     #[arg(long)]
     add: bool,
-    /// Take ACLs back. Without a principal, those of everybody.
+    /// Remove ACLs. Without a principal, remove those of all principals.
     #[arg(long)]
     remove: bool,
     /// With --list: only those for this principal.
@@ -42,7 +42,6 @@ pub(super) struct Acls {
 }
 
 impl Acls {
-    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let admin = &mut self.bootstrap.admin()?;
         if self.list {
@@ -83,7 +82,7 @@ impl Acls {
     }
 }
 
-/// Adds what is not there yet.
+/// Adds the entries that do not exist yet.
 fn add_new(admin: &mut Admin, resource: &Resource, entries: BTreeSet<Entry>) -> Result<(), Failure> {
     let known = list_of(admin, Some(resource))?.remove(resource).unwrap_or_default();
     let (known, new): (BTreeSet<_>, BTreeSet<_>) = entries.into_iter().partition(|entry| known.contains(entry));

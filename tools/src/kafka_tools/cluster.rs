@@ -6,7 +6,7 @@ use super::Bootstrap;
 use crate::commands::cluster;
 use crate::support::failure::Failure;
 
-/// Print what a cluster is, or unregister a broker.
+/// Describe a cluster, or unregister a broker.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct ClusterTool {
@@ -20,7 +20,7 @@ enum ClusterAction {
     ClusterId(Bootstrap),
     /// Print the brokers.
     ListEndpoints(Bootstrap),
-    /// Have the cluster forget a broker.
+    /// Unregister a broker.
     Unregister {
         #[command(flatten)]
         bootstrap: Bootstrap,
@@ -31,7 +31,6 @@ enum ClusterAction {
 }
 
 impl ClusterTool {
-    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             ClusterAction::Unregister { bootstrap, id } => cluster::unregister(&mut bootstrap.admin()?, *id, false),
@@ -50,7 +49,6 @@ pub(super) struct BrokerApiVersions {
 }
 
 impl BrokerApiVersions {
-    /// Prints them.
     pub(super) fn run(&self) -> Result<(), Failure> {
         cluster::api_versions(&mut self.bootstrap.admin()?, false)
     }
@@ -73,7 +71,6 @@ enum FeaturesAction {
 }
 
 impl Features {
-    /// Prints them.
     pub(super) fn run(&self) -> Result<(), Failure> {
         match self.action {
             FeaturesAction::Describe => cluster::features(&mut self.bootstrap.admin()?, false),
@@ -81,7 +78,7 @@ impl Features {
     }
 }
 
-/// Print what the metadata quorum is doing.
+/// Describe the metadata quorum.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct MetadataQuorum {
@@ -93,22 +90,21 @@ pub(super) struct MetadataQuorum {
 
 #[derive(Debug, Subcommand)]
 enum QuorumAction {
-    /// Print who leads, or how far each replica is.
+    /// Print the quorum's status or its replication progress.
     Describe {
-        /// Who leads.
+        /// Print the leader, voters and observers.
         #[arg(long, required_unless_present = "replication", conflicts_with = "replication")]
         status: bool,
-        /// How far each replica is.
+        /// Print the progress of each replica.
         #[arg(long)]
         replication: bool,
-        /// Print how long ago instead of times.
+        /// Print elapsed times instead of timestamps.
         #[arg(long, requires = "replication")]
         human_readable: bool,
     },
 }
 
 impl MetadataQuorum {
-    /// Prints it.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let QuorumAction::Describe { replication, human_readable, .. } = &self.action;
         let admin = &mut self.bootstrap.admin()?;
@@ -119,13 +115,13 @@ impl MetadataQuorum {
     }
 }
 
-/// Print how many bytes partitions take in the log directories.
+/// Print the size of partitions in the log directories.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct LogDirs {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Print them.
+    /// Describe the log directories.
     #[arg(long, required = true)]
     describe: bool,
     /// Only these topics.
@@ -137,7 +133,6 @@ pub(super) struct LogDirs {
 }
 
 impl LogDirs {
-    /// Prints them.
     pub(super) fn run(&self) -> Result<(), Failure> {
         cluster::log_dirs(&mut self.bootstrap.admin()?, &self.topic_list, &self.broker_list, false)
     }

@@ -8,20 +8,20 @@ use crate::commands::configs::{Changes, EntityArguments, alter, describe};
 use crate::support::failure::Failure;
 use crate::support::output::line;
 
-/// Describe and change what topics, brokers and groups are set to.
+/// Describe and change the settings of topics, brokers and groups.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 #[command(group(ArgGroup::new("action").required(true).args(["describe", "alter"])))]
 pub(super) struct Configs {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Print what was set.
+    /// Print the dynamic settings.
     #[arg(long)]
     describe: bool,
-    /// Change it.
+    /// Change settings.
     #[arg(long)]
     alter: bool,
-    /// Print everything, also defaults.
+    /// Print all settings, including defaults.
     #[arg(long, requires = "describe")]
     all: bool,
     #[command(flatten)]
@@ -31,7 +31,6 @@ pub(super) struct Configs {
 }
 
 impl Configs {
-    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let admin = &mut self.bootstrap.admin()?;
         if self.alter {
@@ -39,7 +38,7 @@ impl Configs {
         }
         match describe(admin, &self.entity, self.all, false) {
             Err(failure) => match (self.entity.single(), failure.code()) {
-                // For Kafka's tool this is an answer like others.
+                // Kafka's tool does not treat a missing entity as an error.
                 (
                     Some((kind, name)),
                     Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::BROKER_ID_NOT_REGISTERED),

@@ -24,7 +24,7 @@ pub(super) struct ConsoleConsumer {
     /// Topic to read.
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
-    /// Read the topics that there are now and whose names match a regular expression.
+    /// Read the existing topics whose names match a regular expression.
     #[arg(long, value_name = "REGEX", alias = "whitelist", conflicts_with = "partition")]
     include: Option<String>,
     /// Group to read in; one of its own if none is named.
@@ -36,13 +36,13 @@ pub(super) struct ConsoleConsumer {
     /// Where to begin in the partition: an offset, earliest or latest.
     #[arg(long, value_name = "OFFSET", value_parser = parse_offset, requires = "partition")]
     offset: Option<StartOffset>,
-    /// Begin with the first record there is.
+    /// Start at the earliest record.
     #[arg(long, conflicts_with = "offset")]
     from_beginning: bool,
-    /// Stop after so many records.
+    /// Stop after this many records.
     #[arg(long, value_name = "COUNT", value_parser = parse_limit, allow_negative_numbers = true)]
     max_messages: Option<Limit>,
-    /// Stop when no record has come for so long.
+    /// Stop when no record has arrived for this long.
     #[arg(long, value_name = "MS", value_parser = parse_limit, allow_negative_numbers = true)]
     timeout_ms: Option<Limit>,
     /// Which records to print.
@@ -53,12 +53,12 @@ pub(super) struct ConsoleConsumer {
     /// TransactionLogMessageFormatter.
     #[arg(long, value_name = "CLASS")]
     formatter: Option<String>,
-    /// What to print of a record: print.timestamp, print.partition, print.offset, print.epoch, print.headers, print.key,
-    /// print.value, key.separator, headers.separator, line.separator, null.literal; key.deserializer, value.deserializer
-    /// and headers.deserializer name one of Kafka's classes.
+    /// A formatter property: print.timestamp, print.partition, print.offset, print.epoch, print.headers, print.key,
+    /// print.value, key.separator, headers.separator, line.separator, null.literal; key.deserializer,
+    /// value.deserializer and headers.deserializer name one of Kafka's classes.
     #[arg(long, alias = "property", value_name = "NAME=VALUE", value_parser = parse_pair)]
     formatter_property: Vec<(String, String)>,
-    /// A file with such properties. Those of --formatter-property come before them.
+    /// A file with formatter properties. --formatter-property overrides it.
     #[arg(long, value_name = "FILE")]
     formatter_config: Option<PathBuf>,
     /// The same as the property key.deserializer.
@@ -67,16 +67,16 @@ pub(super) struct ConsoleConsumer {
     /// The same as the property value.deserializer.
     #[arg(long, value_name = "CLASS")]
     value_deserializer: Option<String>,
-    /// Go on with the next record when one is not what its deserializer reads.
+    /// Skip records that cannot be deserialized.
     #[arg(long)]
     skip_message_on_error: bool,
-    /// Settings of Kafka's consumer, such as group.id=billing or auto.offset.reset=earliest. Those that have no effect here are
-    /// named in a notice.
+    /// Settings of Kafka's consumer, such as group.id=billing or auto.offset.reset=earliest. Unsupported ones are
+    /// listed in a notice.
     #[arg(long, alias = "consumer-property", value_name = "NAME=VALUE", value_parser = parse_pair)]
     command_property: Vec<(String, String)>,
 }
 
-/// A number that is no limit if it is negative.
+/// A negative number on the command line means no limit.
 type Limit = Option<u64>;
 
 fn parse_limit(text: &str) -> Result<Limit, std::num::ParseIntError> {
@@ -84,7 +84,6 @@ fn parse_limit(text: &str) -> Result<Limit, std::num::ParseIntError> {
 }
 
 impl ConsoleConsumer {
-    /// Prints the records.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let mut consume = Consume::with_format(Format::Console(self.format()?));
         consume.topic = self.topic.iter().cloned().collect();
@@ -112,7 +111,7 @@ impl ConsoleConsumer {
             consume.offset = Some(start);
         }
         if consume.group.is_none() && member.instance_id.is_some() {
-            // As with Kafka's tool, which makes up a group for each run.
+            // Like Kafka's tool, generate a group for each run.
             consume.group = Some(format!("console-consumer-{}", wall_clock().0 % 100_000));
         }
         consume.membership = Some(member);
@@ -123,7 +122,7 @@ impl ConsoleConsumer {
         consume.run()
     }
 
-    /// The group that all places agree on.
+    /// The group id. `--group` and the `group.id` property must agree.
     fn group(&self, properties: &mut Properties) -> Result<Option<String>, Failure> {
         let group = match (&self.group, properties.text("group.id")) {
             (Some(option), Some(property)) if *option != property => {
@@ -140,7 +139,7 @@ impl ConsoleConsumer {
         }
     }
 
-    /// Where the options say to begin.
+    /// The start offset that the options select.
     fn start(&self, properties: &Properties) -> Result<Option<StartOffset>, Failure> {
         match properties.get("auto.offset.reset") {
             Some(reset) if self.from_beginning && reset != "earliest" => Err(Failure::of_usage(format!(

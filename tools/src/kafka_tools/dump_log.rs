@@ -19,7 +19,6 @@ pub(super) struct DumpLog {
 }
 
 impl DumpLog {
-    /// Explains them.
     pub(super) fn run(&self) -> Result<(), Failure> {
         dump(&self.files, &self.options, false)
     }

@@ -1,4 +1,4 @@
-//! How Kafka's tools tell a failure. Scripts look at the status, and for words where these have always stood.
+//! Reports failures as Kafka's tools do. Scripts depend on the exit status, the text and the stream that it goes to.
 
 use std::process::ExitCode;
 
@@ -7,21 +7,21 @@ use corelane_client::ErrorCode;
 use crate::support::failure::Failure;
 use crate::support::output::{self, note};
 
-/// How one tool tells a failure.
+/// The way in which a tool reports a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FailureStyle {
     /// On the standard error, with status 1.
     Stderr,
     /// kafka-topics: on the standard output, with status 1.
     Topics,
-    /// kafka-acls: the same in other words.
+    /// kafka-acls: like kafka-topics, with another text.
     Acls,
     /// kafka-consumer-groups: on the standard output, with status 0.
     Groups,
 }
 
 impl FailureStyle {
-    /// Tells how it went; the status is that of Kafka's tool.
+    /// Reports a failure, if any, and returns the exit status of Kafka's tool.
     pub(super) fn exit_code(self, outcome: Result<(), Failure>, program: &str) -> ExitCode {
         let failure = match outcome {
             Err(failure) if self != Self::Stderr && !failure.is_of_usage() => failure,
@@ -42,7 +42,7 @@ impl FailureStyle {
             (Self::Acls, _) => (format!("Error while executing ACL command: {class}: {words}"), ExitCode::FAILURE),
             _ => (format!("Error while executing topic command : {words}"), ExitCode::FAILURE),
         };
-        // Nobody is left to tell if the output is closed.
+        // The standard error below gets the message even if the output is closed.
         let _ = output::line(line);
         note(format!("ERROR {class}: {words}"));
         if let Some(remedy) = remedy {
@@ -52,7 +52,7 @@ impl FailureStyle {
     }
 }
 
-/// What the broker said, or else Kafka's words for the code.
+/// The broker's message, or else Kafka's default message for the code.
 pub(super) fn words(code: ErrorCode, message: &str) -> String {
     let row = ROWS.iter().find(|(row, ..)| *row == code);
     match (message, row) {
@@ -75,7 +75,7 @@ pub(super) fn exception(code: ErrorCode) -> String {
     format!("org.apache.kafka.common.errors.{name}Exception")
 }
 
-/// Code, class without `Exception` unless it follows from the code's name, and Kafka's words.
+/// An error code, its class without `Exception` (empty if it follows from the code's name), and Kafka's message.
 type Row = (ErrorCode, &'static str, &'static str);
 
 const ROWS: &[Row] = &[

@@ -13,7 +13,7 @@ use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 use crate::support::output::{line, note, table};
 
-/// List, describe, move and delete consumer groups.
+/// List, describe and delete consumer groups, and reset their offsets.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 #[command(group(ArgGroup::new("action").required(true).args(["list", "describe", "delete", "delete_offsets", "reset_offsets", "validate_regex"])))]
@@ -25,19 +25,19 @@ pub(super) struct ConsumerGroups {
     /// Print the names of groups.
     #[arg(long)]
     list: bool,
-    /// Print how far groups are, their members, or their state.
+    /// Print the offsets of groups, their members, or their state.
     #[arg(long)]
     describe: bool,
     /// Delete groups.
     #[arg(long)]
     delete: bool,
-    /// Forget how far a group is in topics.
+    /// Delete a group's committed offsets in some topics.
     #[arg(long)]
     delete_offsets: bool,
-    /// Move groups to other offsets.
+    /// Reset the offsets of groups.
     #[arg(long)]
     reset_offsets: bool,
-    /// Say whether members may subscribe to topics by this pattern.
+    /// Check whether a pattern is valid for a subscription.
     #[arg(long, value_name = "PATTERN")]
     validate_regex: Option<String>,
     /// A group; may be given several times.
@@ -52,16 +52,16 @@ pub(super) struct ConsumerGroups {
     /// Describe offsets, the default.
     #[arg(long, requires = "describe")]
     offsets: bool,
-    /// Describe the state; or list states, of those named if any are.
+    /// With --describe, print the state. With --list, print states, and filter by any that are given.
     #[arg(long, value_name = "STATES", num_args = 0..=1, default_missing_value = "", value_delimiter = ',')]
     state: Option<Vec<String>>,
-    /// List types, of those named if any are.
+    /// With --list, print types, and filter by any that are given.
     #[arg(long = "type", value_name = "TYPES", num_args = 0..=1, default_missing_value = "", value_delimiter = ',', requires = "list")]
     kind: Option<Vec<String>>,
-    /// Describe more.
+    /// Print more columns.
     #[arg(long, requires = "describe")]
     verbose: bool,
-    /// Milliseconds to wait for an answer.
+    /// Milliseconds to wait for a response.
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     timeout: u64,
     #[command(flatten)]
@@ -69,7 +69,6 @@ pub(super) struct ConsumerGroups {
 }
 
 impl ConsumerGroups {
-    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         if let Some(pattern) = &self.validate_regex {
             return validate_regex(pattern);
@@ -115,7 +114,7 @@ impl ConsumerGroups {
             note("Nothing is changed without --execute; --dry-run says that this is meant.");
         }
         match reset(admin, &plan, false) {
-            // Kafka's tool says so, and shows the plan, which is empty.
+            // Kafka's tool prints the error and an empty plan, and exits with success.
             Err(Failure::Because { broker: Some((ErrorCode::NON_EMPTY_GROUP, message)), remedy, .. }) => {
                 line(format!("\nError: {message}\n"))?;
                 remedy.into_iter().for_each(note);
@@ -193,28 +192,27 @@ fn explained(code: ErrorCode) -> String {
 pub(super) struct Groups {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// List them.
+    /// List the groups.
     #[arg(long, required = true)]
     list: bool,
-    /// Only groups of consumers, whichever protocol they speak.
+    /// Only consumer groups, of either protocol.
     #[arg(long)]
     consumer: bool,
-    /// Only share groups, which there are none of.
+    /// Only share groups, which Corelane does not have.
     #[arg(long)]
     share: bool,
-    /// Only streams groups, which there are none of.
+    /// Only streams groups, which Corelane does not have.
     #[arg(long)]
     streams: bool,
     /// Only groups of this type: classic, consumer, share or streams.
     #[arg(long, value_name = "TYPE")]
     group_type: Option<String>,
-    /// Only groups whose members speak this protocol.
+    /// Only groups of this protocol type.
     #[arg(long, value_name = "PROTOCOL")]
     protocol: Option<String>,
 }
 
 impl Groups {
-    /// Lists them.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let kind = match (self.share, self.streams, &self.group_type) {
             (true, ..) => Some("share".to_owned()),

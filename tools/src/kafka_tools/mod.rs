@@ -1,6 +1,6 @@
-//! Kafka's own tools, by name: called as kafka-topics.sh (a link to this program), it takes that tool's options and prints
-//! in its layout. An option that we do not have is refused by name, never passed over. Exit statuses, and where failures are
-//! told, are the tool's ([`telling`]).
+//! Stand-ins for Kafka's tools. Called through a link such as kafka-topics.sh, the program accepts that tool's options
+//! and prints in its layout. An unsupported option is rejected by name, never ignored. Exit statuses and error output
+//! match the tool's too ([`failure_style`]).
 
 mod acls;
 mod cluster;
@@ -37,10 +37,10 @@ pub(crate) use server::ServerStart;
 /// The cluster that a tool works on.
 #[derive(Args, Debug)]
 pub(crate) struct Bootstrap {
-    /// Brokers to ask first, separated by commas.
+    /// Bootstrap brokers, separated by commas.
     #[arg(long, value_name = "HOST:PORT", required = true, value_delimiter = ',', value_parser = Address::parse)]
     bootstrap_server: Vec<Address>,
-    /// A file with settings of Kafka's clients. Those that have no effect here are named in a notice.
+    /// A file with settings of Kafka's clients. Unsupported ones are listed in a notice.
     #[arg(long, value_name = "FILE", aliases = ["producer.config", "consumer.config"])]
     command_config: Option<PathBuf>,
 }
@@ -52,7 +52,7 @@ impl Bootstrap {
         Ok(cluster)
     }
 
-    /// How a client of this name reaches the cluster, and the settings that are left for others to take.
+    /// Returns the connection arguments with `name` as the default client id, and the remaining properties.
     fn with_properties(
         &self,
         name: &str,
@@ -69,7 +69,7 @@ impl Bootstrap {
     }
 }
 
-/// A tool's name, and how to run it with its arguments, its name first.
+/// A tool's name, and the function that runs it on a command line that starts with that name.
 type Tool = (&'static str, fn(Vec<OsString>) -> Result<Result<(), Failure>, clap::Error>);
 
 const TOOLS: &[Tool] = &[
@@ -97,21 +97,20 @@ const TOOLS: &[Tool] = &[
     ("kafka-server-stop", |line| Ok(parse::<server::ServerStop>(line)?.run())),
 ];
 
-/// The release of Kafka whose tools these are. Scripts ask for it to know which options there are.
+/// The Kafka release that these tools imitate. Scripts check it to know which options exist.
 const KAFKA_VERSION: &str = "4.3.1";
 
-/// Tools that are told by their options what to do, and not by a word; their help is a failure for Kafka.
+/// Kafka's tools with subcommands exit with success after `--help`. The others exit with a failure.
 const HELP_IS_NO_FAILURE: &[&str] = &["kafka-storage", "kafka-features", "kafka-metadata-quorum"];
 
-/// Reads a tool's arguments. Every one of them also has `--version`, and takes the beginning of an option for the whole, as
-/// Kafka's do.
+/// Parses a tool's arguments. As in Kafka's tools, a prefix of an option is accepted. `run` handles `--version`.
 fn parse<T: Parser>(line: Vec<OsString>) -> Result<T, clap::Error> {
     let mut command = T::command().disable_version_flag(true).infer_long_args(true);
     let matches = command.try_get_matches_from_mut(line)?;
     T::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }
 
-/// Runs the tool that the program was called as; none if that is no name of a tool.
+/// Runs the tool that the program was called as. Returns `None` if the name is not one of Kafka's tools.
 pub(crate) fn run(mut line: Vec<OsString>) -> Option<ExitCode> {
     let called =
         line.first().map(|name| Path::new(name).file_name().unwrap_or_default().to_string_lossy().into_owned())?;
@@ -128,7 +127,7 @@ pub(crate) fn run(mut line: Vec<OsString>) -> Option<ExitCode> {
         let _ = writeln!(std::io::stdout(), "{KAFKA_VERSION} (Corelane {})", env!("CARGO_PKG_VERSION"));
         return Some(ExitCode::SUCCESS);
     }
-    // What is said about the usage names the tool as it was called.
+    // Usage messages show the name by which the tool was called.
     if let Some(first) = line.first_mut() {
         *first = OsString::from(&called);
     }
@@ -140,7 +139,7 @@ pub(crate) fn run(mut line: Vec<OsString>) -> Option<ExitCode> {
     };
     Some(match tool(line) {
         Ok(outcome) => style.exit_code(outcome, &name),
-        // Kafka's tool looks at values when it needs them, and then ends well.
+        // Kafka's tool validates values only when it uses them, and then exits with success.
         Err(error) if style == FailureStyle::Groups && is_of_value(&error) => {
             style.exit_code(Err(Failure::new(error.source().map_or_else(String::new, ToString::to_string))), &name)
         }

@@ -11,7 +11,7 @@ use crate::support::admin::TopicPartition;
 use crate::support::failure::Failure;
 use crate::support::name_pattern::NamePattern;
 
-/// Print where partitions begin and end, and where a time is in them.
+/// Print the start or end offsets of partitions, or the offsets for a timestamp.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct GetOffsets {
@@ -20,7 +20,7 @@ pub(super) struct GetOffsets {
     /// A regular expression for topics; all of them by default.
     #[arg(long, value_name = "PATTERN", conflicts_with = "topic_partitions")]
     topic: Option<String>,
-    /// Topics and their partitions, as a:0,b:1-3,c:5-: numbers, or ranges whose end is left out.
+    /// Topics and their partitions, such as a:0,b:1-3,c:5-. A range excludes its end.
     #[arg(long, value_name = "LIST", conflicts_with = "partitions")]
     topic_partitions: Option<String>,
     #[command(flatten)]
@@ -28,7 +28,6 @@ pub(super) struct GetOffsets {
 }
 
 impl GetOffsets {
-    /// Prints them.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let filters = match (&self.topic_partitions, &self.topic) {
             (Some(list), _) => list.split(',').map(PartitionFilter::parse).collect::<Result<Vec<_>, _>>()?,
@@ -86,7 +85,6 @@ pub(super) struct DeleteRecords {
 }
 
 impl DeleteRecords {
-    /// Deletes them.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let wanted = delete_records::parse_file(&self.offset_json_file)?;
         delete_records::report(&delete_records::delete(&mut self.bootstrap.admin()?, &wanted)?)

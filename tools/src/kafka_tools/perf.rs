@@ -1,5 +1,5 @@
-//! kafka-producer-perf-test.sh, kafka-consumer-perf-test.sh and kafka-e2e-latency.sh: the loads of `corelane perf`, whose
-//! options are theirs and more.
+//! kafka-producer-perf-test.sh, kafka-consumer-perf-test.sh and kafka-e2e-latency.sh. They run the loads of `corelane
+//! perf`, whose options are a superset of theirs.
 
 use std::ffi::OsString;
 
@@ -8,7 +8,7 @@ use clap::Parser;
 use crate::commands::perf::{ConsumerArguments, EndToEndArguments, ProducerArguments};
 use crate::support::failure::Failure;
 
-/// Send records and tell throughput and latency.
+/// Send records and report throughput and latency.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct ProducerPerf {
@@ -17,13 +17,12 @@ pub(super) struct ProducerPerf {
 }
 
 impl ProducerPerf {
-    /// Puts the load on.
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.arguments.run()
     }
 }
 
-/// Read records and tell throughput.
+/// Read records and report throughput.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct ConsumerPerf {
@@ -32,13 +31,12 @@ pub(super) struct ConsumerPerf {
 }
 
 impl ConsumerPerf {
-    /// Puts the load on.
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.arguments.run()
     }
 }
 
-/// The command line of kafka-e2e-latency.sh, whose arguments may have places instead of names, as they once did.
+/// Converts the positional arguments of older releases of kafka-e2e-latency.sh to named options.
 pub(super) fn by_name(line: Vec<OsString>) -> Vec<OsString> {
     const NAMES: [&str; 6] =
         ["--bootstrap-server", "--topic", "--num-records", "--producer-acks", "--record-size", "--command-config"];
@@ -62,7 +60,6 @@ pub(super) struct EndToEndLatency {
 }
 
 impl EndToEndLatency {
-    /// Puts the load on.
     pub(super) fn run(&self) -> Result<(), Failure> {
         self.arguments.run()
     }

@@ -24,24 +24,24 @@ pub(super) struct ConsoleProducer {
     /// Codec of the batches; gzip if none is named.
     #[arg(long, value_enum, value_name = "CODEC", num_args = 0..=1, default_missing_value = "gzip")]
     compression_codec: Option<CodecName>,
-    /// Whose word to wait for: 0, 1 or all.
+    /// Acknowledgements to wait for: 0, 1 or all.
     #[arg(long, value_name = "0|1|all", value_parser = parse_acks, allow_hyphen_values = true)]
     request_required_acks: Option<Acks>,
     /// How lines are read: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
     /// headers.key.separator, null.marker, ignore.error.
     #[arg(long, alias = "property", value_name = "NAME=VALUE", value_parser = parse_pair)]
     reader_property: Vec<(String, String)>,
-    /// A file with such properties. Those of --reader-property come before them.
+    /// A file with reader properties. --reader-property overrides it.
     #[arg(long, value_name = "FILE")]
     reader_config: Option<PathBuf>,
-    /// What reads the lines; there is org.apache.kafka.tools.LineMessageReader.
+    /// The reader class; only org.apache.kafka.tools.LineMessageReader is supported.
     #[arg(long, value_name = "CLASS")]
     line_reader: Option<String>,
-    /// Settings of Kafka's producer, such as acks=1 or max.request.size=5000000. Those that have no effect here are named in a
+    /// Settings of Kafka's producer, such as acks=1 or max.request.size=5000000. Unsupported ones are listed in a
     /// notice.
     #[arg(long, alias = "producer-property", value_name = "NAME=VALUE", value_parser = parse_pair)]
     command_property: Vec<(String, String)>,
-    /// Wait for the word on each line before the next is sent.
+    /// Wait for the acknowledgement of each line before sending the next.
     #[arg(long)]
     sync: bool,
     /// Bytes of a batch, before compression (batch.size) [default: 16384].
@@ -53,19 +53,19 @@ pub(super) struct ConsoleProducer {
     /// Bytes of all lines that are not acknowledged (buffer.memory).
     #[arg(long, value_name = "BYTES")]
     max_memory_bytes: Option<usize>,
-    /// Milliseconds to wait for an answer (request.timeout.ms).
+    /// Milliseconds to wait for a response (request.timeout.ms).
     #[arg(long, value_name = "MS")]
     request_timeout_ms: Option<u64>,
     /// Milliseconds before a failed request is repeated (retry.backoff.ms).
     #[arg(long, value_name = "MS")]
     retry_backoff_ms: Option<u64>,
-    /// Milliseconds after which metadata are asked for again (metadata.max.age.ms).
+    /// Milliseconds after which metadata is refreshed (metadata.max.age.ms).
     #[arg(long, value_name = "MS")]
     metadata_expiry_ms: Option<u64>,
-    /// Bytes that the system keeps of what goes out (send.buffer.bytes).
+    /// Size of the socket's send buffer (send.buffer.bytes).
     #[arg(long, value_name = "BYTES")]
     socket_buffer_size: Option<usize>,
-    /// Without effect: a line waits as long as there is no room for it (max.block.ms).
+    /// Without effect: a line waits until the buffer has free space (max.block.ms).
     #[arg(long, value_name = "MS")]
     max_block_ms: Option<u64>,
     /// Without effect: a batch is sent again until delivery.timeout.ms is over (retries).
@@ -73,11 +73,10 @@ pub(super) struct ConsoleProducer {
     message_send_max_retries: Option<u32>,
 }
 
-/// Kafka's tool waits longer than its library for more lines.
+/// The default `linger.ms` of Kafka's tool, which is longer than that of its library.
 const LINGER_MS: u64 = 1_000;
 
 impl ConsoleProducer {
-    /// Sends the lines.
     pub(super) fn run(&self) -> Result<(), Failure> {
         if self.line_reader.as_ref().is_some_and(|class| !class.ends_with("LineMessageReader")) {
             return Err(Failure::new(
@@ -88,7 +87,7 @@ impl ConsoleProducer {
         produce.syntax = self.syntax()?;
         produce.split = Split::JavaLines;
         produce.is_synchronous = self.sync;
-        // Kafka's tool logs such a record and ends well, unless it waits for each.
+        // Unless `--sync` is given, Kafka's tool logs a failed record and exits with success.
         produce.skips_failures = !self.sync;
 
         let (mut cluster, mut properties) =
@@ -116,7 +115,7 @@ impl ConsoleProducer {
         options.batch_bytes_max = self.batch_size.unwrap_or(options.batch_bytes_max);
         options.buffer_bytes_max = self.max_memory_bytes.unwrap_or(options.buffer_bytes_max);
         if self.sync {
-            // A line is waited for, so nothing is gained by waiting for others.
+            // Only one line is in flight, so batching gains nothing.
             options.linger_ms = 0;
             options.batch_bytes_max = 1;
         }

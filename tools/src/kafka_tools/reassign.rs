@@ -1,5 +1,5 @@
-//! kafka-reassign-partitions.sh and kafka-leader-election.sh. A single node has nothing to move and nobody else to elect; scripts
-//! that ask for it all the same get the answers that they wait for.
+//! kafka-reassign-partitions.sh and kafka-leader-election.sh. A single node has nothing to move or elect, but scripts
+//! that call these tools still get the output that they expect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -31,16 +31,16 @@ pub(super) struct Reassign {
     /// Print a plan for --execute.
     #[arg(long, requires = "topics_to_move_json_file", requires = "broker_list")]
     generate: bool,
-    /// Carry a plan out.
+    /// Execute a plan.
     #[arg(long, requires = "reassignment_json_file")]
     execute: bool,
-    /// Say how far a plan is.
+    /// Print the progress of a plan.
     #[arg(long, requires = "reassignment_json_file")]
     verify: bool,
-    /// Print what is being moved.
+    /// Print the ongoing reassignments.
     #[arg(long)]
     list: bool,
-    /// Stop a plan that is being carried out.
+    /// Cancel the reassignments of a plan.
     #[arg(long, requires = "reassignment_json_file")]
     cancel: bool,
     /// {"topics": [{"topic": "orders"}], "version": 1}
@@ -52,7 +52,7 @@ pub(super) struct Reassign {
     /// Brokers to move to.
     #[arg(long, value_name = "ID,ID", value_delimiter = ',')]
     broker_list: Vec<i32>,
-    /// Copy at most so many bytes a second; --verify takes the throttle away.
+    /// Limit copying to this many bytes per second; --verify removes the throttle.
     #[arg(long, value_name = "BYTES")]
     throttle: Option<i64>,
     /// Without effect: replicas do not move between directories.
@@ -64,7 +64,7 @@ pub(super) struct Reassign {
     /// With --verify or --cancel: leave throttles as they are.
     #[arg(long)]
     preserve_throttles: bool,
-    /// Change a plan that is being carried out.
+    /// Execute the plan although other reassignments are in progress.
     #[arg(long)]
     additional: bool,
     /// Milliseconds to wait.
@@ -113,7 +113,6 @@ fn plan_partitions(plan: &Plan) -> Vec<TopicPartition> {
 }
 
 impl Reassign {
-    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let admin = &mut self.bootstrap.admin()?;
         if self.list {
@@ -229,7 +228,7 @@ impl Reassign {
     }
 }
 
-/// Where partitions are.
+/// The current assignment of these partitions.
 fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Failure> {
     let names: BTreeSet<String> = partitions.iter().map(|at| at.topic.clone()).collect();
     let mut replicas = BTreeMap::new();
@@ -272,13 +271,13 @@ fn ids(ids: &[i32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// The end of a word for partitions, and their names.
+/// Returns the plural suffix for these partitions, and their names.
 fn names(partitions: &[TopicPartition]) -> (&'static str, String) {
     let names: Vec<String> = partitions.iter().map(ToString::to_string).collect();
     (if names.len() == 1 { "" } else { "s" }, names.join(","))
 }
 
-/// Asks the controllers, and tells of refusals as Kafka's tool does.
+/// Starts or cancels reassignments, and reports errors as Kafka's tool does.
 fn reassign(
     admin: &mut Admin,
     wanted: impl IntoIterator<Item = (TopicPartition, Option<Vec<i32>>)>,
@@ -295,7 +294,7 @@ fn reassign(
     Err(Failure::new(refused))
 }
 
-/// Takes every throttle away, as Kafka's tool does.
+/// Removes the throttles of all brokers and of the plan's topics, as Kafka's tool does.
 fn clear_throttles(admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
     let named = plan.partitions.iter().flat_map(|assignment| assignment.replicas.iter().copied());
     let brokers: BTreeSet<i32> = admin.brokers()?.into_iter().map(|id| id.0).chain(named).collect();
@@ -321,13 +320,13 @@ enum Election {
 pub(super) struct LeaderElection {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Who may lead: the first replica, or any if none is in sync.
+    /// Elect the preferred replica, or with unclean any replica if none is in sync.
     #[arg(long, value_enum, value_name = "TYPE", ignore_case = true)]
     election_type: Election,
     /// All partitions.
     #[arg(long)]
     all_topic_partitions: bool,
-    /// A topic, whose partition is named too.
+    /// A topic; requires --partition.
     #[arg(long, value_name = "TOPIC", requires = "partition")]
     topic: Option<String>,
     /// The partition.
@@ -350,7 +349,6 @@ struct PartitionName {
 }
 
 impl LeaderElection {
-    /// Asks for it.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let wanted: Option<Vec<TopicPartition>> = match (&self.topic, self.partition, &self.path_to_json_file) {
             (Some(topic), Some(partition), _) => Some(vec![TopicPartition::new(topic, partition)]),
@@ -397,7 +395,7 @@ impl LeaderElection {
             let partitions = elected.join(", ");
             line(format!("Successfully completed leader election ({kind}) for partitions {partitions}"))?;
         }
-        // Of all partitions, only those are told of that have changed.
+        // With --all-topic-partitions, only partitions whose leader changed are printed.
         if !unneeded.is_empty() && wanted.is_some() {
             line(format!("Valid replica already elected for partitions {}", unneeded.join(", ")))?;
         }

@@ -14,9 +14,9 @@ use crate::support::arguments::read_properties;
 use crate::support::failure::Failure;
 use crate::support::output::{line, note};
 
-/// Name under which a broker is started, by which it is found again.
+/// The program name of a started broker, by which kafka-server-stop finds it.
 const START: &str = "kafka-server-start";
-/// Where a broker in the background writes what it says, in `LOG_DIR` or in `logs` beside the folder of the program.
+/// The output file of a background broker, in `LOG_DIR` or in `logs` beside the program's directory.
 const OUTPUT: &str = "kafkaServer.out";
 
 fn is_start(program: &Path) -> bool {
@@ -24,18 +24,18 @@ fn is_start(program: &Path) -> bool {
     name.strip_suffix(".sh").unwrap_or(&name) == START
 }
 
-/// What a command line of kafka-server-start.sh asks for.
+/// The result of checking whether the program was called as kafka-server-start.sh.
 pub(crate) enum ServerStart {
-    /// It is none.
+    /// It was called by another name. Holds the unchanged command line.
     Other(Vec<OsString>),
-    /// The same for `corelane start`.
+    /// The equivalent command line of `corelane start`.
     Foreground(Vec<OsString>),
-    /// The broker was started by itself, or not.
+    /// The result of starting the broker as a daemon, or a usage error.
     Background(Result<(), Failure>),
 }
 
 impl ServerStart {
-    /// Takes the command line of this process.
+    /// `line` is the command line of this process.
     pub(crate) fn of(line: Vec<OsString>) -> Self {
         if !line.first().is_some_and(|program| is_start(Path::new(program))) {
             return Self::Other(line);
@@ -81,7 +81,7 @@ fn start_in_background(line: &[OsString]) -> Result<(), Failure> {
         .stdin(Stdio::null())
         .stdout(output)
         .stderr(errors)
-        // A group of its own: what ends the terminal's jobs does not end this one.
+        // A separate process group keeps the terminal's signals away from the broker.
         .process_group(0)
         .spawn()
         .map(drop)
@@ -101,7 +101,7 @@ pub(super) struct ServerStop {
 }
 
 impl ServerStop {
-    /// Asks them to stop; they go on until everything is synced.
+    /// Sends SIGTERM and does not wait. The brokers exit once everything is synced.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let found: Vec<Running> = running()?.into_iter().filter(|broker| self.means(broker)).collect();
         if found.is_empty() {
@@ -110,7 +110,7 @@ impl ServerStop {
         }
         for broker in found {
             match kill_process(broker.id, Signal::TERM) {
-                // It has ended by itself.
+                // ESRCH means that the broker has already exited.
                 Ok(()) | Err(rustix::io::Errno::SRCH) => {}
                 Err(error) => {
                     return Err(Failure::new(format!("process {}: {error}", broker.id.as_raw_nonzero())));
@@ -137,7 +137,7 @@ impl ServerStop {
     }
 }
 
-/// A broker that was started under this name.
+/// A broker that was started as kafka-server-start.
 struct Running {
     id: Pid,
     config: PathBuf,
@@ -148,7 +148,7 @@ fn running() -> io::Result<Vec<Running>> {
     let mut found = Vec::new();
     for entry in fs::read_dir("/proc")?.filter_map(Result::ok) {
         let id = entry.file_name().to_str().and_then(|name| name.parse().ok()).and_then(Pid::from_raw);
-        // One that ends meanwhile, or is somebody else's, has nothing to read.
+        // Skip a process that has exited meanwhile or belongs to another user.
         let (Some(id), Ok(line)) = (id, fs::read(entry.path().join("cmdline"))) else { continue };
         let line = String::from_utf8_lossy(&line).into_owned();
         let mut arguments = line.split('\0').filter(|argument| *argument != "-daemon");

@@ -1,7 +1,6 @@
-//! kafka-storage.sh: says whose a data directory is, and gives a new one its identity before the first start.
+//! kafka-storage.sh: prints the ids of data directories, and formats new ones before the first start.
 //!
-//! `corelane start` needs no formatted directory. Scripts and images format theirs all the same, and choose the cluster's id in
-//! this way.
+//! `corelane start` needs no formatted directory. Scripts and images format theirs anyway, to choose the cluster id.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,10 +14,10 @@ use crate::support::arguments::read_settings;
 use crate::support::failure::Failure;
 use crate::support::output::{line, note};
 
-/// What Kafka calls the metadata that its release writes; scripts print it, nothing depends on it.
+/// The metadata version of the Kafka release that we imitate. It is only printed.
 const METADATA_VERSION: &str = "4.3-IV0";
 
-/// Look at data directories, and prepare new ones.
+/// Inspect data directories, and format new ones.
 #[derive(Debug, Parser)]
 #[command(max_term_width = 100)]
 pub(super) struct Storage {
@@ -30,13 +29,13 @@ pub(super) struct Storage {
 enum Action {
     /// Print a new id for a cluster.
     RandomUuid,
-    /// Print whose the data directory is.
+    /// Print the cluster id and node id of the data directories.
     Info {
         /// The broker's settings.
         #[arg(long, short = 'c', value_name = "FILE")]
         config: PathBuf,
     },
-    /// Give a new data directory its identity.
+    /// Format new data directories.
     Format(Format),
 }
 
@@ -48,7 +47,7 @@ struct Format {
     /// Id of the cluster, as random-uuid prints one.
     #[arg(long, short = 't', value_name = "ID", allow_hyphen_values = true)]
     cluster_id: String,
-    /// Succeed if the directory has an identity already.
+    /// Succeed if a directory is already formatted.
     #[arg(long, short = 'g')]
     ignore_formatted: bool,
     /// The node is a cluster of its own.
@@ -66,13 +65,12 @@ struct Format {
     /// Without effect: the features are those of this release.
     #[arg(long, short = 'f', value_name = "FEATURE=LEVEL")]
     feature: Vec<String>,
-    /// A user who can log in by SCRAM from the first start on: SCRAM-SHA-256=[name=alice,password=secret].
+    /// A SCRAM user that exists from the first start: SCRAM-SHA-256=[name=alice,password=secret].
     #[arg(long, short = 'S', value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
 }
 
 impl Storage {
-    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             Action::RandomUuid => line(random_id()?),
@@ -84,7 +82,7 @@ impl Storage {
 
 fn read_config(path: &Path) -> Result<BrokerConfig, Failure> {
     let settings = read_settings(path)?;
-    // Its notices are for the start.
+    // `corelane start` prints the notices.
     let (config, _) = BrokerConfig::from_settings(&settings)
         .map_err(|errors| Failure::new(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")))?;
     Ok(config)
@@ -120,7 +118,7 @@ fn info(config: &BrokerConfig) -> Result<(), Failure> {
     };
     list("Found log directory", "Found log directories", &found)?;
     if let Some(meta) = first {
-        // The text has a field a line, in the order of their names.
+        // The text has one field per line, sorted by name.
         let fields = meta.to_text().lines().collect::<Vec<_>>().join(", ");
         line(format!("Found metadata: {{{fields}}}\n"))?;
     }

@@ -39,7 +39,7 @@ pub(super) struct Topics {
     /// Delete topics.
     #[arg(long)]
     delete: bool,
-    /// The topic; but to create one, a regular expression.
+    /// The topic: a regular expression, except with --create.
     #[arg(long, value_name = "TOPIC", required_if_eq_any = [("create", "true"), ("alter", "true"), ("delete", "true")])]
     topic: Option<String>,
     /// The topic to describe, by its id.
@@ -48,22 +48,22 @@ pub(super) struct Topics {
     /// Number of partitions.
     #[arg(long, value_name = "COUNT", required_if_eq("alter", "true"))]
     partitions: Option<i32>,
-    /// Copies of each partition.
+    /// Replicas of each partition.
     #[arg(long, value_name = "COUNT", requires = "create")]
     replication_factor: Option<i16>,
-    /// Brokers of each partition: those of one with colons between, partitions with commas.
+    /// Brokers of each partition, with colons between brokers and commas between partitions.
     #[arg(long, value_name = "BROKER:BROKER,…", conflicts_with_all = ["replication_factor", "list", "describe", "delete"])]
     replica_assignment: Option<String>,
     /// A setting of the topic; may be given several times.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair, requires = "create")]
     config: Vec<(String, String)>,
-    /// Do nothing where the topic is not there.
+    /// Do nothing if the topic does not exist.
     #[arg(long)]
     if_exists: bool,
-    /// Do nothing if the topic is there.
+    /// Do nothing if the topic exists.
     #[arg(long, requires = "create")]
     if_not_exists: bool,
-    /// Leave out the topics that brokers use for themselves.
+    /// Exclude internal topics.
     #[arg(long)]
     exclude_internal: bool,
     /// Only partitions with a replica that is not in sync.
@@ -78,16 +78,15 @@ pub(super) struct Topics {
     /// Only partitions with as many replicas in sync as min.insync.replicas.
     #[arg(long, requires = "describe", group = "filter")]
     at_min_isr_partitions: bool,
-    /// Without effect: answers are as large as the broker makes them.
+    /// Without effect: the broker chooses the size of responses.
     #[arg(long, value_name = "COUNT")]
     partition_size_limit_per_response: Option<u32>,
-    /// Only topics that were set to something, without their partitions.
+    /// Only topics with non-default settings, without their partitions.
     #[arg(long, requires = "describe", group = "filter")]
     topics_with_overrides: bool,
 }
 
 impl Topics {
-    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let admin = &mut self.bootstrap.admin()?;
         if self.create {
@@ -128,7 +127,7 @@ impl Topics {
         let Some(text) = &self.replica_assignment else {
             return topics::alter(admin, names, partitions, None)?.all().map(drop);
         };
-        // The option names the brokers of all partitions, the request those of the new ones.
+        // The option lists the brokers of all partitions, but the request takes only those of the new ones.
         let all = assignments(text)?;
         for name in names {
             let there = admin.partitions_of(std::slice::from_ref(name))?.len();
@@ -138,9 +137,9 @@ impl Topics {
         Ok(())
     }
 
-    /// The topics that `--topic` means, or all.
+    /// The topics that match `--topic` or `--topic-id`, or all.
     fn matching(&self, admin: &mut Admin) -> Result<Vec<String>, Failure> {
-        // An id counts before a name.
+        // `--topic-id` takes precedence over `--topic`.
         let pattern =
             self.topic.as_deref().filter(|_| self.topic_id.is_none()).map(NamePattern::of_list).transpose()?;
         let all = admin.topics(None)?.into_iter();
@@ -183,7 +182,7 @@ impl Topics {
         match topics::create(admin, std::slice::from_ref(&name), &template, false)?.all() {
             Err(failure) if failure.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => match self.if_not_exists {
                 true => Ok(()),
-                // Scripts look for these words; Corelane 0.1.0 has others.
+                // Scripts look for this text, which a broker of Corelane 0.1.0 does not send.
                 false => {
                     Err(failure.refused(ErrorCode::TOPIC_ALREADY_EXISTS, &format!("Topic '{name}' already exists.")))
                 }
@@ -193,7 +192,7 @@ impl Topics {
     }
 }
 
-/// Takes `1:2,2:3` apart: the brokers of partition 0, of partition 1.
+/// Parses `1:2,2:3` as the brokers of partition 0 and of partition 1.
 fn assignments(text: &str) -> Result<Vec<CreatableReplicaAssignment>, Failure> {
     let of_partition = |(partition_index, brokers): (i32, &str)| {
         let ids: Result<Vec<i32>, _> = brokers.split(':').map(|id| id.trim().parse()).collect();

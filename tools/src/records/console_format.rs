@@ -1,4 +1,4 @@
-//! What kafka-console-consumer.sh prints of a record, by its formatter and the `print.*` properties.
+//! Prints records as kafka-console-consumer.sh does, according to its formatter and the `print.*` properties.
 
 use std::io::{self, Write};
 
@@ -10,20 +10,20 @@ use super::internal_records::InternalTopic;
 use super::print::ConsumedRecord;
 use crate::support::output::note;
 
-/// Which of Kafka's formatters prints.
+/// Kafka's message formatters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Formatter {
-    /// The parts of the record that are wanted.
+    /// Prints the selected parts of the record.
     Parts,
-    /// The same, and a line on the standard error.
+    /// Like `Parts`, and also logs a line on the standard error.
     Logging,
-    /// Nothing.
+    /// Prints nothing.
     Silent,
-    /// What a record of an internal topic says, as JSON.
+    /// Prints a record of an internal topic as JSON.
     Internal(InternalTopic),
 }
 
-/// Which parts of a record to print and what stands between them; the names are those of the properties.
+/// The parts of a record to print, and their separators. Fields are named after the formatter's properties.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConsoleFormat {
     formatter: Formatter,
@@ -69,7 +69,8 @@ impl Default for ConsoleFormat {
 }
 
 impl ConsoleFormat {
-    /// That of a Java class. Releases of Kafka have had the same ones in several packages, and within other classes.
+    /// Looks up a formatter by its simple class name, because its package and outer class differ between Kafka
+    /// releases.
     pub(crate) fn of_class(class: &str) -> Result<Self, FormatterError> {
         let formatter = match class.rsplit(['.', '$']).next().unwrap_or(class) {
             "DefaultMessageFormatter" => Formatter::Parts,
@@ -83,7 +84,7 @@ impl ConsoleFormat {
         Ok(Self { formatter, ..Self::default() })
     }
 
-    /// Sets a property; false if it has no effect here. An error tells why its value cannot be taken.
+    /// Sets a property. Returns false if the property is not supported.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<bool, FormatterError> {
         // Anything else is false, as in Java.
         let is_on = value.trim().eq_ignore_ascii_case("true");
@@ -109,7 +110,6 @@ impl ConsoleFormat {
         Ok(true)
     }
 
-    /// Prints one record.
     pub(crate) fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
         let text = match self.formatter {
             Formatter::Silent => return Ok(()),

@@ -1,8 +1,7 @@
-//! Kafka's deserializers, as far as their values have a text.
+//! Kafka's built-in deserializers, which turn bytes into text for the console consumer.
 
 use super::error::FormatterError;
 
-/// What the bytes of a key, value or header are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Deserializer {
     /// Text, or anything else that is printed as it is.
@@ -17,7 +16,7 @@ pub(crate) enum Deserializer {
 }
 
 impl Deserializer {
-    /// That of a Java class, which has no other name than Kafka's.
+    /// Looks up one of Kafka's deserializers by its simple class name.
     pub(crate) fn of_class(class: &str) -> Result<Self, FormatterError> {
         Ok(match class.trim().rsplit('.').next().unwrap_or(class) {
             "StringDeserializer" | "ByteArrayDeserializer" | "ByteBufferDeserializer" | "BytesDeserializer" => {
@@ -34,7 +33,7 @@ impl Deserializer {
         })
     }
 
-    /// The text of a value.
+    /// Deserializes a value and formats it as text.
     pub(crate) fn text(self, bytes: &[u8]) -> Result<Vec<u8>, FormatterError> {
         let text = match self {
             Self::Bytes => return Ok(bytes.to_vec()),
@@ -54,7 +53,7 @@ impl Deserializer {
                 [1] => "true".to_owned(),
                 [other] => return Err(FormatterError::InvalidBoolean(other)),
             },
-            // Its serializer writes text.
+            // Kafka serializes a UUID as text.
             Self::Uuid => String::from_utf8_lossy(bytes).into_owned(),
         };
         Ok(text.into_bytes())
@@ -65,7 +64,7 @@ fn exact<const N: usize>(bytes: &[u8]) -> Result<[u8; N], FormatterError> {
     bytes.try_into().map_err(|_| FormatterError::WrongLength { expected: N, actual: bytes.len() })
 }
 
-/// As Java writes a number: always with a fraction, and with an exponent if it is large or small.
+/// Formats a number as Java does: always with a fraction, and with an exponent if it is large or small.
 fn decimal(number: f64, plain: String, scientific: String) -> String {
     let with_fraction = |digits: &str| if digits.contains('.') { digits.to_owned() } else { format!("{digits}.0") };
     match number.abs() {

@@ -1,4 +1,4 @@
-//! Records of internal topics as JSON, in the words of Kafka's formatters.
+//! Formats records of internal topics as JSON, as Kafka's formatters do.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::error::FormatterError;
 
-/// Which records of which topic are printed; others are passed over.
+/// The kind of record to print. Other kinds are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InternalTopic {
     /// Offsets, of `__consumer_offsets`.
@@ -45,7 +45,7 @@ struct Value<V: Serialize> {
 }
 
 impl InternalTopic {
-    /// What a record says; nothing if it is not of the kind that is wanted.
+    /// Returns a record as JSON, or `None` if it is of another kind.
     pub(crate) fn explain(self, record: &Record<'_>) -> Result<Option<String>, FormatterError> {
         let Some(key) = record.key else { return Ok(None) };
         let mut key = Reader::new(Bytes::copy_from_slice(key));

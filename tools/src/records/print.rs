@@ -10,7 +10,7 @@ use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 
 use super::console_format::ConsoleFormat;
 
-/// A record with its place.
+/// A record with its topic, partition and offset.
 pub(crate) struct ConsumedRecord<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: PartitionIndex,
@@ -21,14 +21,14 @@ pub(crate) struct ConsumedRecord<'a> {
     pub(crate) record: &'a Record<'a>,
 }
 
-/// What to print for each record.
+/// The output format of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
     /// The pieces of a pattern, in order.
     Pattern(Vec<Piece>),
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// What Kafka's console consumer prints.
+    /// The format of Kafka's console consumer.
     Console(ConsoleFormat),
 }
 
@@ -108,7 +108,6 @@ impl Format {
         Ok(Self::Pattern(pieces))
     }
 
-    /// Prints one record.
     pub(crate) fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
         match self {
             Self::Json => print_json(out, consumed),

@@ -1,4 +1,4 @@
-//! The questions that several commands ask a cluster: one function a question, answers by name.
+//! The admin requests that several commands share.
 
 use std::collections::BTreeMap;
 
@@ -13,13 +13,12 @@ use corelane_perf::driver::Driver;
 
 use super::failure::Failure;
 
-/// Milliseconds that the broker may take for a change.
+/// The timeout of requests that change the cluster.
 pub(crate) const CHANGE_TIMEOUT_MS: i32 = 30_000;
 /// Special timestamps of ListOffsets.
 pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
 
-/// A partition by name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TopicPartition {
     pub(crate) topic: String,
@@ -38,7 +37,7 @@ impl std::fmt::Display for TopicPartition {
     }
 }
 
-/// Puts partitions under their topics, as requests want them.
+/// Groups partitions by topic, as requests list them.
 pub(crate) fn by_topic<'a, T>(
     partitions: impl IntoIterator<Item = (&'a TopicPartition, T)>,
 ) -> BTreeMap<&'a str, Vec<(i32, T)>> {
@@ -49,27 +48,26 @@ pub(crate) fn by_topic<'a, T>(
     topics
 }
 
-/// Partitions under the brokers that lead them.
 pub(crate) type PartitionsByLeader = BTreeMap<NodeId, Vec<TopicPartition>>;
-/// Partitions that cannot be asked about, and why.
+/// Partitions without a known leader, each with its error code.
 pub(crate) type Leaderless = Vec<(TopicPartition, ErrorCode)>;
 
-/// What ListOffsets found in a partition.
+/// The result of ListOffsets for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FoundOffset {
-    /// None if no record is that young.
+    /// `None` if no record is at or after the requested timestamp.
     pub(crate) offset: Option<Offset>,
     pub(crate) timestamp: Timestamp,
 }
 
-/// Asks a cluster.
+/// A blocking admin client.
 pub(crate) struct Admin {
     driver: Driver,
     timeout_ms: u64,
 }
 
 impl Admin {
-    /// Through this driver; a question that a moment later may have an answer is repeated for so long.
+    /// Retriable errors are retried until the client's request timeout has passed.
     pub(crate) fn new(driver: Driver) -> Self {
         let timeout_ms = driver.client.config().request_timeout_ms;
         Self { driver, timeout_ms }
@@ -79,7 +77,7 @@ impl Admin {
         self.driver.now().plus_ms(self.timeout_ms)
     }
 
-    /// Asks with another time limit than that of the settings, if it is shorter.
+    /// Runs `calls` with this timeout, if it is shorter than the configured one.
     pub(crate) fn within<T>(&mut self, timeout_ms: u64, calls: impl FnOnce(&mut Self) -> T) -> T {
         let usual_ms = self.timeout_ms;
         self.timeout_ms = timeout_ms.min(usual_ms);
@@ -88,7 +86,7 @@ impl Admin {
         answer
     }
 
-    /// Asks once, but looks for a coordinator until there is one.
+    /// Sends a request without retrying on its error codes. The lookup of a coordinator is retried.
     pub(crate) fn call<R: Request + Send + 'static>(
         &mut self,
         destination: Destination,
@@ -97,7 +95,7 @@ impl Admin {
         self.call_until(destination, request, i16::MAX, |_| ErrorCode::NONE)
     }
 
-    /// Asks in at most this version, and again while `verdict` finds an error that passes.
+    /// Sends a request in at most `version_max`, and retries while `verdict` returns a retriable error.
     pub(crate) fn call_until<R: Request + Send + 'static>(
         &mut self,
         destination: Destination,
@@ -109,7 +107,8 @@ impl Admin {
         self.driver.settle(call.timeout_ms(self.timeout_ms))
     }
 
-    /// Topics by name, or all of them, sorted; also makes the addresses of all brokers known.
+    /// Fetches the metadata of the named topics, or of all, sorted by name. The client also learns all brokers'
+    /// addresses.
     pub(crate) fn metadata(&mut self, names: Option<&[String]>) -> Result<MetadataResponse, Failure> {
         let wanted = |name: &String| MetadataRequestTopic {
             name: Some(KafkaString::copied(name)),
@@ -126,7 +125,7 @@ impl Admin {
         Ok(response)
     }
 
-    /// Topics by name, or all of them.
+    /// The named topics, or all of them.
     pub(crate) fn topics(&mut self, names: Option<&[String]>) -> Result<Vec<MetadataResponseTopic>, Failure> {
         Ok(self.metadata(names)?.topics)
     }
@@ -151,7 +150,7 @@ impl Admin {
         Ok(self.driver.client.cluster().brokers.keys().copied().collect())
     }
 
-    /// Puts partitions under the brokers that lead them; whose leader is not known comes back with the reason.
+    /// Groups partitions by leader. Those without a known leader are returned separately, with the reason.
     pub(crate) fn by_leader(
         &mut self,
         partitions: &[TopicPartition],
@@ -179,7 +178,7 @@ impl Admin {
         Ok((led, leaderless))
     }
 
-    /// Offsets by timestamp, or by one of the special ones, of each partition.
+    /// Looks up an offset in each partition, by timestamp or by a special timestamp such as `LATEST`.
     pub(crate) fn list_offsets(
         &mut self,
         wanted: &BTreeMap<TopicPartition, i64>,

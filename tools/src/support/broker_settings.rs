@@ -1,4 +1,4 @@
-//! The settings of a broker, as commands take them: a file, and single ones on the command line.
+//! Broker settings from a file and from `--override`.
 
 use std::path::{Path, PathBuf};
 
@@ -15,24 +15,24 @@ pub(crate) struct BrokerSettings {
     /// Settings under Kafka's names; a server.properties of Apache Kafka is accepted as it is.
     #[arg(long, short = 'c', value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A setting that wins over the file; may be given several times.
+    /// A setting that overrides the file; may be given several times.
     #[arg(long, value_name = "NAME=VALUE")]
     r#override: Vec<String>,
 }
 
 impl BrokerSettings {
-    /// Reads and checks them; also gives those that have no effect.
+    /// Reads and validates the settings. Also returns notices about those without effect.
     pub(crate) fn read(&self) -> Result<(BrokerConfig, Vec<Notice>), Failure> {
         BrokerConfig::from_settings(&self.all()?).map_err(|errors| refused(&errors))
     }
 
-    /// The same with the settings of `file`, if there is one.
+    /// Uses `file`, if given, instead of `--config`.
     pub(crate) fn with_file(mut self, file: Option<PathBuf>) -> Self {
         self.config = file.or(self.config);
         self
     }
 
-    /// Every setting, those that win last. Without a file the broker is for this machine alone.
+    /// All settings; later ones override earlier ones. Without a file, the broker listens on localhost only.
     fn all(&self) -> Result<Vec<Setting>, Failure> {
         let mut settings = match self.file()? {
             Some(settings) => settings,
@@ -45,18 +45,16 @@ impl BrokerSettings {
         Ok(settings)
     }
 
-    /// Those of the file, if one is named.
+    /// The settings of the `--config` file, if one is given.
     pub(crate) fn file(&self) -> Result<Option<Vec<Setting>>, Failure> {
         self.config.as_deref().map(read_file).transpose()
     }
 
-    /// Those of the command line.
     pub(crate) fn overrides(&self) -> Result<Vec<Setting>, Failure> {
         self.r#override.iter().map(|text| parse_override(text).map_err(|error| refused(&[error]))).collect()
     }
 }
 
-/// The settings in a file.
 pub(crate) fn read_file(path: &Path) -> Result<Vec<Setting>, Failure> {
     let name = path.display().to_string();
     let bytes = std::fs::read(path).map_err(|error| Failure::new(format!("cannot read {name}: {error}")))?;
@@ -69,7 +67,7 @@ pub(crate) fn refused(errors: &[ConfigError]) -> Failure {
     Failure::new(lines.join("\ncorelane: "))
 }
 
-/// Where a user's programs keep their data by the XDG convention, or here if there is no home.
+/// The XDG data directory, or `corelane-data` in the working directory if there is no home.
 fn default_data_directory() -> String {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let base = variable("XDG_DATA_HOME").or_else(|| variable("HOME").map(|home| home.join(".local/share")));

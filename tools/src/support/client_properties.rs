@@ -1,7 +1,7 @@
-//! Settings of clients under Kafka's names, from the command line and from files.
+//! Client settings under Kafka's names, from the command line and from files.
 //!
-//! A file that was written for Kafka's own clients is taken as it is. A setting that can have no effect here gets a notice;
-//! one that would change what is written or who may see it, if it were passed over, is refused.
+//! A file written for Kafka's own clients is accepted as it is. An unsupported setting gets a notice. It is an error
+//! only if ignoring it would change the records written or their visibility.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -28,43 +28,42 @@ use super::time::parse_duration;
 use super::value_error::ValueError;
 use crate::commands::produce::parse_acks;
 
-/// Heartbeats, at least, in the time after which a silent member is let go.
+/// The minimum number of heartbeats per session timeout.
 const HEARTBEATS_IN_SESSION: u32 = 3;
-/// Settings of SASL that act.
+/// The supported SASL settings.
 const OF_SASL: &[&str] = &["sasl.mechanism", "sasl.jaas.config"];
-/// Settings of TLS that act, beside those of the stores.
+/// The supported TLS settings, besides those of key stores and trust stores.
 const OF_TLS: &[&str] = &["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.endpoint.identification.algorithm"];
-/// Settings that Kafka's tools replace by their own, whatever is given.
+/// Settings that Kafka's tools always overwrite, so they need no notice.
 const REPLACED: &[&str] = &["key.serializer", "value.serializer", "key.deserializer", "value.deserializer"];
 
 /// Settings of the client.
 #[derive(Args, Debug)]
 pub(crate) struct PropertyArguments {
-    /// Settings of the client under Kafka's names, such as linger.ms=10 batch.size=32768. They come before those of
-    /// --command-config.
+    /// Client settings under Kafka's names, such as linger.ms=10 batch.size=32768. They override --command-config.
     #[arg(long, alias = "producer-props", value_name = "NAME=VALUE", num_args = 1.., value_parser = parse_pair)]
     command_property: Vec<(String, String)>,
-    /// Print what has gone through the client in the end, under the names of Kafka's metrics.
+    /// Print the client's traffic at the end, under the names of Kafka's metrics.
     #[arg(long)]
     pub(crate) print_metrics: bool,
 }
 
 impl PropertyArguments {
-    /// All of them, with those in the file that `cluster` names.
+    /// Reads the `--command-config` file of `cluster`, then `--command-property`.
     pub(crate) fn read(&self, cluster: &ClusterArguments) -> Result<Properties, Failure> {
         Properties::read(cluster.clone().take_file().as_deref(), &self.command_property)
     }
 }
 
-/// Settings that nobody has taken yet.
+/// The client settings that have not been used yet. Each parser removes those that it uses.
 #[derive(Debug, Default)]
 pub(crate) struct Properties {
-    /// Value, and where it stands, by name.
+    /// The value and the source of each setting, by name.
     given: BTreeMap<String, (String, SettingSource)>,
 }
 
 impl Properties {
-    /// Those of a file and, before them, those of the command line.
+    /// Reads the file, if any. The command line's `pairs` override it.
     pub(crate) fn read(file: Option<&Path>, pairs: &[(String, String)]) -> Result<Self, Failure> {
         let mut given = BTreeMap::new();
         if let Some(path) = file {
@@ -78,12 +77,12 @@ impl Properties {
         Ok(Self { given })
     }
 
-    /// The value of a setting, which somebody else takes.
+    /// Returns a setting without removing it.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.given.get(name).map(|(value, _)| value.trim())
     }
 
-    /// Takes a setting as it stands.
+    /// Takes a setting as a string.
     pub(crate) fn text(&mut self, name: &str) -> Option<String> {
         self.given.remove(name).map(|(value, _)| value.trim().to_owned())
     }
@@ -121,12 +120,12 @@ impl Properties {
         Ok(())
     }
 
-    /// How the cluster is reached.
+    /// Takes the connection settings and builds the cluster's client configuration.
     pub(crate) fn cluster(&mut self, arguments: &ClusterArguments, auto_create: bool) -> Result<Cluster, Failure> {
         self.reach(arguments.clone())?.cluster(auto_create)
     }
 
-    /// The same arguments with what the settings say about the connection.
+    /// Takes the connection settings and applies them to `arguments`.
     pub(crate) fn reach(&mut self, mut arguments: ClusterArguments) -> Result<ClusterArguments, Failure> {
         arguments.take_file();
         arguments.connection.access = self.access()?;
@@ -140,7 +139,7 @@ impl Properties {
         }
         let mut timeout_ms = arguments.timeout_ms();
         self.number("request.timeout.ms", 1, &mut timeout_ms)?;
-        // The time that a question has in all, however often it is repeated: that is what our own timeout means.
+        // Kafka's limit for a call with all its retries, which is the meaning of our request timeout.
         self.number("default.api.timeout.ms", 1, &mut timeout_ms)?;
         arguments = arguments.request_timeout_ms(timeout_ms);
         let count = |text: &str| text.parse::<u64>().map(Some).map_err(|_| ValueError::Expected("a number from 0 on"));
@@ -159,8 +158,8 @@ impl Properties {
         Ok(arguments)
     }
 
-    /// Takes the mechanisms by which a server's users log in as themselves: those of settings with SASL that name no user.
-    /// The remaining settings then describe the connection without a login.
+    /// Takes the SASL mechanisms with which web users log in as themselves. That applies if the settings enable SASL
+    /// but name no user. The remaining settings then describe the connection without a login.
     pub(crate) fn user_mechanisms(&mut self) -> Result<Vec<String>, Failure> {
         let names_user = self.get("sasl.jaas.config").is_some();
         let Some((protocol, origin)) = self.given.get_mut("security.protocol") else { return Ok(Vec::new()) };
@@ -176,7 +175,7 @@ impl Properties {
         self.take("sasl.mechanism", |text| text.split(',').map(str::trim).map(known).collect())?.ok_or(missing)
     }
 
-    /// How brokers want to be reached.
+    /// Takes the TLS and SASL settings.
     fn access(&mut self) -> Result<groups::Access, Failure> {
         let setting = |(name, (value, place)): (&String, &(String, SettingSource))| Setting {
             name: name.clone(),
@@ -198,7 +197,7 @@ impl Properties {
         Ok(groups::Access { tls, credentials })
     }
 
-    /// How records are sent.
+    /// Takes the producer settings.
     pub(crate) fn producer(&mut self, options: &mut ProducerOptions) -> Result<(), Failure> {
         if let Some(acks) = self.take("acks", parse_acks)? {
             options.acks = acks;
@@ -234,7 +233,7 @@ impl Properties {
         Ok(())
     }
 
-    /// The transactional id, if there is one, and how long a transaction may be open.
+    /// Takes the transactional id, if any, and the transaction timeout in milliseconds.
     pub(crate) fn transactions(&mut self) -> Result<(Option<String>, i32), Failure> {
         let mut timeout_ms = 60_000;
         self.number("transaction.timeout.ms", 1, &mut timeout_ms)?;
@@ -245,7 +244,7 @@ impl Properties {
         Ok((transactional_id, timeout_ms))
     }
 
-    /// How records are fetched.
+    /// Takes the fetch settings.
     pub(crate) fn consumer(&mut self, options: &mut ConsumerOptions) -> Result<(), Failure> {
         let isolation = |text: &str| match text {
             "read_uncommitted" => Ok(IsolationLevel::ReadUncommitted),
@@ -263,7 +262,7 @@ impl Properties {
         Ok(())
     }
 
-    /// How a consumer takes part in its group, and where it begins where the group has committed nothing.
+    /// Takes the group membership settings. `auto.offset.reset` goes to `start`.
     pub(crate) fn member(&mut self, options: &mut MemberOptions, start: &mut StartOffset) -> Result<(), Failure> {
         if let Some(group) = self.text("group.id") {
             options.group = group;
@@ -296,7 +295,7 @@ impl Properties {
         Ok(())
     }
 
-    /// Names the settings that nobody has taken in a notice, and refuses one that must not be passed over.
+    /// Prints a notice about the unused settings, or fails if one of them must not be ignored.
     pub(crate) fn finish(self) -> Result<(), Failure> {
         let mut passed_over: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (name, (value, origin)) in self.given {
@@ -318,7 +317,7 @@ impl Properties {
     }
 }
 
-/// Why a setting cannot be passed over: records would become others, or go elsewhere.
+/// The reason why a setting must not be ignored: it would change the records or their destination.
 fn rejection_reason(name: &str, value: &str) -> Option<&'static str> {
     match (name, value) {
         (_, "") | ("partitioner.ignore.keys" | "transaction.two.phase.commit.enable", "false") => None,
@@ -334,7 +333,7 @@ fn rejection_reason(name: &str, value: &str) -> Option<&'static str> {
     }
 }
 
-/// An assignor by its name in the protocol or by that of its Java class.
+/// Parses an assignor's protocol name or Java class name.
 pub(crate) fn assignor(name: &str) -> Result<Assignor, ValueError> {
     match name.rsplit('.').next().unwrap_or(name) {
         "range" | "RangeAssignor" => Ok(Assignor::Range),
@@ -409,7 +408,7 @@ mod tests {
     #[test]
     fn only_what_changes_records_is_not_passed_over() {
         let finish = |pairs: &[&str]| properties(pairs).finish().map_err(|failure| failure.to_string());
-        // Without effect on Kafka's tools too: over PLAINTEXT, or because they replace it.
+        // Kafka's tools ignore these too: SASL settings over PLAINTEXT, and settings that they overwrite.
         let settings =
             ["sasl.mechanism=PLAIN", "no.such=1", "max.poll.records=1", "key.serializer=x", "partitioner.class="];
         assert_eq!(finish(&settings), Ok(()));

@@ -1,45 +1,39 @@
-//! What a command can fail with, worded for the person at the terminal: what is wrong, and how to mend it.
+//! The error of a command, worded for the user: the problem and its remedy.
 
 use std::fmt;
 use std::io;
 
 use corelane_client::{ConnectionError, ErrorCode, RequestError};
 
-/// Why a command failed.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// Whoever read the output has gone; no failure of ours.
+    /// The reader of the output closed the pipe. The command still exits with success.
     OutputClosed,
-    /// Anything else.
     Because {
-        /// What is wrong.
         what: String,
-        /// How to mend it, if that can be said.
         remedy: Option<String>,
-        /// The code with which a broker refused, and its message, which may be empty.
+        /// The broker's error code and message. The message may be empty.
         broker: Option<(ErrorCode, String)>,
-        /// Arguments do not go together; nothing was tried.
+        /// The arguments conflict, so nothing was attempted.
         is_of_usage: bool,
     },
 }
 
 impl Failure {
-    /// A failure that needs no more than to be named.
     pub(crate) fn new(what: impl Into<String>) -> Self {
         Self::Because { what: what.into(), remedy: None, broker: None, is_of_usage: false }
     }
 
-    /// Arguments that do not go together.
+    /// A usage error: the arguments conflict or are incomplete.
     pub(crate) fn of_usage(what: impl Into<String>) -> Self {
         Self::Because { what: what.into(), remedy: None, broker: None, is_of_usage: true }
     }
 
-    /// Whether nothing was tried, because arguments do not go together.
     pub(crate) fn is_of_usage(&self) -> bool {
         matches!(self, Self::Because { is_of_usage: true, .. })
     }
 
-    /// The code with which a broker refused.
+    /// The broker's error code, if the failure has one.
     pub(crate) fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Because { broker: Some((code, _)), .. } => Some(*code),
@@ -47,7 +41,7 @@ impl Failure {
         }
     }
 
-    /// The same with the code and the message of the broker that refused.
+    /// Attaches the broker's error code and message.
     pub(crate) fn refused(mut self, code: ErrorCode, message: &str) -> Self {
         if let Self::Because { broker, .. } = &mut self {
             *broker = Some((code, message.to_owned()));
@@ -55,7 +49,7 @@ impl Failure {
         self
     }
 
-    /// The same with advice.
+    /// Attaches advice, which is printed on a line of its own.
     pub(crate) fn remedy(mut self, advice: impl Into<String>) -> Self {
         if let Self::Because { remedy, .. } = &mut self {
             *remedy = Some(advice.into());
@@ -63,7 +57,7 @@ impl Failure {
         self
     }
 
-    /// The same, with what was being done in front.
+    /// Prefixes the message with its context, such as a file name.
     pub(crate) fn during(mut self, doing: &str) -> Self {
         if let Self::Because { what, .. } = &mut self {
             *what = format!("{doing}: {what}");
@@ -71,7 +65,7 @@ impl Failure {
         self
     }
 
-    /// What a broker says about a topic.
+    /// A broker's error about a topic, with a remedy for the common ones.
     pub(crate) fn of_topic(topic: &str, code: ErrorCode, message: &str) -> Self {
         let text = if message.is_empty() { code.message() } else { message };
         let failure = Self::new(format!("topic {topic}: {text} ({})", code.name())).refused(code, message);
@@ -88,7 +82,7 @@ impl Failure {
     }
 }
 
-/// The first of several failures; the others are told at once.
+/// Returns the first failure and prints the others.
 pub(crate) fn first_of(failures: Vec<Failure>) -> Result<(), Failure> {
     let mut failures = failures.into_iter();
     let Some(first) = failures.next() else { return Ok(()) };
@@ -116,7 +110,7 @@ impl From<RequestError> for Failure {
                 "Is a broker running at {address}? Start one with `corelane start`, or name another with \
                  --bootstrap-server host:port."
             )),
-            // What a listener with TLS or logins does to others.
+            // A listener that requires TLS or SASL causes these errors in a plaintext client.
             RequestError::Connection { error: ConnectionError::Closed(_) | ConnectionError::Frame(_), .. } => failure
                 .remedy(
                     "If the broker wants TLS or a login, say how in a file, and name it with --command-config: \

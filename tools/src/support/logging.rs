@@ -1,4 +1,4 @@
-//! The log of the process, on the standard error: what it shows, and how that is changed while a broker runs.
+//! Logging to the standard error, with levels that can change while a broker runs.
 
 use corelane_core::config::{LogLevel, LogLevels, ROOT_LOGGER};
 use corelane_server::logging::{LOGGERS, Logging, Printable};
@@ -9,11 +9,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// What is logged unless `RUST_LOG` says otherwise: what is wrong, what somebody has asked for with SIGUSR1, and
-/// what the authorizer has denied.
+/// The filter when `RUST_LOG` is not set: warnings, the report that SIGUSR1 requests, and the authorizer's denials.
 const LOGGED: &str = "warn,corelane::told=info,kafka.authorizer.logger=info";
 
-/// Starts the log, and gives what changes it.
+/// Starts logging and returns the handle that changes its levels.
 pub(crate) fn start() -> Logging {
     let wanted = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
     let wanted = wanted.and_then(|text| match text.parse::<Targets>() {
@@ -25,11 +24,11 @@ pub(crate) fn start() -> Logging {
             None
         }
     });
-    // The text is ours and is one.
+    // `LOGGED` is a valid filter, so the default is never used.
     let targets = wanted.unwrap_or_else(|| LOGGED.parse().unwrap_or_default());
     let levels = levels_of(&targets);
     let (layer, handle) = reload::Layer::new(targets.clone());
-    // Any field may carry the text of a client, which must not begin a line of its own.
+    // Any field may contain text from a client, which must not be able to start a new log line.
     let fields = debug_fn(|line, field, value| match field.name() {
         "message" => write!(line, "{}", Printable::field(format_args!("{value:?}"))),
         name => write!(line, "{name}={}", Printable::field(format_args!("{value:?}"))),
@@ -39,12 +38,12 @@ pub(crate) fn start() -> Logging {
         .with(layer)
         .init();
     Logging::new(levels, move |levels| {
-        // It fails only when the log is gone, and the process with it.
+        // This fails only if the subscriber is gone, when the process is exiting.
         let _ = handle.reload(with_levels(&targets, levels));
     })
 }
 
-/// The levels that these targets come to for the broker's loggers.
+/// The effective level of each of the broker's loggers under this filter.
 fn levels_of(targets: &Targets) -> LogLevels {
     let level = |logger: &str| {
         let shown = [
@@ -57,7 +56,7 @@ fn levels_of(targets: &Targets) -> LogLevels {
         let most = shown.into_iter().find(|(level, _)| targets.would_enable(logger, level));
         most.map_or(LogLevel::Fatal, |(_, level)| level)
     };
-    // No target has that name, so it has the level of all that have none.
+    // No target has the root logger's name, so it gets the default level.
     LogLevels::new(level(ROOT_LOGGER), LOGGERS.iter().map(|logger| (*logger, level(logger))))
 }
 

@@ -1,4 +1,4 @@
-//! Topics by a pattern of their names.
+//! Selects topics by a regular expression.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use super::failure::Failure;
 pub(crate) struct NamePattern(Regex);
 
 impl NamePattern {
-    /// An expression as it stands, as Kafka's consumers take `--include`.
+    /// Parses an expression unchanged, like `--include` of Kafka's consumers.
     pub(crate) fn of_expression(expression: &str) -> Result<Self, Failure> {
         let regex = Regex::new(&format!("^(?:{expression})$"));
         regex
@@ -20,8 +20,7 @@ impl NamePattern {
             .map_err(|_| Failure::new(format!("`{expression}` is no regular expression for names of topics")))
     }
 
-    /// Alternatives with commas between them, as Kafka's administrative tools take `--topic`; quotation marks around them
-    /// are nothing.
+    /// Parses comma-separated alternatives, like `--topic` of Kafka's admin tools. Surrounding quotes are ignored.
     pub(crate) fn of_list(text: &str) -> Result<Self, Failure> {
         let alternatives = text.trim().replace(',', "|");
         Self::of_expression(alternatives.trim_matches(['"', '\'', ' ']))
@@ -32,7 +31,7 @@ impl NamePattern {
     }
 }
 
-/// What `--include` names: the topics that there are now, without internal ones; at least one.
+/// The existing topics that match `--include`, except internal ones. Fails if none matches.
 pub(crate) fn included_topics(include: &str, driver: Driver) -> Result<BTreeSet<String>, Failure> {
     let pattern = NamePattern::of_expression(include)?;
     let all = Admin::new(driver).topics(None)?;

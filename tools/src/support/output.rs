@@ -1,6 +1,6 @@
-//! Printing rows: as a table for people and scripts that know Kafka's tools, or as one JSON value a line.
+//! Prints rows as a table in the layout of Kafka's tools, or as one JSON value per line.
 //!
-//! Names come from other users of the cluster, and a terminal obeys the control characters in them. So these are escaped.
+//! Control characters are escaped: names come from other users of the cluster, and a terminal would interpret them.
 
 use std::io::{IsTerminal, Write};
 
@@ -12,7 +12,7 @@ use super::failure::Failure;
 /// How a command prints.
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub(crate) struct OutputArguments {
-    /// Print one JSON object a line.
+    /// Print one JSON object per line.
     #[arg(long, short = 'J')]
     pub(crate) json: bool,
 }
@@ -27,22 +27,22 @@ pub(crate) fn print_json<T: Serialize>(rows: impl IntoIterator<Item = T>) -> Res
     Ok(())
 }
 
-/// A value as JSON. `serde_json` leaves control characters above U+001F as they are.
+/// Serializes a value, and escapes the control characters above U+001F, which `serde_json` leaves as they are.
 pub(crate) fn json(value: &impl Serialize) -> std::io::Result<String> {
     Ok(replace_controls(&serde_json::to_string(value)?, &[], |character| format!("\\u{:04x}", u32::from(character))))
 }
 
-/// A name with its control characters as escapes, such as `\u{1b}` and `\n`.
+/// Escapes the control characters of a name, for example as `\u{1b}` and `\n`.
 pub(crate) fn escaped(name: &str) -> String {
     replace_controls(name, &[], |character| character.escape_default().to_string())
 }
 
-/// The same for text that has line feeds and tabs of its own.
+/// Like [`escaped`], but keeps line feeds and tabs.
 pub(crate) fn escaped_text(text: impl std::fmt::Display) -> String {
     replace_controls(&text.to_string(), &['\n', '\t'], |character| character.escape_default().to_string())
 }
 
-/// Also replaces the marks that change the direction of text.
+/// Also replaces Unicode's bidirectional controls.
 fn replace_controls(text: &str, kept: &[char], escape: fn(char) -> String) -> String {
     let mut replaced = String::with_capacity(text.len());
     for character in text.chars() {
@@ -63,19 +63,19 @@ pub(crate) fn line(text: impl std::fmt::Display) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Prints one line that a program reads back. Only a terminal gets it escaped.
+/// Prints a line that a program may parse. It is escaped only on a terminal.
 pub(crate) fn data_line(text: impl std::fmt::Display) -> Result<(), Failure> {
     let mut out = std::io::stdout().lock();
     if out.is_terminal() { line(text) } else { Ok(writeln!(out, "{text}")?) }
 }
 
-/// Tells of something on the standard error that is no failure.
+/// Prints a message on the standard error.
 pub(crate) fn note(text: impl std::fmt::Display) {
-    // Nobody is left to tell if it is closed.
+    // A write error cannot be reported anywhere else.
     let _ = writeln!(std::io::stderr().lock(), "{}", escaped_text(text));
 }
 
-/// A table: each column as wide as its widest cell, but at least as wide as told; the last one unpadded.
+/// Lays out a table. Each column is as wide as its widest cell, and at least `widths_min`. The last one is not padded.
 pub(crate) fn table(header: &[&str], widths_min: &[usize], rows: &[Vec<String>]) -> Vec<String> {
     let rows: Vec<Vec<String>> = rows.iter().map(|row| row.iter().map(|cell| escaped(cell)).collect()).collect();
     let width = |column: usize| {

@@ -1,4 +1,4 @@
-//! Times as people write them: dates in ISO 8601, durations as Java prints them.
+//! Parses ISO 8601 dates, and durations in the format of Java's `Duration`.
 
 use corelane_core::base::Timestamp;
 
@@ -17,7 +17,7 @@ pub(crate) enum TimeError {
 
 /// Days from 1970-01-01 to a date of the Gregorian calendar.
 fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
-    // Years that begin in March, so that the leap day is their last; 400 of them have 146,097 days.
+    // Years start in March here, so that the leap day is their last day. 400 years have 146,097 days.
     let year = if month <= 2 { year - 1 } else { year };
     let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
     let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
@@ -29,14 +29,14 @@ fn days_of_month(year: i64, month: i64) -> i64 {
     days_since_1970(next_year, next_month, 1) - days_since_1970(year, month, 1)
 }
 
-/// A number with this many digits, or fewer: `9:05` and `2026-1-31` are times too, as in Kafka's tools.
+/// Parses up to `digits_max` digits. Kafka's tools also accept fewer, as in `9:05` and `2026-1-31`.
 fn number(text: &str, digits_max: usize, range: std::ops::RangeInclusive<i64>) -> Option<i64> {
     let is_number = text.len() <= digits_max && text.bytes().all(|byte| byte.is_ascii_digit());
     text.parse().ok().filter(|value| is_number && range.contains(value))
 }
 
-/// A time as `2026-01-31T08:30:00.000`, with `Z` or `+01:00` behind it or in UTC; the seconds and what is behind them may
-/// be left out.
+/// Parses a time such as `2026-01-31T08:30:00.000`. It is in UTC unless an offset such as `+01:00` follows. Seconds and
+/// their fraction are optional.
 pub(crate) fn parse_datetime(text: &str) -> Result<Timestamp, TimeError> {
     datetime(text).ok_or_else(|| TimeError::InvalidDatetime(text.to_owned()))
 }
@@ -78,7 +78,7 @@ fn zone(text: &str) -> Option<i64> {
     Some(sign * (hours * HOUR_MS + minutes * MINUTE_MS))
 }
 
-/// Milliseconds of a duration as `P1DT2H30M5.5S`.
+/// Parses a duration such as `P1DT2H30M5.5S` into milliseconds.
 pub(crate) fn parse_duration(text: &str) -> Result<i64, TimeError> {
     duration(text).ok_or_else(|| TimeError::InvalidDuration(text.to_owned()))
 }

@@ -1,10 +1,10 @@
-//! What the command says of a cluster and changes in it: topics, settings, offsets, records, groups.
+//! The admin commands: topics, settings, offsets, records, cluster, groups and transactions.
 
 use std::time::{Duration, Instant};
 
 use crate::support::{self, Broker};
 
-/// The value of a field in a line of JSON, as it stands there.
+/// The raw value of a field in a line of JSON.
 fn field<'a>(line: &'a str, name: &str) -> &'a str {
     let (_, behind) = line.split_once(&format!("\"{name}\":")).unwrap_or_else(|| panic!("{line} has no {name}"));
     behind.split([',', '}']).next().unwrap().trim_matches('"')
@@ -342,7 +342,7 @@ fn transactions_are_listed_and_ended() {
     assert_eq!(states, ["Ongoing", "CompleteCommit"]);
     assert!(described.contains("\"partitions\":[\"ledger-0\"]"), "{described}");
 
-    // Its coordinator knows of it, so it does not hang; it can be aborted in one partition all the same.
+    // The coordinator knows the transaction, so it is not hanging. It can still be aborted in one partition.
     assert_eq!(broker.ok("transactions hanging", &["ledger", "--minutes", "0", "--json"], b""), "");
     let open = broker.ok("transactions producers", &["ledger:0", "--json"], b"");
     let open = open.lines().find(|line| field(line, "transaction_start_offset") != "null").unwrap();
@@ -351,7 +351,7 @@ fn transactions_are_listed_and_ended() {
     assert!(said.contains("is aborted"), "{said}");
     let said = broker.fails("transactions abort", &["ledger:0", "--start-offset", &start], b"");
     assert!(said.contains("no open transaction begins at offset"), "{said}");
-    // By its ids, as brokers before Kafka 3.0 need it; what is not open any more is ended all the same.
+    // Abort by ids, as brokers before Kafka 3.0 require. This succeeds even if the transaction is no longer open.
     let (id, epoch) = (field(open, "producer_id"), field(open, "producer_epoch"));
     let by_ids = ["ledger:0", "--producer-id", id, "--producer-epoch", epoch, "--coordinator-epoch", "0"];
     let said = broker.ok("transactions abort", &by_ids, b"");

@@ -1,5 +1,5 @@
-//! `corelane check` as a user and a script meet it. The machine is a folder of sample files, so that the result does not
-//! depend on the real one; what is measured and tried is left out, or is only read.
+//! The output and exit status of `corelane check`. A folder of sample files stands in for the machine, so that results
+//! do not depend on the real one. Real measurements are skipped, or are read without being judged.
 
 use std::path::Path;
 use std::process::Output;
@@ -120,7 +120,7 @@ fn a_data_directory_is_measured_and_left_as_it_was() {
     let directory = tempfile::tempdir().unwrap();
     let output = run(&["check", "--json", "--dir", directory.path().to_str().unwrap()], b"");
     let text = String::from_utf8(output.stdout).unwrap();
-    // Whether this machine costs latency is not for the test to say.
+    // The result depends on the real machine, so both statuses are accepted.
     assert!(matches!(output.status.code(), Some(0 | 1)), "{text}");
     let rows: Vec<serde_json::Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let syncs = rows.iter().find(|row| row["check"] == "syncs").unwrap();

@@ -34,7 +34,7 @@ fn topics_are_created_described_changed_and_deleted() {
     assert!(broker.ok("topics describe", &["first"], b"").contains("PartitionCount: 5"));
     assert!(broker.fails("topics alter", &["first", "--partitions", "2"], b"").contains("INVALID_PARTITIONS"));
 
-    // A setting that would change where data are is refused by name, one that only tunes is kept.
+    // A setting that would change where data is stored is rejected by name. A tuning setting is kept.
     let error = broker.fails("topics create", &["third", "--config", "remote.storage.enable=true"], b"");
     assert!(error.contains("remote.storage.enable") && error.contains("INVALID_CONFIG"), "{error}");
     broker.ok("topics create", &["tuned", "--config", "preallocate=true"], b"");
@@ -78,7 +78,7 @@ fn records_come_back_as_they_were_sent() {
             "keyed k2/2=/-1 @77 [a=1,b=2]",
         ]
     );
-    // Where Kafka's own clients put them: murmur2.
+    // Keys are partitioned by murmur2, as in Kafka's own clients.
     let of_key = |key: &str| corelane_client::partition_of_key(key.as_bytes(), 3).to_string();
     let read = broker.ok("consume", &["-t", "keyed", "-p", &of_key("k1"), "-o", "earliest", "-e", "-f", "%k,"], b"");
     assert_eq!(read.matches("k1,").count(), 2, "{read}");
@@ -136,7 +136,7 @@ fn a_consumer_reads_several_topics_by_list_or_expression() {
     };
     assert_eq!(read(&["-t", "red-1,blue"]), ["blue:three", "red-1:one"]);
     assert_eq!(read(&["-t", "red-1", "-t", "blue"]), ["blue:three", "red-1:one"]);
-    // The expression is for the whole name, and a comma in it is a comma.
+    // The expression must match the whole name, and a comma does not separate alternatives.
     assert_eq!(read(&["--include", "red-[0-9]{1,2}"]), ["red-1:one", "red-22:two"]);
     assert_eq!(read(&["--include", "red-."]), ["red-1:one"]);
     assert_eq!(read(&["--include", "red.*", "-g", "a group"]), ["red-1:one", "red-22:two"]);
@@ -169,11 +169,11 @@ fn offsets_are_printed_in_the_order_of_the_lines_with_every_kind_of_ack() {
     let broker = Broker::start(&[]);
     for (acks, expected) in [("all", "0\t0\n0\t1\n"), ("1", "0\t0\n0\t1\n"), ("0", "0\t-1\n0\t-1\n")] {
         let topic = format!("acks-{acks}");
-        // Without an answer nothing says that the topic is ready, so it is made before.
+        // With acks=0, no response would report a topic that is not ready, so create it first.
         broker.ok("topics create", &[&topic], b"");
         let printed = broker.ok("produce", &["-t", &topic, "--acks", acks, "--print-offsets"], b"a\nb");
         assert_eq!(printed, expected, "acks={acks}");
-        // A program that ends has handed over what it was told to send.
+        // Every record must reach the broker before the program exits.
         for _ in 0..20 {
             broker.ok("produce", &["-t", &topic, "--acks", acks], b"a\n");
         }

@@ -1,4 +1,4 @@
-//! Our program under the names of Kafka's tools. What it prints is held against theirs in tests/clients/test_command_line.py.
+//! The program under the names of Kafka's tools. tests/clients/test_command_line.py compares its output with theirs.
 
 use crate::support::{self, Broker};
 
@@ -29,7 +29,7 @@ fn tools_take_the_options_of_kafka() {
     std::fs::write(&file, "security.protocol=SASL_SSL\n").unwrap();
     let (status, _, errors) = broker.tool("kafka-topics", &config, b"");
     assert!(status == Some(1) && errors.contains("client.properties:1: sasl.mechanism: it is not set"), "{errors}");
-    // Over PLAINTEXT it is without effect for Kafka's clients too.
+    // Kafka's clients also ignore this setting over PLAINTEXT.
     std::fs::write(&file, "sasl.jaas.config=x\n").unwrap();
     let (status, _, errors) = broker.tool("kafka-topics", &config, b"");
     assert!(status == Some(0) && errors.contains("without effect here: sasl.jaas.config"), "{errors}");
@@ -87,7 +87,7 @@ fn lines_and_settings_are_taken_as_kafka_takes_them() {
     assert_eq!(out.lines().last().unwrap().len(), "null\t".len() + large.len());
 }
 
-/// Ends a broker in the background also if its test fails.
+/// Stops a background broker even if its test fails.
 struct StoppedInTheEnd(std::path::PathBuf, String);
 
 impl Drop for StoppedInTheEnd {

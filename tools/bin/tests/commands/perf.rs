@@ -1,4 +1,4 @@
-//! The loads of `corelane perf` against a broker of our own: that they count what they say they do.
+//! Runs the loads of `corelane perf` against a Corelane broker, and checks their counts.
 
 use std::time::{Duration, Instant};
 
@@ -35,13 +35,13 @@ fn loads_count_what_they_move() {
         "{said}"
     );
 
-    // Nobody acknowledges these, and none is left behind in a socket.
+    // With acks=0, no record may be left behind in a socket buffer.
     broker.ok("topics create", &["unanswered"], b"");
     let unanswered = ["--topic", "unanswered", "--num-records", "20000", "--record-size", "500", "--acks", "0"];
     broker.ok("perf producer", &unanswered, b"");
     assert_eq!(broker.ok("offsets", &["unanswered"], b"").trim(), "unanswered:0:20000");
 
-    // Twice the same group: the second time begins where the first one ended.
+    // Read twice with the same group: the second run starts where the first one ended.
     let consumer = ["--topic", "load", "--group", "readers", "--num-records", "1500", "--json"];
     let read = broker.ok("perf consumer", &consumer, b"");
     assert_eq!((field(&read, "records"), field(&read, "bytes")), (1_500.0, 150_000.0), "{read}");
@@ -70,14 +70,14 @@ fn many_producers_and_consumers_share_their_load() {
         broker.ok("topics create", &[topic, "--partitions", "2"], b"");
     }
     let sent = ["--topic", "many-a,many-b", "--num-records", "3000", "--record-size", "uniform:0-300", "--json"];
-    // On one processor all three have one thread.
+    // On one processor, the three producers share one thread.
     let more = ["--producers", "3", "--keys", "zipf:50,1.1", "--num-headers", "2", "--record-header-key-size", "3"];
     let report = broker.ok("perf producer", &[&sent[..], &more[..], &["--cpus", "0"]].concat(), b"");
     assert_eq!(field(&report, "records"), 3_000.0, "{report}");
     let bytes = field(&report, "bytes");
     assert!((300_000.0..600_000.0).contains(&bytes), "{report}");
 
-    // Every record once, each as it was made; keys of 16 bytes.
+    // Every record arrives once and unchanged. Keys have 16 bytes.
     let read = ["--include", "many-.*", "--num-records", "3000", "--consumers", "2", "--check-values", "0", "--json"];
     let read = broker.ok("perf consumer", &read, b"");
     assert_eq!((field(&read, "records"), field(&read, "bytes")), (3_000.0, bytes + 16.0 * 3_000.0), "{read}");
@@ -112,7 +112,7 @@ fn values_come_from_files_and_numbers_too() {
     assert!(String::from_utf8(both.stderr).unwrap().contains("cannot be used with"));
 }
 
-/// What `--print-metrics` says.
+/// Reads one metric from the output of `--print-metrics`.
 fn metric(text: &str, name: &str) -> f64 {
     let name = format!("producer-metrics:{name}:{{");
     let line = text.lines().find(|line| line.starts_with(&name)).unwrap_or_else(|| panic!("{name}: {text}"));
@@ -130,7 +130,7 @@ fn one_record_at_a_time_waits_for_its_acknowledgement_and_for_nothing_else() {
         metric(&text, "response-total")
     };
     assert!(answers(&[]) < 200.0);
-    // A producer that looked only now and then for what it may send would always need seconds; a busy machine sometimes does.
+    // A producer that polled on a timer would always take seconds. A busy machine sometimes does, hence the retries.
     let is_quick = || {
         let begun = Instant::now();
         assert!(answers(&["--unacknowledged", "1"]) >= 200.0);
@@ -171,7 +171,7 @@ fn records_of_transactions_are_committed() {
     let transactions = ["--transactional-id", "book", "--transaction-duration-ms", "50"];
     let text = broker.ok("perf producer", &[&load[..], &transactions].concat(), b"");
     assert!(text.contains("600 records sent"), "{text}");
-    // What is committed is read, and between the records is the marker of each of the transactions.
+    // All records are committed, and each transaction's markers add to the end offsets.
     let committed = ["--topic", "ledger", "--from-beginning", "--exit", "--isolation-level", "read_committed"];
     assert_eq!(broker.ok("consume", &committed, b"").lines().count(), 600);
     let ends = broker.ok("offsets", &["ledger", "--json"], b"");
@@ -232,7 +232,7 @@ fn runs_are_kept_compared_and_drawn() {
 fn records_are_timed_end_to_end() {
     let broker = Broker::start(&[]);
     broker.ok("topics create", &["timed", "--partitions", "2"], b"");
-    // What lies there already is not what is timed.
+    // Existing records must not be timed.
     broker.ok("produce", &["--topic", "timed"], b"before\n");
     for rate in ["-1", "1000"] {
         let load = [

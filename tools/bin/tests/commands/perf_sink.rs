@@ -1,4 +1,4 @@
-//! The stand-in for a broker as a command: loads run against it, and signals end it.
+//! `corelane perf sink`: loads run against it, and signals stop it.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -57,7 +57,7 @@ fn loads_run_against_it_in_every_mode() {
             assert_eq!(read, "1000\n".repeat(3_000));
             let timed = ["perf", "end-to-end", "--topic", "timed", "--num-records", "50", "--record-size", "100"];
             sink.run(&timed);
-            // It is a member of a group, which has nobody else.
+            // The consumer is the only member of its group.
             let read = ["perf", "consumer", "--topic", "load", "--num-records", "3000", "--check-values", "0"];
             assert!(sink.run(&read).contains(", 3000, "), "perf consumer reads it all");
         }

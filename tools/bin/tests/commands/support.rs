@@ -1,4 +1,4 @@
-//! A broker of our own, and the command run against it, for all tests of the command.
+//! Starts a broker and runs commands against it.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 pub(crate) const CORELANE: &str = env!("CARGO_BIN_EXE_corelane");
 
-/// A broker on a port of its own, with its data in a folder that goes with it.
+/// A broker on its own port, with a temporary data directory.
 pub(crate) struct Broker {
     process: Child,
     pub(crate) address: String,
@@ -32,12 +32,11 @@ impl Broker {
         Self { process, address: address.trim_end_matches(',').to_owned(), data }
     }
 
-    /// Its data directory.
     pub(crate) fn directory(&self) -> PathBuf {
         self.data.path().join("data")
     }
 
-    /// Stops it cleanly; its data stay.
+    /// Stops the broker cleanly and keeps its data.
     pub(crate) fn stop(&self) {
         let id = self.process.id();
         assert!(Command::new("kill").args(["-TERM", &id.to_string()]).status().unwrap().success());
@@ -61,7 +60,7 @@ impl Broker {
             .unwrap()
     }
 
-    /// Runs Kafka's tool of that name, which is our program under it, and returns status, output and errors.
+    /// Runs the program under the name of a Kafka tool, and returns the status, standard output and standard error.
     pub(crate) fn tool(&self, name: &str, arguments: &[&str], input: &[u8]) -> (Option<i32>, String, String) {
         let link = self.link(name);
         let bootstrap = ["--bootstrap-server", &self.address];
@@ -70,7 +69,7 @@ impl Broker {
         (output.status.code(), text(output.stdout), text(output.stderr))
     }
 
-    /// A link to our program.
+    /// Creates a symbolic link to the program under this name.
     pub(crate) fn link(&self, name: &str) -> PathBuf {
         let link = self.data.path().join(name);
         if !link.exists() {
@@ -96,7 +95,7 @@ impl Broker {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Runs a command that must fail, and returns what it says.
+    /// Runs a command that must fail, and returns its standard error.
     pub(crate) fn fails(&self, command: &str, arguments: &[&str], input: &[u8]) -> String {
         failure(self.run(command, arguments, input))
     }

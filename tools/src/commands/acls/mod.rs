@@ -1,4 +1,4 @@
-//! `corelane acls`: who may do what.
+//! `corelane acls`: lists, adds and removes ACLs.
 
 mod selection;
 
@@ -28,7 +28,7 @@ pub(crate) struct Acls {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Print ACLs: all of them, or those of the resources that are named.
+    /// Print all ACLs, or those of the given resources.
     List {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -36,11 +36,11 @@ enum Action {
         output: OutputArguments,
         #[command(flatten)]
         resources: Resources,
-        /// Only those for this principal, such as User:alice; may be given several times.
+        /// Only ACLs of this principal, such as User:alice; may be given several times.
         #[arg(long, value_name = "PRINCIPAL")]
         principal: Vec<String>,
     },
-    /// Allow or deny something.
+    /// Add ACLs that allow or deny operations.
     Add {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -49,7 +49,7 @@ enum Action {
         #[command(flatten)]
         rights: Rights,
     },
-    /// Take ACLs back, and print them.
+    /// Remove ACLs and print them.
     Remove {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -57,14 +57,13 @@ enum Action {
         resources: Resources,
         #[command(flatten)]
         rights: Rights,
-        /// Remove all ACLs of the resources, whoever they are for.
+        /// Remove all ACLs of the resources, for every principal.
         #[arg(long, conflicts_with_all = ["allow_principal", "deny_principal", "producer", "consumer"])]
         all: bool,
     },
 }
 
 impl Acls {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             Action::List { cluster, output, resources, principal } => {
@@ -130,7 +129,7 @@ pub(crate) fn print(what: &str, acls: &AclsByResource) -> Result<(), Failure> {
     })
 }
 
-/// What can be stored: each resource with those who may do something with it, or may not.
+/// Validates the arguments of an addition and returns the ACLs to create.
 pub(crate) fn to_add(resources: &Resources, rights: &Rights) -> Result<AclsByResource, Failure> {
     if !resources.are_storable() {
         return Err(Failure::of_usage("--resource-pattern-type: an ACL is literal or prefixed"));
@@ -205,7 +204,7 @@ pub(crate) fn list_of(admin: &mut Admin, resource: Option<&Resource>) -> Result<
     Ok(found)
 }
 
-/// Adds ACLs; what is there already stays.
+/// Adds ACLs. Existing ones are kept.
 pub(crate) fn add(admin: &mut Admin, wanted: &AclsByResource) -> Result<(), Failure> {
     let creation = |resource: &Resource, entry: &Entry| AclCreation {
         resource_type: resource.kind.0,
@@ -222,7 +221,7 @@ pub(crate) fn add(admin: &mut Admin, wanted: &AclsByResource) -> Result<(), Fail
     failed.map_or(Ok(()), |result| Err(refused(result.error_code, result.error_message.as_ref())))
 }
 
-/// Removes ACLs, and gives those that were there. A resource without entries means all of its ACLs.
+/// Removes ACLs and returns those that existed. A resource without entries selects all of its ACLs.
 pub(crate) fn remove(admin: &mut Admin, wanted: &AclsByResource) -> Result<AclsByResource, Failure> {
     let filter = |resource: &Resource, entry: Option<&Entry>| DeleteAclsFilter {
         resource_type_filter: resource.kind.0,

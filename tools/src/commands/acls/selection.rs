@@ -1,4 +1,4 @@
-//! What ACLs are about, and for whom: the arguments, in the words of kafka-acls.sh, and what they come to.
+//! The arguments of kafka-acls.sh that select resources, principals and operations, and their expansion into ACLs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,7 +9,7 @@ use corelane_core::security::acl::{CLUSTER_NAME, Operation, PatternType, Permiss
 use crate::support::failure::Failure;
 use crate::support::value_error::ValueError;
 
-/// What may be done with resources of a type, as kafka-acls.sh has it.
+/// The valid operations of each resource type, as in kafka-acls.sh.
 const OPERATIONS: &[(ResourceType, &[Operation])] = &[
     (
         ResourceType::TOPIC,
@@ -67,7 +67,7 @@ impl fmt::Display for Resource {
     }
 }
 
-/// Who may do what with a resource, or may not.
+/// An access control entry: allows or denies an operation to a principal on a host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Entry {
     pub(crate) principal: String,
@@ -84,19 +84,19 @@ impl fmt::Display for Entry {
     }
 }
 
-/// Resources with the entries that are meant; none means all.
+/// In a filter, an empty set of entries selects all ACLs of the resource.
 pub(crate) type AclsByResource = BTreeMap<Resource, BTreeSet<Entry>>;
 
 /// How names are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Pattern {
-    /// The same name; `*` is every name.
+    /// The exact name; `*` matches every name.
     Literal,
-    /// The beginning of the name.
+    /// A prefix of the name.
     Prefixed,
-    /// To list and remove: either of these.
+    /// For list and remove: literal or prefixed.
     Any,
-    /// To list and remove: all that apply to a resource of this name.
+    /// For list and remove: all ACLs that apply to a resource of this name.
     Match,
 }
 
@@ -118,7 +118,7 @@ pub(crate) struct Resources {
     /// A delegation token.
     #[arg(long, value_name = "ID")]
     delegation_token: Vec<String>,
-    /// A user for whom others may get tokens.
+    /// A user for whom others may create delegation tokens.
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
     /// How names are compared.
@@ -126,31 +126,31 @@ pub(crate) struct Resources {
     resource_pattern_type: Pattern,
 }
 
-/// For whom, and what they may do.
+/// The principals, hosts and operations of ACLs.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Rights {
-    /// Somebody who may, such as User:alice, or User:* for everybody. This and the following may be given several times.
+    /// A principal to allow, such as User:alice, or User:* for all. This and the following may be given several times.
     #[arg(long, value_name = "PRINCIPAL", value_parser = parse_principal)]
     allow_principal: Vec<String>,
-    /// The address from which they may [default: *].
+    /// The host that the principals are allowed from [default: *].
     #[arg(long, value_name = "ADDRESS", requires = "allow_principal")]
     allow_host: Vec<String>,
-    /// Somebody who may not, whatever else allows it.
+    /// A principal to deny. A denial overrides any ACL that allows.
     #[arg(long, value_name = "PRINCIPAL", value_parser = parse_principal)]
     deny_principal: Vec<String>,
-    /// The address from which they may not [default: *].
+    /// The host that the principals are denied from [default: *].
     #[arg(long, value_name = "ADDRESS", requires = "deny_principal")]
     deny_host: Vec<String>,
-    /// What they may do or not, such as Read, Write or DescribeConfigs [default: All].
+    /// The operation to allow or deny, such as Read, Write or DescribeConfigs [default: All].
     #[arg(long, value_name = "OPERATION", value_parser = parse_operation)]
     operation: Vec<Operation>,
-    /// All that a producer needs: write, describe and create the topic, and write with the transactional id.
+    /// A producer's operations: write, describe and create the topic, and write with the transactional id.
     #[arg(long, requires = "topic", conflicts_with_all = ["operation", "deny_principal", "deny_host"])]
     producer: bool,
-    /// With --producer: allow idempotent writes to the whole cluster, which brokers before Kafka 2.8 ask for.
+    /// With --producer: allow idempotent writes on the cluster, which brokers before Kafka 2.8 require.
     #[arg(long, requires = "producer")]
     idempotent: bool,
-    /// All that a consumer needs: read and describe the topic, and read in the group.
+    /// A consumer's operations: read and describe the topic, and read the group.
     #[arg(long, requires_all = ["topic", "group"], conflicts_with_all = ["operation", "deny_principal", "deny_host"])]
     consumer: bool,
 }
@@ -162,7 +162,7 @@ fn parse_principal(text: &str) -> Result<String, ValueError> {
     }
 }
 
-/// Takes `DescribeConfigs` and `DESCRIBE_CONFIGS`.
+/// Accepts both `DescribeConfigs` and `DESCRIBE_CONFIGS`.
 fn parse_operation(text: &str) -> Result<Operation, ValueError> {
     let plain = |text: &str| text.trim().replace(['_', '-'], "").to_uppercase();
     let mut all = (Operation::ALL.0..=Operation::TWO_PHASE_COMMIT.0).map(Operation);
@@ -173,7 +173,6 @@ fn parse_operation(text: &str) -> Result<Operation, ValueError> {
 }
 
 impl Resources {
-    /// Each of them.
     pub(crate) fn all(&self) -> BTreeSet<Resource> {
         let pattern = match self.resource_pattern_type {
             Pattern::Literal => PatternType::LITERAL,
@@ -194,7 +193,7 @@ impl Resources {
         named.chain(self.cluster.then(cluster)).collect()
     }
 
-    /// Whether each of them is one that an ACL can be stored for.
+    /// Only literal and prefixed patterns can be stored. The others are filters.
     pub(super) fn are_storable(&self) -> bool {
         matches!(self.resource_pattern_type, Pattern::Literal | Pattern::Prefixed)
     }
@@ -206,12 +205,11 @@ fn cluster() -> Resource {
 }
 
 impl Rights {
-    /// Whether somebody is named.
     pub(super) fn has_principals(&self) -> bool {
         !self.allow_principal.is_empty() || !self.deny_principal.is_empty()
     }
 
-    /// What they come to for these resources.
+    /// Expands the arguments into ACLs on these resources.
     pub(crate) fn on(&self, resources: &Resources) -> Result<AclsByResource, Failure> {
         let all = resources.all();
         if all.is_empty() {

@@ -1,4 +1,4 @@
-//! `corelane certificates`: a certificate authority for development, and what a broker and its clients need of it.
+//! `corelane certificates`: a certificate authority for development, with certificates for a broker and its clients.
 
 mod settings;
 
@@ -26,23 +26,23 @@ use crate::support::failure::Failure;
 use crate::support::output::line;
 use crate::support::value_error::ValueError;
 
-/// Of the authority. It signs for as long as anybody develops with it.
+/// The authority's validity, long enough never to need renewal during development.
 const AUTHORITY_DAYS: u32 = 3_650;
 const AUTHORITY_NAME: &str = "Corelane development CA";
-/// Keys are for their owner alone.
+/// File modes. Only their owner may read keys.
 const SECRET: u32 = 0o600;
 const PUBLIC: u32 = 0o644;
 
 /// Arguments of `corelane certificates`.
 #[derive(Args, Debug)]
 pub(crate) struct Certificates {
-    /// Where the files go. A directory that has an authority already gets more certificates by it.
+    /// Directory for the files. If it already has an authority, that one signs the new certificates.
     directory: PathBuf,
     /// A name or address by which clients reach the broker; may be given several times. The first one is advertised
-    /// [default: localhost, unless there is a broker's certificate already].
+    /// [default: localhost, unless a broker certificate exists].
     #[arg(long, value_name = "HOST", value_parser = parse_host)]
     host: Vec<String>,
-    /// A client with a certificate, for which the broker knows it as User:NAME; may be given several times.
+    /// Create a client certificate, which the broker maps to User:NAME; may be given several times.
     #[arg(long, value_name = "NAME", value_parser = parse_client)]
     client: Vec<String>,
     /// Days for which certificates are valid.
@@ -70,7 +70,6 @@ fn parse_client(text: &str) -> Result<String, ValueError> {
     }
 }
 
-/// A file that is written.
 struct NewFile {
     name: String,
     contents: Vec<u8>,
@@ -96,7 +95,7 @@ struct Identity {
 }
 
 impl Certificates {
-    /// Makes the files, or none if one of them is there.
+    /// Creates the files. Writes none if one of them exists.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let directory = std::path::absolute(&self.directory)?;
         std::fs::create_dir_all(&directory).map_err(|error| of_path(&directory, &error))?;
@@ -111,7 +110,7 @@ impl Certificates {
         if let Some(advertised) = hosts.first() {
             let broker = authority.issue("broker", &hosts, self.days)?;
             files.push(NewFile::new("broker.pem", authority.key_store_pem(&broker), SECRET));
-            // Somebody who renews the certificate keeps the settings.
+            // A renewal of the certificate keeps the existing settings.
             if !directory.join("broker.properties").exists() {
                 files.push(NewFile::new("broker.properties", settings::of_broker(&directory, advertised), PUBLIC));
             }
@@ -159,7 +158,7 @@ fn of_path(path: &Path, error: &std::io::Error) -> Failure {
     Failure::new(format!("{}: {error}", path.display()))
 }
 
-/// Writes new files. Nothing is written if one of them is there already.
+/// Writes the files, unless one of them exists.
 fn write_all(directory: &Path, files: &[NewFile]) -> Result<(), Failure> {
     let there: Vec<&str> =
         files.iter().map(|file| file.name.as_str()).filter(|name| directory.join(name).exists()).collect();
@@ -185,7 +184,7 @@ fn store_random() -> Result<StoreRandom, Failure> {
 }
 
 impl Authority {
-    /// Makes a new one, and adds its files.
+    /// Creates an authority and adds its files to `files`.
     fn create(files: &mut Vec<NewFile>) -> Result<Self, Failure> {
         let key = KeyPair::generate().map_err(unsigned)?;
         let params = Self::params()?;
@@ -197,7 +196,7 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(params, key), certificate })
     }
 
-    /// The one that this command has made in a directory.
+    /// Loads the authority that this command created in a directory, if any.
     fn read(directory: &Path) -> Result<Option<Self>, Failure> {
         let (key, certificate) = (directory.join("ca.key"), directory.join("ca.pem"));
         if !key.exists() && !certificate.exists() {
@@ -227,7 +226,7 @@ impl Authority {
         Ok(params)
     }
 
-    /// Signs a certificate for a broker that is reached by these hosts, or for a client, which has none.
+    /// Signs a broker certificate for `hosts`, or a client certificate if `hosts` is empty.
     fn issue(&self, name: &str, hosts: &[String], days: u32) -> Result<Identity, Failure> {
         let mut params = params(name, hosts, days)?;
         params.is_ca = IsCa::ExplicitNoCa;
@@ -242,14 +241,14 @@ impl Authority {
         Ok(Identity { key: key.serialized_der().to_vec(), certificate })
     }
 
-    /// Key, certificate and authority in one file, which Kafka, librdkafka and Corelane take as a key store.
+    /// Key, certificate and authority in one PEM file, which Kafka, librdkafka and Corelane accept as a key store.
     fn key_store_pem(&self, identity: &Identity) -> String {
         let certificates = [&identity.certificate, &self.certificate].map(|each| pem("CERTIFICATE", each)).concat();
         pem("PRIVATE KEY", &identity.key) + &certificates
     }
 }
 
-/// Some clients look up `localhost`, and then check the address.
+/// Adds the loopback addresses for `localhost`, because some clients resolve the name and then verify the address.
 fn with_loopback(hosts: &[String]) -> Vec<String> {
     let mut all = hosts.to_vec();
     if hosts.iter().any(|host| host == "localhost") {
@@ -265,7 +264,7 @@ fn params(name: &str, hosts: &[String], days: u32) -> Result<CertificateParams, 
     let moment = |date: Date| date_time_ymd(date.year().into(), date.month().unsigned_abs(), date.day().unsigned_abs());
     let of_date = |error: jiff::Error| Failure::new(format!("--days: {error}"));
     let mut params = CertificateParams::new(with_loopback(hosts)).map_err(unsigned)?;
-    // Clocks differ.
+    // Valid from yesterday, to allow for clock skew.
     params.not_before = moment(today.yesterday().map_err(of_date)?);
     params.not_after = moment(today.checked_add(i64::from(days).days()).map_err(of_date)?);
     params.distinguished_name = DistinguishedName::new();

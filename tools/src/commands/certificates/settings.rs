@@ -1,13 +1,13 @@
-//! Files of settings that go with certificates: for the broker, for Java's clients and for librdkafka.
+//! The settings files that come with the certificates: for the broker, for Java clients and for librdkafka.
 
 use std::path::Path;
 
-/// Port of the listener with TLS.
+/// The port of the TLS listener.
 pub(super) const PORT: u16 = 9093;
-/// There is no secret in a trust store, but Java opens none without a password. This one is Java's own.
+/// A trust store holds no secret, but Java requires a password to open it. This is Java's default.
 pub(super) const TRUST_STORE_PASSWORD: &str = "changeit";
 
-/// A path as a file of properties has it.
+/// A path, escaped for a properties file.
 fn path(directory: &Path, name: &str) -> String {
     directory.join(name).display().to_string().replace('\\', "\\\\")
 }
@@ -32,7 +32,7 @@ pub(super) fn of_broker(directory: &Path, host: &str) -> String {
     )
 }
 
-/// For a client with a name and the password of its key store, or without a certificate.
+/// `client` is the name and key store password of a client that has a certificate.
 pub(super) fn of_java_client(directory: &Path, client: Option<(&str, &str)>) -> String {
     let trust = format!(
         "security.protocol=SSL\n\
@@ -52,7 +52,7 @@ pub(super) fn of_java_client(directory: &Path, client: Option<(&str, &str)>) -> 
     trust + &keys.unwrap_or_default()
 }
 
-/// The same for kcat and other clients of librdkafka.
+/// Settings for kcat and other librdkafka clients.
 pub(super) fn of_librdkafka(directory: &Path, client: Option<&str>) -> String {
     let at = |name: &str| directory.join(name).display().to_string();
     let trust = format!("security.protocol=ssl\nssl.ca.location={}\n", at("ca.pem"));

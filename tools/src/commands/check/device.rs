@@ -1,4 +1,4 @@
-//! Measures a data directory with a temporary file without a name, of which nothing is left whatever ends the process.
+//! Measures the disk of a data directory. The temporary file is unnamed, so it vanishes however the process ends.
 
 use std::fs::File;
 use std::io::{self, IoSliceMut, Write};
@@ -10,26 +10,26 @@ use rustix::io::{Errno, ReadWriteFlags, preadv2};
 use super::finding::{Finding, SyncTimes};
 use super::mounts::Mount;
 
-/// Small writes that are measured, each with its own sync.
+/// The number of small writes to measure, each followed by a sync.
 const SYNCS_MAX: usize = 100;
-/// Time after which no further write is begun.
+/// No further write starts after this time.
 const DURATION_MAX: Duration = Duration::from_secs(5);
 const WRITE_BYTES: usize = 4096;
 
-/// Median from which a device is slow. Solid-state disks take less, and disks that spin take about this long.
+/// A device with at least this median is slow. Solid-state disks take less, and spinning disks about this long.
 const MEDIAN_US_MIN: u64 = 10_000;
-/// Time of a single write from which something else holds the device up.
+/// A single write that takes this long suggests that another program is using the device.
 const WORST_US_MIN: u64 = 100_000;
 
 /// Measured properties of a data directory's file system.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Measured {
     pub(super) syncs: SyncTimes,
-    /// Whether a read can be told to return at once if the page cache does not have the data.
+    /// Whether the file system supports `RWF_NOWAIT`: a read returns at once if the page cache lacks the data.
     pub(super) can_read_without_waiting: bool,
 }
 
-/// Writes small pieces to a temporary file, as a log grows, and waits for the device after each.
+/// Appends small blocks to a temporary file, like a log, and syncs after each.
 pub(super) fn measure(directory: &Path) -> io::Result<Measured> {
     let mut file = tempfile::tempfile_in(directory)?;
     let begun = Instant::now();
@@ -78,10 +78,10 @@ pub(super) fn syncs(times: SyncTimes) -> Finding {
     Finding { measured: Some(times), ..finding }
 }
 
-/// Whether a shard can read from the page cache by itself.
+/// Checks whether a shard can read from the page cache without a helper thread.
 ///
-/// Measured in four pairs of runs at 1,000 records/s: the median from producer to consumer was 0.2 ms with the data on ext4,
-/// and 0.3 to 1.2 ms on an overlay of the same ext4.
+/// In four pairs of runs at 1,000 records/s, the median end-to-end latency was 0.2 ms with the data on ext4, and 0.3 to
+/// 1.2 ms on an overlay of the same ext4.
 pub(super) fn reads(can_read_without_waiting: bool, mount: Option<&Mount>) -> Finding {
     if can_read_without_waiting {
         return Finding::fine("from the page cache without a helper thread");

@@ -1,7 +1,7 @@
 //! The file system of a data directory: its type, and the options that it is mounted with.
 //!
-//! Measured on a file in memory, with Linux 6.18. A plain topic appends to the page cache, a strict one rewrites the last
-//! block past it:
+//! Measured on an in-memory file with Linux 6.18. A plain topic appends to the page cache. A strict topic rewrites its
+//! last block and bypasses the cache:
 //!
 //! | | append | device writes and flushes for each rewrite |
 //! | --- | ---: | ---: |
@@ -16,13 +16,13 @@ use super::finding::{Finding, Outcome};
 use super::machine::Machine;
 use super::mounts::Mount;
 
-/// File systems whose files are on another machine, or behind another program.
+/// Network and user-space file systems.
 const REMOTE: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "ceph", "9p", "virtiofs", "afs", "glusterfs", "lustre", "gfs2", "ocfs2", "fuse"];
 /// File systems in memory.
 const IN_MEMORY: &[&str] = &["tmpfs", "ramfs"];
 
-/// Whether writes take longer than the device needs, or promise less than they should.
+/// Checks for file systems and mount options that slow writes down or weaken their durability.
 pub(super) fn file_system(machine: &Machine, mount: &Mount) -> Outcome {
     let kind = mount.kind.as_str();
     let found = format!("{kind} at {}", mount.point.display());
@@ -73,7 +73,7 @@ pub(super) fn file_system(machine: &Machine, mount: &Mount) -> Outcome {
     Ok(Finding::fine(found))
 }
 
-/// The line of `/etc/fstab` that gives a mount its option, as the end of a sentence.
+/// The end of a remedy that names the line of `/etc/fstab` with this option. Empty if no line has it.
 fn in_fstab(machine: &Machine, mount: &Mount, option: &str) -> String {
     let table = machine.read("/etc/fstab").unwrap_or_default();
     let gives = |line: &str| {
@@ -93,7 +93,7 @@ mod tests {
     use crate::commands::check::machine::sample::machine;
     use crate::commands::check::mounts;
 
-    /// What is found for a directory at `/data`, which is mounted as the end of a line in the table of mounts says.
+    /// Checks a directory under `/data`. `file_system_part` is the end of that mount's line in the mount table.
     fn found(file_system_part: &str, fstab: &str) -> Finding {
         let table =
             format!("28 1 254:0 / / rw - ext4 /dev/vda rw\n30 28 0:26 / /data rw,relatime - {file_system_part}\n");

@@ -12,7 +12,7 @@ pub(super) enum Verdict {
     Note,
     /// Nothing is wrong.
     Fine,
-    /// This machine does not say.
+    /// The machine does not expose this information.
     Unknown,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Finding {
     /// How it costs latency.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) why: Option<String>,
-    /// The command that changes it, or the file.
+    /// The command or file that fixes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) fix: Option<String>,
     /// Times that the check measured.
@@ -44,7 +44,7 @@ pub(super) struct Finding {
     pub(super) measured: Option<SyncTimes>,
 }
 
-/// How long it took until small writes were on the device.
+/// The durations of small synced writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(super) struct SyncTimes {
     pub(super) syncs: usize,
@@ -52,7 +52,7 @@ pub(super) struct SyncTimes {
     pub(super) worst_us: u64,
 }
 
-/// Why a check has no result: a file is missing, or has another form than the kernel documents.
+/// Why a check has no result: a file is missing or is not in the documented format.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Unknown(pub(super) String);
 

@@ -1,4 +1,4 @@
-//! Reads what the kernel says about the machine in `/proc` and `/sys`. Tests give it a folder of sample files instead.
+//! Reads `/proc` and `/sys`. Tests substitute a directory of sample files.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use super::finding::Unknown;
 
-/// Bytes that are read of a file. A machine with ten thousand mounts has about 2 MiB of them.
+/// The read limit per file. The mount table of a machine with ten thousand mounts is about 2 MiB.
 const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Where `/proc` and `/sys` are.
@@ -49,7 +49,7 @@ impl Machine {
         chosen.map(|(word, _)| word.to_owned()).ok_or_else(|| Unknown(format!("{path} has no choice in brackets")))
     }
 
-    /// Names in a directory that begin with `prefix`, in order. A directory that is missing has none.
+    /// The sorted names in a directory that start with `prefix`. A missing directory has none.
     pub(super) fn names(&self, directory: &str, prefix: &str) -> BTreeSet<String> {
         let entries = std::fs::read_dir(self.path(directory)).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
@@ -60,15 +60,14 @@ impl Machine {
         self.path(path).exists()
     }
 
-    /// The longest time that an idle core may take to wake up because a program, such as tuned, asks for it. Only root can
-    /// read it.
+    /// The wake-up latency limit that a program such as tuned has requested. Only root can read it.
     pub(super) fn wake_up_us_max(&self) -> Option<u64> {
         let mut number = [0; 4];
         File::open(self.path("/dev/cpu_dma_latency")).and_then(|mut file| file.read_exact(&mut number)).ok()?;
         u64::try_from(i32::from_ne_bytes(number)).ok()
     }
 
-    /// Cores that this process may run on.
+    /// The number of cores that this process may run on.
     pub(super) fn cores(&self) -> Result<usize, Unknown> {
         const STATUS: &str = "/proc/self/status";
         let status = self.read(STATUS)?;
@@ -101,7 +100,7 @@ pub(super) mod sample {
     }
 
     impl Sample {
-        /// The same machine with other content in some files.
+        /// Adds or overwrites files.
         pub(in crate::commands::check) fn with<T: AsRef<[u8]>>(self, files: &[(&str, T)]) -> Self {
             for (path, content) in files {
                 let path = self.directory.path().join(path.trim_start_matches('/'));

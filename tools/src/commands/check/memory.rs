@@ -3,13 +3,13 @@
 use super::finding::{Finding, Outcome};
 use super::machine::Machine;
 
-/// Swappiness up to which the kernel gives up cached files long before the memory of programs.
+/// Up to this swappiness, the kernel evicts cached files long before it swaps out process memory.
 const SWAPPINESS_MAX: u64 = 10;
 
-/// A broker fills the page cache all the time. The kernel then makes room by moving memory of programs to the disk.
+/// A broker fills the page cache continuously, and the kernel may swap out process memory to free space for it.
 pub(super) fn swap(machine: &Machine) -> Outcome {
     let areas = machine.read("/proc/swaps")?;
-    // The first line is a heading. An area in compressed memory waits for no device.
+    // The first line is a heading. zram is compressed memory, so it causes no disk wait.
     let is_on_disk = areas.lines().skip(1).any(|line| !line.starts_with("/dev/zram"));
     if !is_on_disk {
         return Ok(Finding::fine("none on a disk"));
@@ -26,7 +26,7 @@ pub(super) fn swap(machine: &Machine) -> Outcome {
     ))
 }
 
-/// Huge pages cost only where a program waits until one has been put together.
+/// Huge pages add latency only if an allocation waits for compaction.
 pub(super) fn huge_pages(machine: &Machine) -> Outcome {
     const DIRECTORY: &str = "/sys/kernel/mm/transparent_hugepage";
     let enabled = machine.chosen(&format!("{DIRECTORY}/enabled"))?;

@@ -1,7 +1,7 @@
-//! `corelane check`: finds what costs latency on this machine, and names the command that changes it.
+//! `corelane check`: finds causes of latency on this machine, and prints the command that fixes each.
 //!
-//! A check is here only if the kernel says reliably what it asks, and if it is known to cost latency. Where the reasons are
-//! written down, with the kernel's documents by their path in `Documentation`:
+//! A check is included only if the kernel reports the setting reliably and the setting is known to add latency. The
+//! table gives the sources, with kernel documents by their path in `Documentation`:
 //!
 //! | check | source |
 //! | --- | --- |
@@ -41,7 +41,7 @@ use crate::support::output::{OutputArguments, line, note, print_json};
 
 /// Exit status if something costs latency.
 const COSTS: u8 = 1;
-/// Exit status if there is no result. clap has the same for wrong arguments.
+/// Exit status if the check cannot run. clap uses the same for wrong arguments.
 const FAILED: u8 = 2;
 
 /// Arguments of `corelane check`.
@@ -82,7 +82,6 @@ impl Row {
 }
 
 impl Check {
-    /// Checks the machine and prints what it found.
     pub(crate) fn run(self) -> ExitCode {
         let (json, is_measured) = (self.output.json, !self.no_writes);
         let machine = Machine::new(self.root.clone());
@@ -100,7 +99,7 @@ impl Check {
         let costs = rows.iter().filter(|row| row.finding.verdict == Verdict::Costs).count();
         let printed = if json { print_json(&rows) } else { print(&rows, costs) };
         match printed {
-            // The status is the result, whether or not anybody reads the rest.
+            // The exit status carries the result even if the output was closed.
             Ok(()) | Err(Failure::OutputClosed) => {}
             Err(failure) => {
                 note(format!("corelane: {failure}"));
@@ -131,11 +130,10 @@ impl Check {
 /// A data directory.
 #[derive(Debug)]
 struct Directory {
-    /// As the user knows it.
+    /// The name to print.
     name: String,
-    /// Its path without links, or that of the nearest directory above it if it does not exist yet.
+    /// The canonical path, or that of the nearest existing ancestor if the directory does not exist yet.
     path: PathBuf,
-    /// How many partitions it has.
     partitions: u64,
 }
 
@@ -167,7 +165,7 @@ impl Directory {
     }
 }
 
-/// An error of a data directory, which often belongs to another user.
+/// Adds a hint to permission errors, because a data directory often belongs to another user.
 fn explained(error: &io::Error) -> String {
     let is_denied = error.kind() == io::ErrorKind::PermissionDenied;
     format!("{error}{}", if is_denied { "; run the command as the broker's user" } else { "" })

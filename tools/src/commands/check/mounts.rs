@@ -7,13 +7,12 @@ use super::machine::Machine;
 
 const MOUNT_INFO: &str = "/proc/self/mountinfo";
 
-/// One file system where it is mounted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Mount {
-    /// The directory of the file system that is to be seen at the mount point.
+    /// The directory of the file system that appears at the mount point.
     pub(super) root: String,
     pub(super) point: PathBuf,
-    /// ext4, overlay …
+    /// The file system type, such as ext4 or overlay.
     pub(super) kind: String,
     /// Options of the mount and of the file system.
     options: Vec<String>,
@@ -21,7 +20,7 @@ pub(super) struct Mount {
 
 impl Mount {
     fn parse(line: &str) -> Option<Self> {
-        // Optional fields stand before the dash, and their number varies.
+        // A variable number of optional fields precedes the dash.
         let (mount, file_system) = line.split_once(" - ")?;
         let mut mount = mount.split(' ').skip(3);
         let (root, point, options) = (mount.next()?, mount.next()?, mount.next()?);
@@ -46,7 +45,7 @@ pub(super) fn all(machine: &Machine) -> Result<Vec<Mount>, Unknown> {
     Ok(machine.read(MOUNT_INFO)?.lines().filter_map(Mount::parse).collect())
 }
 
-/// The mount that has a directory, which is an absolute path without links.
+/// The mount that contains `directory`, which must be a canonical path.
 pub(super) fn of(machine: &Machine, directory: &Path) -> Result<Mount, Unknown> {
     let mounts = all(machine)?.into_iter().filter(|mount| directory.starts_with(&mount.point));
     // Of several at the same point, the latest hides the others; `max_by_key` returns the last.
@@ -54,7 +53,7 @@ pub(super) fn of(machine: &Machine, directory: &Path) -> Result<Mount, Unknown> 
     mount.ok_or_else(|| Unknown(format!("{MOUNT_INFO} has no mount for {}", directory.display())))
 }
 
-/// Blanks and backslashes stand in the table as octal numbers, such as `\040`.
+/// The table escapes spaces and backslashes in octal, such as `\040`.
 fn unescaped(text: &str) -> String {
     let mut parts = text.split('\\');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();

@@ -5,12 +5,12 @@ use corelane_server::sys::linux::LISTEN_BACKLOG;
 use super::finding::{Finding, Outcome, Unknown};
 use super::machine::Machine;
 
-/// Cores from which one of them, with all packets to receive, is clearly busier than the others.
+/// From this many cores on, a core that receives all packets is clearly busier than the others.
 const CORES_FOR_QUEUES_MIN: usize = 4;
-/// Packets of which one may be lost in the machine's own queues.
+/// One dropped packet in this many is tolerated.
 const PACKETS_PER_DROP_MIN: u64 = 1_000_000;
 
-/// How many connections may wait to be accepted.
+/// Checks the limit on connections that wait to be accepted.
 pub(super) fn connection_queue(machine: &Machine) -> Outcome {
     let backlog = machine.number("/proc/sys/net/core/somaxconn")?;
     let found = format!("{backlog} places");
@@ -24,7 +24,7 @@ pub(super) fn connection_queue(machine: &Machine) -> Outcome {
     ))
 }
 
-/// Whether packets are lost between the network device and the sockets. They are sent again after 200 ms or more.
+/// Checks for packets dropped between the network device and the sockets. A retransmission takes 200 ms or more.
 pub(super) fn packet_queues(machine: &Machine) -> Outcome {
     const STATISTICS: &str = "/proc/net/softnet_stat";
     // One line for each core: packets received, packets dropped …, as hexadecimal numbers.

@@ -1,11 +1,11 @@
-//! Rights and limits of this process, which a broker has as well if it is started in the same way.
+//! Privileges and limits of this process. A broker that is started in the same way has the same ones.
 
 use corelane_server::sys::linux::Problem;
 
 use super::finding::{Finding, Outcome, Unknown};
 use super::machine::Machine;
 
-/// Files that a broker opens besides one for each partition: connections, and segments that have ended.
+/// The files that a broker needs besides one per partition: connections and closed segments.
 const OTHER_FILES_MIN: u64 = 4096;
 
 /// `tried` is the result of the check that a broker makes at its start.
@@ -28,12 +28,12 @@ pub(super) fn io_uring(machine: &Machine, tried: Result<(), Vec<Problem>>) -> Fi
     Finding::fine("can be used")
 }
 
-/// Whether the broker can have the files open that it needs. Connections wait when it cannot.
+/// Checks the limit on open files. New connections wait when the broker reaches it.
 pub(super) fn open_files(machine: &Machine, partitions: u64) -> Outcome {
     const LIMITS: &str = "/proc/self/limits";
     let limits = machine.read(LIMITS)?;
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));
-    // The soft limit, then the hard one, up to which the broker raises the other.
+    // The line has the soft limit, then the hard one. The broker raises its soft limit to the hard one.
     let hard = line.and_then(|line| line.split_whitespace().nth(1));
     let files = match hard {
         Some("unlimited") => u64::MAX,
@@ -55,7 +55,7 @@ pub(super) fn open_files(machine: &Machine, partitions: u64) -> Outcome {
     ))
 }
 
-/// `synchronized` is what the kernel says of its clock.
+/// `synchronized` is the kernel's clock synchronization status.
 pub(super) fn clock(synchronized: std::io::Result<bool>) -> Outcome {
     match synchronized {
         Ok(true) => Ok(Finding::fine("a time service keeps it right")),

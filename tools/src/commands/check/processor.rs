@@ -5,9 +5,9 @@ use super::machine::Machine;
 
 /// Clock sources that are read from a device. The others are read without a system call.
 const SLOW_CLOCK_SOURCES: &[&str] = &["hpet", "acpi_pm", "jiffies", "refined-jiffies", "hyperv_clocksource_msr"];
-/// Time to wake up from which an idle state counts as deep.
+/// An idle state with at least this wake-up latency counts as deep.
 const DEEP_IDLE_US_MIN: u64 = 100;
-/// Stolen time, in thousandths of the time in which cores had something to do, from which it shows in the p99.
+/// Stolen time shows in the p99 from this share of the busy time on, in thousandths.
 const STEAL_PERMILLE_MIN: u64 = 10;
 
 const CPUS: &str = "/sys/devices/system/cpu";
@@ -28,7 +28,7 @@ pub(super) fn clock_source(machine: &Machine) -> Outcome {
     Ok(Finding::costs(current, "Each look at the clock waits for a device, several times for each request.", fix))
 }
 
-/// Whether cores go at full speed as soon as they have something to do.
+/// Checks that cores run at full frequency as soon as they have work.
 pub(super) fn frequency_governor(machine: &Machine) -> Outcome {
     let directory = format!("{CPUS}/cpufreq");
     let policies = machine.names(&directory, "policy");
@@ -47,7 +47,7 @@ pub(super) fn frequency_governor(machine: &Machine) -> Outcome {
     }
 }
 
-/// Whether idle cores sleep so deeply that it takes long to wake them.
+/// Checks for idle states that are slow to wake from.
 pub(super) fn idle_states(machine: &Machine) -> Outcome {
     let directory = format!("{CPUS}/cpu0/cpuidle");
     let states = machine.names(&directory, "state");
@@ -75,7 +75,7 @@ pub(super) fn idle_states(machine: &Machine) -> Outcome {
     ))
 }
 
-/// Whether the host of a virtual machine gives its cores to others.
+/// Checks how much CPU time the host of a virtual machine gives to other guests.
 pub(super) fn steal(machine: &Machine) -> Outcome {
     const STAT: &str = "/proc/stat";
     let text = machine.read(STAT)?;

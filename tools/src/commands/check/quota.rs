@@ -6,18 +6,18 @@ use super::finding::{Finding, Outcome, Unknown};
 use super::machine::Machine;
 use super::mounts;
 
-/// How the two versions of control groups name the files.
+/// The cgroup version, which determines the file names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Version {
     One,
     Two,
 }
 
-/// Whether threads are stopped although cores are free.
+/// Checks for a quota that throttles threads while cores are free.
 pub(super) fn cpu_quota(machine: &Machine) -> Outcome {
     let (version, top, group) = control_group(machine)?;
     let cores = machine.cores()?;
-    // A group has at most what each group above it has.
+    // The quota of every ancestor also applies.
     let groups = group.ancestors().take_while(|directory| directory.starts_with(&top));
     let quotas = groups.filter_map(|directory| Some((quota(machine, version, directory)?, directory)));
     let Some((quota, directory)) = quotas.min_by(|(one, _), (other, _)| one.cores().total_cmp(&other.cores())) else {
@@ -38,7 +38,7 @@ pub(super) fn cpu_quota(machine: &Machine) -> Outcome {
     ))
 }
 
-/// The directory of this process's control group, and the one at which the groups begin.
+/// Returns the cgroup version, the mount point of the hierarchy, and the directory of this process's group.
 fn control_group(machine: &Machine) -> Result<(Version, PathBuf, PathBuf), Unknown> {
     const GROUPS: &str = "/proc/self/cgroup";
     let text = machine.read(GROUPS)?;
@@ -61,8 +61,8 @@ fn control_group(machine: &Machine) -> Result<(Version, PathBuf, PathBuf), Unkno
         (None, None) => return Err(Unknown(format!("{GROUPS} has no group for the CPU"))),
     };
     let mount = mount.ok_or_else(|| Unknown("control groups are not mounted".to_owned()))?;
-    // In a container, the mount may begin at the container's own group. The path may also lead out of it; then there is no
-    // such directory, and the one at the mount point counts.
+    // In a container, the mount's root may be the container's own group. If the path lies outside the mount, its
+    // directory does not exist, and the group at the mount point applies.
     let below = Path::new(path).strip_prefix(&mount.root).unwrap_or(Path::new(""));
     Ok((version, mount.point.clone(), mount.point.join(below)))
 }
@@ -84,13 +84,13 @@ fn quota(machine: &Machine, version: Version, directory: &Path) -> Option<Quota>
     let directory = directory.display();
     let (quota_us, period_us) = match version {
         Version::One => (
-            // −1 stands for none.
+            // -1 means no quota.
             machine.number(&format!("{directory}/cpu.cfs_quota_us")).ok()?,
             machine.number(&format!("{directory}/cpu.cfs_period_us")).ok()?,
         ),
         Version::Two => {
             let text = machine.read(&format!("{directory}/cpu.max")).ok()?;
-            // "max" stands for none.
+            // "max" means no quota.
             let (quota, period) = text.split_once(' ')?;
             (quota.parse().ok()?, period.parse().ok()?)
         }
@@ -98,7 +98,7 @@ fn quota(machine: &Machine, version: Version, directory: &Path) -> Option<Quota>
     (period_us > 0).then_some(Quota { quota_us, period_us })
 }
 
-/// How many periods ended for this group with its threads stopped.
+/// The number of periods in which this group was throttled.
 fn stopped(machine: &Machine, directory: &Path) -> Option<u64> {
     let text = machine.read(&format!("{}/cpu.stat", directory.display())).ok()?;
     text.lines().find_map(|line| line.strip_prefix("nr_throttled ")).and_then(|count| count.trim().parse().ok())

@@ -1,5 +1,6 @@
-//! `corelane cluster`: what a cluster is and has: brokers, versions, features, quorum, log directories. Most can be printed in
-//! the layout of the kafka-*.sh tool that tells the same.
+//! `corelane cluster`: describes brokers, API versions, features, the quorum and log directories.
+//!
+//! Most output has the layout of the corresponding kafka-*.sh tool.
 
 pub(crate) mod moves;
 pub(crate) mod status;
@@ -57,23 +58,23 @@ struct Common {
 enum Action {
     /// Print the cluster's id, its controller and its brokers.
     Describe(Common),
-    /// Print whether all is well: controllers, brokers, and partitions that lack replicas.
+    /// Print the cluster's health: controllers, brokers, and under-replicated partitions.
     Status(Common),
-    /// Move replicas: off a broker, or to new ones. Prints the plan first.
+    /// Move replicas off a broker or onto new brokers. Prints the plan first.
     Move {
         #[command(flatten)]
         common: Common,
         #[command(flatten)]
         arguments: MoveArguments,
     },
-    /// Print which partitions are being moved, and how far that is.
+    /// Print the partitions that are being moved, and their progress.
     Moves {
         #[command(flatten)]
         common: Common,
         #[command(flatten)]
         arguments: MovesArguments,
     },
-    /// Have the cluster forget a broker that has stopped for good. Move its replicas off it first.
+    /// Unregister a broker that has stopped for good. Move its replicas off it first.
     Unregister {
         #[command(flatten)]
         common: Common,
@@ -85,15 +86,15 @@ enum Action {
     ApiVersions(Common),
     /// Print the features of the cluster and their levels.
     Features(Common),
-    /// Print who leads the metadata log and who follows it.
+    /// Print the leader and the followers of the metadata log.
     Quorum {
         #[command(flatten)]
         common: Common,
-        /// Print how far each replica is.
+        /// Print the replication progress of each replica.
         #[arg(long)]
         replication: bool,
     },
-    /// Print how many bytes partitions take in the log directories.
+    /// Print the size of partitions in the log directories.
     LogDirs {
         #[command(flatten)]
         common: Common,
@@ -107,7 +108,6 @@ enum Action {
 }
 
 impl Cluster {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let (Action::Describe(common)
         | Action::Status(common)
@@ -151,7 +151,7 @@ fn describe_cluster(admin: &mut Admin) -> Result<DescribeClusterResponse, Failur
     Ok(response)
 }
 
-/// The cluster with its fenced brokers too. Brokers before Kafka 4.0 list no fenced ones.
+/// Describes the cluster including fenced brokers. Brokers before Kafka 4.0 list only unfenced ones.
 pub(crate) fn describe_registered_brokers(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
     let request = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
     admin.call(Destination::Any, request).or_else(|_| describe_cluster(admin))
@@ -167,7 +167,7 @@ pub(crate) fn unregister(admin: &mut Admin, id: i32, json: bool) -> Result<(), F
     line(format!("Broker {id} is no longer registered."))
 }
 
-/// The controllers also unregister a broker that runs or has replicas, so a mistyped id would take partitions offline.
+/// The controllers unregister even a broker that is up or has replicas, so a mistyped id would take partitions offline.
 fn check_drained(admin: &mut Admin, id: i32) -> Result<(), Failure> {
     let topics = admin.topics(None)?;
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
@@ -255,7 +255,7 @@ fn fetch_api_versions(admin: &mut Admin, destination: Destination) -> Result<Api
     Ok(response)
 }
 
-/// Prints what each broker serves, as kafka-broker-api-versions.sh does.
+/// Prints the API versions of each broker, as kafka-broker-api-versions.sh does.
 pub(crate) fn api_versions(admin: &mut Admin, json: bool) -> Result<(), Failure> {
     #[derive(Serialize)]
     struct Row {
@@ -402,7 +402,7 @@ impl QuorumNode {
     }
 }
 
-/// As Kafka's tool prints it: JSON with blanks.
+/// As Kafka's tool prints it: JSON with spaces.
 impl fmt::Display for QuorumNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{{\"id\": {}, \"directoryId\": \"{}\"", self.id, self.directory_id)?;
@@ -414,7 +414,7 @@ impl fmt::Display for QuorumNode {
     }
 }
 
-/// Prints who leads, as `kafka-metadata-quorum.sh describe --status` does.
+/// Prints the quorum's leader and members, as `kafka-metadata-quorum.sh describe --status` does.
 pub(crate) fn quorum_status(admin: &mut Admin, json: bool) -> Result<(), Failure> {
     #[derive(Serialize)]
     struct Row {
@@ -468,7 +468,7 @@ pub(crate) fn quorum_status(admin: &mut Admin, json: bool) -> Result<(), Failure
     Ok(())
 }
 
-/// Prints how far each replica is, as `kafka-metadata-quorum.sh describe --replication` does.
+/// Prints each replica's progress, as `kafka-metadata-quorum.sh describe --replication` does.
 pub(crate) fn quorum_replication(admin: &mut Admin, human_readable: bool, json: bool) -> Result<(), Failure> {
     #[derive(Serialize)]
     struct Row {
@@ -551,7 +551,7 @@ struct BrokerDirs {
     log_dirs: Vec<Dir>,
 }
 
-/// Prints log directories as JSON, as kafka-log-dirs.sh does; with `json`, without the words around it.
+/// Prints log directories as kafka-log-dirs.sh does. With `json`, the text around the JSON is left out.
 pub(crate) fn log_dirs(admin: &mut Admin, topics: &[String], brokers: &[i32], json: bool) -> Result<(), Failure> {
     let there: BTreeSet<i32> = admin.brokers()?.into_iter().map(|node| node.0).collect();
     let wanted: BTreeSet<i32> = if brokers.is_empty() { there.clone() } else { brokers.iter().copied().collect() };

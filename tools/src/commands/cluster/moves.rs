@@ -1,4 +1,4 @@
-//! `corelane cluster move` and `corelane cluster moves`: plan moves of replicas, carry them out and watch them.
+//! `corelane cluster move` and `corelane cluster moves`: plan, execute and monitor reassignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -14,24 +14,23 @@ use crate::support::admin::{Admin, TopicPartition, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{line, note, print_json, table};
 
-/// Between two looks at what is being moved.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Between two lines that say how far it is.
+/// The time between two progress lines.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
-/// What moves where.
+/// Arguments of `corelane cluster move`.
 #[derive(Args, Debug)]
 pub(crate) struct MoveArguments {
-    /// Take every replica off these brokers. Without this, numbers of replicas are evened out.
+    /// Move every replica off these brokers. By default, replica counts are balanced instead.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     from: Vec<i32>,
-    /// Brokers that get replicas; without this, all that are up.
+    /// Brokers that receive replicas; by default, all that are up.
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     to: Vec<i32>,
     /// Only these topics.
     #[arg(long, value_name = "TOPIC", value_delimiter = ',')]
     topic: Vec<String>,
-    /// Copy at most so many bytes a second, on each broker and in each direction.
+    /// Limit copying to this many bytes per second, on each broker and in each direction.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     throttle: Option<u64>,
     /// Print the plan and change nothing.
@@ -42,13 +41,13 @@ pub(crate) struct MoveArguments {
     no_wait: bool,
 }
 
-/// What to do about moves in progress.
+/// Arguments of `corelane cluster moves`.
 #[derive(Args, Debug)]
 pub(crate) struct MovesArguments {
-    /// Wait until everything is moved, then take throttles away.
+    /// Wait until all moves are complete, then remove the throttles.
     #[arg(long, conflicts_with = "cancel")]
     wait: bool,
-    /// Leave everything that is being moved where it was.
+    /// Cancel all moves in progress.
     #[arg(long)]
     cancel: bool,
 }
@@ -72,7 +71,7 @@ struct Moving {
     bytes: u64,
 }
 
-/// Plans moves and carries them out.
+/// Plans moves and executes them.
 pub(crate) fn move_replicas(admin: &mut Admin, arguments: &MoveArguments, json: bool) -> Result<(), Failure> {
     let (before, after, steps) = plan(admin, arguments)?;
     let stored = stored(admin)?;
@@ -133,7 +132,7 @@ fn carry_out(
     }
     let refused = reassign(admin, moves.iter().map(|each| (&each.partition, Some(each.to.clone()))))?;
     if !refused.is_empty() {
-        // All of the plan, or nothing.
+        // Cancel the accepted moves too, so that the plan is not applied in part.
         let moving = moving(admin)?;
         reassign(
             admin,
@@ -152,7 +151,7 @@ fn carry_out(
     }
     note("Ctrl-C ends the watching, not the moves; `corelane cluster moves` shows them, and ends them with --cancel.");
     wait(admin)?;
-    // Throttles of others stay.
+    // Keep throttles that this command did not set.
     if arguments.throttle.is_some() { lift_throttles(admin) } else { Ok(()) }
 }
 
@@ -168,7 +167,7 @@ fn accepted(refused: &[ReassignmentError]) -> Result<(), Failure> {
     }
 }
 
-/// Where replicas are and where they are to be.
+/// Returns the current layout, the target layout, and the steps between them.
 fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout, Vec<Step>), Failure> {
     let racks: BTreeMap<i32, Option<String>> = racks(admin)?.into_iter().map(|(id, rack)| (id.0, rack)).collect();
     let ids = |ids: &[i32]| ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
@@ -191,7 +190,7 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout,
             partitions.map(|each| (TopicPartition::new(name, each.partition_index.0), numbers(&each.replica_nodes))),
         );
     }
-    // A broker that is down, or no longer registered, may still have replicas to take off it.
+    // A broker that is down or unregistered may still have replicas to move.
     let mut known: BTreeSet<i32> =
         describe_registered_brokers(admin)?.brokers.iter().map(|broker| broker.broker_id.0).collect();
     known.extend(before.replicas.values().flatten());
@@ -213,7 +212,7 @@ fn plan(admin: &mut Admin, arguments: &MoveArguments) -> Result<(Layout, Layout,
     Ok((before, after, steps))
 }
 
-/// Prints what is being moved, waits for its end, or ends it.
+/// Prints the moves in progress, waits for them, or cancels them.
 pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -> Result<(), Failure> {
     if arguments.wait {
         wait(admin)?;
@@ -243,7 +242,6 @@ pub(crate) fn moves(admin: &mut Admin, arguments: &MovesArguments, json: bool) -
     table(&["TOPIC", "PARTITION", "FROM", "TO", "COPIED"], &[], &rows).iter().try_for_each(line)
 }
 
-/// What is being moved, and how far it is.
 fn fetch_progress(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
     let moving = moving(admin)?;
     let stored = if moving.is_empty() { BTreeMap::new() } else { stored(admin)? };
@@ -263,7 +261,7 @@ fn fetch_progress(admin: &mut Admin) -> Result<Vec<Moving>, Failure> {
     Ok(progress.collect())
 }
 
-/// Says how far the moves are until they have ended.
+/// Prints progress until all moves are complete.
 fn wait(admin: &mut Admin) -> Result<(), Failure> {
     let mut last_report: Option<Instant> = None;
     loop {
@@ -288,7 +286,7 @@ fn lift_throttles(admin: &mut Admin) -> Result<(), Failure> {
     throttle::lift(admin, &brokers, &topics)
 }
 
-/// Bytes of a partition on that of these brokers which has most of it.
+/// The size of the partition's largest replica on these brokers.
 fn largest(stored: &BTreeMap<(TopicPartition, i32), StoredReplica>, at: &TopicPartition, on: &[i32]) -> u64 {
     on.iter().filter_map(|id| stored.get(&(at.clone(), *id))).map(|replica| replica.bytes).max().unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! `corelane cluster status`: which brokers and controllers there are, and which partitions lack replicas.
+//! `corelane cluster status`: prints brokers, controllers and under-replicated partitions.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::support::admin::{Admin, numbers};
 use crate::support::failure::Failure;
 use crate::support::output::{line, print_json, table};
 
-/// Time that the controllers have for their answer. A broker would look for one for longer.
+/// The timeout for DescribeQuorum. A broker would keep looking for a controller for longer.
 const QUORUM_TIMEOUT_MS: u64 = 10_000;
 
 #[derive(Serialize)]
@@ -20,7 +20,7 @@ struct Status {
     cluster_id: String,
     controllers: Vec<Controller>,
     brokers: Vec<Broker>,
-    /// Partitions that lack replicas, or a leader.
+    /// Partitions that are under-replicated or have no leader.
     lacking: Vec<Lacking>,
 }
 
@@ -28,7 +28,7 @@ struct Status {
 struct Controller {
     id: i32,
     leads: bool,
-    /// Records of the metadata log that it lacks.
+    /// In records of the metadata log.
     lag: i64,
 }
 
@@ -38,7 +38,6 @@ struct Broker {
     host: String,
     port: i32,
     rack: Option<String>,
-    /// The controllers let nobody use it.
     fenced: bool,
     leads: usize,
     replicas: usize,
@@ -53,10 +52,10 @@ struct Lacking {
     in_sync: Vec<i32>,
 }
 
-/// Prints how the cluster is. If no controller answers, it prints what the brokers know and then fails.
+/// Prints the cluster's health. If no controller responds, it prints the brokers' view and then fails.
 pub(crate) fn status(admin: &mut Admin, json: bool) -> Result<(), Failure> {
     let mut status = describe_brokers(admin)?;
-    // Last, since a question without an answer holds up its connection.
+    // This goes last, because an unanswered request blocks its connection.
     let quorum_result = describe_controllers(admin).map(|controllers| status.controllers = controllers);
     if json { print_json([status]) } else { print(&status) }?;
     quorum_result
@@ -105,7 +104,7 @@ fn print_table(header: &[&str], rows: impl Iterator<Item = Vec<String>>) -> Resu
 
 fn describe_controllers(admin: &mut Admin) -> Result<Vec<Controller>, Failure> {
     let (quorum, _) = admin.within(QUORUM_TIMEOUT_MS, describe_quorum).map_err(|failure| match failure.code() {
-        // A broker has just answered, so the silence is not its own.
+        // A broker has just responded, so the timeout is the controllers' fault.
         None | Some(ErrorCode::REQUEST_TIMED_OUT | ErrorCode::NOT_CONTROLLER) => Failure::new("no controller answers")
             .remedy(
                 "Check that most of the controllers run, and that the brokers reach them. \

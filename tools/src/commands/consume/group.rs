@@ -1,4 +1,4 @@
-//! Reading as a member of a group: partitions come and go, and what was printed is committed.
+//! Consumes as a member of a group, and commits the offsets of printed records.
 
 use std::collections::BTreeSet;
 use std::io::{BufWriter, Write};
@@ -11,13 +11,13 @@ use corelane_perf::reader::{GroupReader, ReadError};
 use super::{Consume, OUTPUT_BYTES, interrupt, note_unavailable};
 use crate::support::failure::Failure;
 
-/// Milliseconds for the last commit and the goodbye.
+/// The time allowed for the final commit and for leaving the group.
 const LEAVE_MS: u64 = 10_000;
-/// Heartbeats in the time after which a silent member is let go.
+/// The minimum number of heartbeats per session timeout.
 const HEARTBEATS_IN_SESSION: u32 = 3;
 const HEARTBEAT_INTERVAL_MS: u64 = 3_000;
 
-/// Reads until enough was printed, or somebody interrupts; then commits and leaves.
+/// Reads until a limit is reached or a signal arrives, then commits and leaves the group.
 pub(super) fn read(
     consume: &Consume,
     group: &str,
@@ -40,7 +40,7 @@ pub(super) fn read(
     };
     let start = match (consume.from_beginning, consume.offset) {
         (true, _) => StartOffset::Earliest,
-        // Only a file of properties says this for a group.
+        // With a group, only a client property can set this.
         (_, Some(start)) => start,
         _ => StartOffset::Latest,
     };
@@ -79,7 +79,7 @@ fn read_on(
         if let Some(batch) = reader.poll_batch().map_err(|error| failure(group, &error))? {
             last_record = now;
             let next = consume.print(&mut out, &batch, printed)?;
-            // Nothing is committed before it is out.
+            // Flush first, so that no offset is committed before its record is written.
             out.flush()?;
             reader.consumed(&batch, next);
             continue;

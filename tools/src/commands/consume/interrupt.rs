@@ -1,4 +1,4 @@
-//! Ctrl-C and SIGTERM as something that a command can answer: a member of a group says goodbye.
+//! Catches Ctrl-C and SIGTERM, so that a consumer can commit and leave its group.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use signal_hook::iterator::Signals;
 /// Exit status after a second signal.
 const INTERRUPTED: i32 = 130;
 
-/// Becomes true with the first signal, which also ends a wait of the driver; a second one ends the process.
+/// Returns a flag that the first signal sets. That signal also wakes the driver; a second one exits the process.
 pub(super) fn watch(waker: Waker) -> io::Result<Arc<AtomicBool>> {
     let is_interrupted = Arc::new(AtomicBool::new(false));
     let mut signals = Signals::new([SIGINT, SIGTERM])?;

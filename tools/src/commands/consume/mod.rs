@@ -21,7 +21,7 @@ use crate::support::output::note;
 use crate::support::value_error::ValueError;
 use corelane_perf::driver::Driver;
 
-/// Bytes that are collected before they are written while more records are at hand.
+/// The size of the output buffer. It is flushed whenever no more records are available.
 const OUTPUT_BYTES: usize = 256 * 1024;
 
 /// Arguments of `corelane consume`.
@@ -33,21 +33,21 @@ pub(crate) struct Consume {
     /// Topic to read, or several, separated by commas.
     #[arg(long, short = 't', value_name = "TOPIC", value_delimiter = ',')]
     pub(crate) topic: Vec<String>,
-    /// Read the topics that there are now and whose names match a regular expression.
+    /// Read the existing topics whose names match a regular expression.
     #[arg(long, value_name = "REGEX", conflicts_with = "partition")]
     pub(crate) include: Option<String>,
-    /// Read as a member of this group: it shares the partitions with the other members, begins where the group has got to,
-    /// and commits what it has printed.
+    /// Read as a member of this group: share the partitions with other members, start at the committed offsets, and
+    /// commit the printed records.
     #[arg(long, short = 'g', value_name = "GROUP", conflicts_with_all = ["partition", "offset", "timestamp"])]
     pub(crate) group: Option<String>,
-    /// Name in the group that outlives a restart: a member that comes back in time keeps its partitions.
+    /// Static member id: a member that restarts within the session timeout keeps its partitions.
     #[arg(long, value_name = "NAME", requires = "group")]
     pub(crate) group_instance_id: Option<String>,
-    /// Milliseconds without a sign of life after which the group shares out this member's partitions.
+    /// Milliseconds without a heartbeat after which the group reassigns this member's partitions.
     #[arg(long, value_name = "MS", default_value_t = 45_000, requires = "group")]
     pub(crate) session_timeout_ms: u32,
-    /// How the group may share partitions out, what is best first. With cooperative-sticky alone, members go on reading while
-    /// others come and go.
+    /// Assignment strategies, in order of preference. With only cooperative-sticky, members keep reading during a
+    /// rebalance.
     #[arg(
         long,
         value_name = "ASSIGNOR",
@@ -60,8 +60,8 @@ pub(crate) struct Consume {
     /// Partition to read; may be given several times. All of them by default.
     #[arg(long, short = 'p', value_name = "NUMBER", value_delimiter = ',')]
     pub(crate) partition: Vec<i32>,
-    /// Begin with the first record there is. The default is to print what comes from now on. In a group it is for
-    /// partitions in which the group has committed nothing.
+    /// Start at the earliest record instead of the end. In a group, this applies to partitions without a committed
+    /// offset.
     #[arg(long, conflicts_with_all = ["offset", "timestamp"])]
     pub(crate) from_beginning: bool,
     /// Begin here: an offset, `earliest`, `latest`, or -N for the last N records of each partition.
@@ -77,7 +77,7 @@ pub(crate) struct Consume {
     /// Begin with the first record of this time or later, in milliseconds since 1970 UTC.
     #[arg(long, value_name = "MS")]
     pub(crate) timestamp: Option<i64>,
-    /// Stop after so many records.
+    /// Stop after this many records.
     #[arg(long, short = 'n', value_name = "COUNT")]
     pub(crate) max_messages: Option<u64>,
     /// Stop at the end of the partitions instead of waiting for more.
@@ -86,10 +86,10 @@ pub(crate) struct Consume {
     /// Wait for more at the end of the partitions. This is the default.
     #[arg(long, conflicts_with = "exit")]
     pub(crate) follow: bool,
-    /// Stop when no record has come for so long.
+    /// Stop when no record has arrived for this long.
     #[arg(long, value_name = "MS")]
     pub(crate) timeout_ms: Option<u64>,
-    /// What to print for each record: %t topic, %p partition, %o offset, %T timestamp, %k key, %K its length, %s
+    /// Output pattern for each record: %t topic, %p partition, %o offset, %T timestamp, %k key, %K its length, %s
     /// value, %S its length, %h headers, and \n \t \r \0 \\ \xHH.
     #[arg(
         long,
@@ -106,16 +106,16 @@ pub(crate) struct Consume {
     /// Which records to print.
     #[arg(long, value_enum, value_name = "LEVEL", default_value = "read_uncommitted")]
     pub(crate) isolation_level: Isolation,
-    /// Say in the end how many records were printed, as Kafka's console consumer does.
+    /// Prints the number of records at the end, as Kafka's console consumer does.
     #[arg(skip)]
     pub(crate) reports_count: bool,
-    /// Wait for topics that are not there yet, as long as for a record.
+    /// Waits for missing topics, up to `timeout_ms`.
     #[arg(skip)]
     pub(crate) waits_for_topics: bool,
-    /// Let the broker create them.
+    /// Lets the broker create missing topics.
     #[arg(skip)]
     pub(crate) creates_topics: bool,
-    /// Finer points, from files of properties.
+    /// Settings from client properties.
     #[arg(skip)]
     pub(crate) fetching: ConsumerOptions,
     #[arg(skip)]
@@ -125,9 +125,9 @@ pub(crate) struct Consume {
 #[derive(Clone, Copy, Debug, ValueEnum)]
 #[value(rename_all = "snake_case")]
 pub(crate) enum Isolation {
-    /// All of them.
+    /// All records.
     ReadUncommitted,
-    /// Not those of transactions that are open or were aborted.
+    /// Skip the records of open and aborted transactions.
     ReadCommitted,
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn parse_offset(text: &str) -> Result<StartOffset, ValueError> {
 }
 
 impl Consume {
-    /// All of what is named later from now on, with the defaults of the flags.
+    /// The defaults of the flags, with no topic set.
     pub(crate) fn with_format(format: Format) -> Self {
         Self {
             cluster: ClusterArguments::of(Vec::new()),
@@ -174,7 +174,7 @@ impl Consume {
         }
     }
 
-    /// Prints records until enough have come.
+    /// Prints records until a limit is reached.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let mut cluster = self.cluster.cluster(false)?;
         let names = match &self.include {
@@ -199,7 +199,7 @@ impl Consume {
         outcome
     }
 
-    /// What the cluster knows of a topic; nothing if it did not appear in time.
+    /// Returns a topic's metadata, or `None` if the topic did not appear in time.
     fn topic(&self, driver: &mut Driver, name: &str) -> Result<Option<TopicMetadata>, Failure> {
         let gives_up = self.timeout_ms.map(|ms| driver.now().plus_ms(ms));
         loop {
@@ -215,7 +215,7 @@ impl Consume {
         }
     }
 
-    /// Reads all partitions that are wanted, from where it was told.
+    /// Reads the selected partitions without a group.
     fn read(&self, topics: &[TopicMetadata], driver: &mut Driver, printed: &mut u64) -> Result<(), Failure> {
         let mut consumer = self.consumer(topics);
         let mut out = BufWriter::with_capacity(OUTPUT_BYTES, std::io::stdout().lock());
@@ -224,7 +224,7 @@ impl Consume {
             let now = driver.now();
             consumer.advance(now, &mut driver.client);
             while let Some((id, result)) = driver.poll_answer() {
-                // Answers that are not the consumer's are the client's own and were taken already.
+                // Any other response belongs to the client, which has already handled it.
                 let _ = consumer.handle_answer(now, &mut driver.client, id, result);
             }
             if let Some((topic, partition, error)) = consumer.poll_error() {
@@ -253,7 +253,7 @@ impl Consume {
         Ok(())
     }
 
-    /// Prints the records of a batch, up to as many as are wanted; yields the offset to go on from.
+    /// Prints the records of a batch, up to `max_messages`, and returns the next offset to read.
     fn print(&self, out: &mut impl Write, batch: &FetchedBatch, printed: &mut u64) -> Result<Offset, Failure> {
         let format = if self.json { &Format::Json } else { &self.format };
         let timestamp_type = batch.batch.header().attributes().timestamp_type();
@@ -285,7 +285,7 @@ impl Consume {
             _ => StartOffset::Latest,
         };
         let isolation = self.isolation();
-        // An offset that was asked for by number and is not there must not become another one in silence.
+        // An explicit offset that is out of range must fail instead of being reset silently.
         let reset = (!matches!(start, StartOffset::At(_))).then_some(StartOffset::Earliest);
         let mut consumer = Consumer::new(ConsumerOptions { isolation, reset, ..self.fetching });
         for topic in topics {
@@ -303,7 +303,7 @@ fn note_unavailable((topic, partition, code): (Arc<str>, PartitionIndex, ErrorCo
     note(format!("Waiting for topic {topic}, partition {partition}: {code}. The logs of its brokers name the cause."));
 }
 
-/// What the cluster knows of a topic, once it answers.
+/// Blocks until the cluster returns the topic's metadata.
 pub(crate) fn wait_for_topic(driver: &mut Driver, name: &str) -> Result<TopicMetadata, Failure> {
     driver.client.want_topic(name);
     loop {

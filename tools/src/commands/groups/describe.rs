@@ -1,5 +1,4 @@
-//! What a group is doing: where it has got to and how far behind it is, who its members are, its state. The tables are
-//! those of kafka-consumer-groups.sh.
+//! Describes a group's offsets and lag, members, or state, in the tables of kafka-consumer-groups.sh.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +22,6 @@ use crate::support::output::{escaped, line, note, print_json, table};
 const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
-/// What to print of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum View {
     Offsets,
@@ -38,9 +36,9 @@ struct Member {
     host: String,
     epoch: Option<i32>,
     assignment: Assignment,
-    /// What a group of KIP-848 means to give it.
+    /// The target assignment (KIP-848).
     target: Option<Assignment>,
-    /// Whether it speaks the protocol of KIP-848; none in a group that does not, or if the broker does not tell.
+    /// Whether the member uses the consumer protocol (KIP-848). `None` in a classic group, or if the broker omits it.
     is_upgraded: Option<bool>,
 }
 
@@ -54,13 +52,13 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Some member may be reading.
+    /// Whether the group may have members.
     pub(super) fn is_active(&self) -> bool {
         !matches!(self.state.as_str(), "Empty" | "Dead")
     }
 }
 
-/// Asks the coordinator about a group, of the old kind or the new (KIP-848).
+/// Describes a classic group or a consumer group (KIP-848).
 pub(super) fn describe_group(admin: &mut Admin, name: &str) -> Result<Group, Failure> {
     let request = DescribeGroupsRequest { groups: vec![KafkaString::copied(name)], ..DescribeGroupsRequest::default() };
     let verdict =
@@ -70,7 +68,7 @@ pub(super) fn describe_group(admin: &mut Admin, name: &str) -> Result<Group, Fai
         return Err(Failure::new(format!("group {name}: the broker says nothing about it")));
     };
     let code = group.error_code;
-    // Until version 6 a group that is not there is dead.
+    // Before version 6, a missing group is reported as Dead.
     if code == ErrorCode::GROUP_ID_NOT_FOUND || (code.is_none() && group.group_state == "Dead") {
         let missing = || failure_of_group(name, ErrorCode::GROUP_ID_NOT_FOUND, group.error_message.as_deref());
         return describe_consumer_group(admin, name)?.ok_or_else(missing);
@@ -87,7 +85,7 @@ pub(super) fn describe_group(admin: &mut Admin, name: &str) -> Result<Group, Fai
         epoch: None,
         target: None,
         is_upgraded: None,
-        // What other kinds of clients tell each other is theirs.
+        // Other protocol types have their own assignment formats.
         assignment: decode_assignment(member.member_assignment).ok().filter(|_| is_of_consumers).unwrap_or_default(),
     });
     Ok(Group {
@@ -99,7 +97,7 @@ pub(super) fn describe_group(admin: &mut Admin, name: &str) -> Result<Group, Fai
     })
 }
 
-/// Asks about a group of KIP-848; none if there is none, or the broker has no such groups.
+/// Returns `None` if there is no such consumer group, or the broker does not support KIP-848.
 fn describe_consumer_group(admin: &mut Admin, name: &str) -> Result<Option<Group>, Failure> {
     let request = ConsumerGroupDescribeRequest {
         group_ids: vec![KafkaString::copied(name)],
@@ -141,7 +139,7 @@ fn describe_consumer_group(admin: &mut Admin, name: &str) -> Result<Option<Group
     }))
 }
 
-/// Prints a view of each group; fails in the end if one of them could not be described.
+/// Prints a view of each group. Fails at the end if one could not be described.
 pub(crate) fn describe(
     admin: &mut Admin,
     groups: &[String],
@@ -161,7 +159,7 @@ pub(crate) fn describe(
     first_of(failures)
 }
 
-/// Says on the standard error what an empty table would leave open.
+/// Notes on the standard error that a group is empty or rebalancing, which explains missing rows.
 fn note_state(name: &str, group: &Group) {
     match group.state.as_str() {
         "Empty" => note(format!("\nConsumer group '{}' has no active members.", escaped(name))),
@@ -307,7 +305,7 @@ fn members(name: &str, group: &Group, verbose: bool, json: bool) -> Result<(), F
     } else {
         &[]
     });
-    // Told while a group changes over, which is when there are both.
+    // The UPGRADED column appears only during a migration, when the group has members of both protocols.
     let is_changing_over =
         [Some(true), Some(false)].iter().all(|wanted| group.members.iter().any(|each| each.is_upgraded == *wanted));
     header.extend((verbose && is_changing_over).then_some("UPGRADED"));

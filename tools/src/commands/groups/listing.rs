@@ -1,4 +1,4 @@
-//! Which groups there are: every broker is asked for those that it coordinates.
+//! Lists groups. Every broker returns those that it coordinates.
 
 use corelane_client::Destination;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
@@ -12,24 +12,23 @@ const STATES: &[&str] =
     &["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
 const TYPES: &[&str] = &["classic", "consumer"];
 
-/// What to list.
+/// The filters and columns of a listing.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
-    /// Print states, of these only if there are any.
+    /// If set, prints the states. If not empty, also filters by them.
     pub(crate) states: Option<Vec<String>>,
-    /// Print types, of these only if there are any.
+    /// If set, prints the types. If not empty, also filters by them.
     pub(crate) types: Option<Vec<String>>,
-    /// Groups of whom.
     pub(crate) of: GroupFilter,
 }
 
-/// Whose groups to list. Other kinds of clients, such as Connect's workers, use groups for their own purposes.
+/// Selects groups by protocol type. Other clients than consumers, such as Connect's workers, also use groups.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) enum GroupFilter {
-    /// Those of consumers, and those that have offsets only.
+    /// Consumer groups, and groups that only store offsets.
     #[default]
     Consumers,
-    /// Those that speak this protocol; the protocol is printed too.
+    /// Groups of this protocol type, which is printed too.
     Protocol(String),
     /// All, with their types and protocols.
     All,
@@ -83,7 +82,7 @@ pub(crate) fn names(admin: &mut Admin) -> Result<Vec<String>, Failure> {
         .collect())
 }
 
-/// One of the names that there are, whatever its letters' case.
+/// Checks each of `wanted` against `names`, ignoring case, and returns them in lower case.
 fn known(wanted: &[String], names: &[&str], what: &str) -> Result<Vec<String>, Failure> {
     let unknown = wanted.iter().find(|name| !names.iter().any(|known| known.eq_ignore_ascii_case(name)));
     match unknown {
@@ -92,7 +91,6 @@ fn known(wanted: &[String], names: &[&str], what: &str) -> Result<Vec<String>, F
     }
 }
 
-/// Prints groups.
 pub(crate) fn list(admin: &mut Admin, listing: &Listing, json: bool) -> Result<(), Failure> {
     let states = known(listing.states.as_deref().unwrap_or_default(), STATES, "state")?;
     let types = known(listing.types.as_deref().unwrap_or_default(), TYPES, "type")?;

@@ -1,4 +1,4 @@
-//! `corelane groups`: list, describe, move and delete consumer groups and their offsets.
+//! `corelane groups`: lists, describes and deletes consumer groups, and resets their offsets.
 
 mod describe;
 mod listing;
@@ -26,7 +26,7 @@ use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line};
 use crate::support::time::{parse_datetime, parse_duration};
 
-/// Last version of OffsetFetch that asks for one group, by topic names.
+/// The last version of OffsetFetch that requests a single group, with topic names.
 const FETCH_ONE_GROUP_VERSION_MAX: i16 = 7;
 
 /// Arguments of `corelane groups`.
@@ -44,20 +44,20 @@ enum Action {
         cluster: ClusterArguments,
         #[command(flatten)]
         output: OutputArguments,
-        /// Print states too; of those named, if any are.
+        /// Print states too. If states are given, list only groups in them.
         #[arg(long, value_name = "STATE", value_delimiter = ',', num_args = 0..)]
         state: Option<Vec<String>>,
-        /// Print types too; of those named, if any are.
+        /// Print types too. If types are given, list only groups of them.
         #[arg(long = "type", value_name = "TYPE", value_delimiter = ',', num_args = 0..)]
         kind: Option<Vec<String>>,
-        /// Groups of other clients too, such as Connect's workers; prints types and protocols.
+        /// Include groups of other clients, such as Connect's workers; prints types and protocols.
         #[arg(long)]
         all: bool,
-        /// Only groups that speak this protocol, such as connect; prints protocols.
+        /// Only groups of this protocol type, such as connect; prints protocols.
         #[arg(long, value_name = "NAME", conflicts_with = "all")]
         protocol: Option<String>,
     },
-    /// Print how far groups have read and how far behind they are, their members, or their state.
+    /// Print the offsets and lag of groups, their members, or their state.
     Describe {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -75,7 +75,7 @@ enum Action {
         #[arg(long)]
         verbose: bool,
     },
-    /// Move a group to other offsets; without --execute, only tell what would be done. The group must have no members.
+    /// Reset a group's offsets. Without --execute, only print the plan. The group must have no members.
     ResetOffsets(Box<ResetArguments>),
     /// Delete groups that have no members.
     Delete {
@@ -86,7 +86,7 @@ enum Action {
         #[command(flatten)]
         names: GroupNames,
     },
-    /// Forget how far a group has read in some topics.
+    /// Delete a group's committed offsets in some topics.
     DeleteOffsets {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -99,7 +99,7 @@ enum Action {
         #[arg(long, short = 't', value_name = "TOPIC[:PARTITIONS]", required = true)]
         topic: Vec<String>,
     },
-    /// Say whether members may subscribe to topics by this pattern, which is in the language of RE2. Asks no broker.
+    /// Check whether an RE2 pattern is valid for a subscription. Contacts no broker.
     ValidateRegex {
         /// The pattern.
         #[arg(value_name = "PATTERN")]
@@ -107,13 +107,13 @@ enum Action {
     },
 }
 
-/// Groups, named plainly or with `--group` as kafka-consumer-groups.sh wants it.
+/// Groups, as positional arguments or with `--group` as in kafka-consumer-groups.sh.
 #[derive(Args, Debug)]
 struct GroupNames {
     /// Groups.
     #[arg(value_name = "GROUP")]
     plain: Vec<String>,
-    /// The same as naming the group plainly.
+    /// The same as the positional argument.
     #[arg(long = "group", short = 'g', value_name = "GROUP")]
     flagged: Vec<String>,
     /// All groups.
@@ -147,7 +147,7 @@ struct ResetArguments {
     reset: ResetOptions,
 }
 
-/// Which partitions of a group to move, where to, and whether in earnest; the same words as kafka-consumer-groups.sh has.
+/// The partitions, the target and the mode of an offset reset. The options are those of kafka-consumer-groups.sh.
 #[derive(Args, Debug)]
 pub(crate) struct ResetOptions {
     /// A topic, or some partitions of it, as orders:0,1; may be given several times.
@@ -159,19 +159,19 @@ pub(crate) struct ResetOptions {
     /// To the offsets in a file of lines `topic,partition,offset`, as --export prints them.
     #[arg(long, value_name = "FILE", group = "where")]
     from_file: Option<std::path::PathBuf>,
-    /// To the first record there is.
+    /// To the earliest offset.
     #[arg(long, group = "where")]
     to_earliest: bool,
-    /// Behind the last record.
+    /// To the end of the log.
     #[arg(long, group = "where")]
     to_latest: bool,
-    /// To where the group is, or behind the last record where it is nowhere.
+    /// To the committed offset, or to the end of the log if there is none.
     #[arg(long, group = "where")]
     to_current: bool,
     /// To this offset.
     #[arg(long, value_name = "OFFSET", group = "where")]
     to_offset: Option<i64>,
-    /// So many records on, or back if it is negative.
+    /// Forward by this many records, or back if it is negative.
     #[arg(long, value_name = "COUNT", group = "where", allow_negative_numbers = true)]
     shift_by: Option<i64>,
     /// To the first record that is not older than this, as P1DT2H30M.
@@ -180,10 +180,10 @@ pub(crate) struct ResetOptions {
     /// To the first record of this time or later, as 2026-01-31T08:30:00.000, in UTC.
     #[arg(long, value_name = "TIME", group = "where", value_parser = parse_datetime)]
     to_datetime: Option<corelane_core::base::Timestamp>,
-    /// Only tell what would be done. This is the default.
+    /// Only print the plan. This is the default.
     #[arg(long, conflicts_with = "execute", action = ArgAction::SetTrue)]
     dry_run: bool,
-    /// Do it.
+    /// Commit the new offsets.
     #[arg(long)]
     execute: bool,
     /// Print lines for --from-file instead of a table.
@@ -192,7 +192,7 @@ pub(crate) struct ResetOptions {
 }
 
 impl ResetOptions {
-    /// What it asks for.
+    /// Validates the options and builds the reset.
     pub(crate) fn resolve(&self, groups: Vec<String>) -> Result<Reset, Failure> {
         let Self { to_earliest, to_latest, to_current, to_offset, shift_by, by_duration, to_datetime, .. } = self;
         let to = match (&self.from_file, to_offset, shift_by, by_duration, to_datetime) {
@@ -231,7 +231,6 @@ impl ResetOptions {
         Ok(Reset { groups, scope, to, mode })
     }
 
-    /// The topics that are named.
     pub(crate) fn topics(&self) -> &[String] {
         &self.topic
     }
@@ -243,7 +242,6 @@ impl ResetOptions {
 }
 
 impl Groups {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             Action::List { cluster, output, state, kind, all, protocol } => {
@@ -291,7 +289,7 @@ impl Groups {
     }
 }
 
-/// Says whether a group of the consumer protocol takes a pattern of topics (KIP-848).
+/// Checks a subscription pattern as a consumer group's coordinator would (KIP-848).
 pub(crate) fn validate_regex(pattern: &str) -> Result<(), Failure> {
     match of_request(pattern) {
         Ok(_) => line(format!("The regular expression `{pattern}` is valid.")),
@@ -299,7 +297,7 @@ pub(crate) fn validate_regex(pattern: &str) -> Result<(), Failure> {
     }
 }
 
-/// What `topic` or `topic:0,1` stands for: all partitions of the topic, or these.
+/// Expands `topic` to all of its partitions, and `topic:0,1` to the listed ones.
 pub(crate) fn parse_topics(admin: &mut Admin, topics: &[String]) -> Result<Vec<TopicPartition>, Failure> {
     let mut partitions = Vec::new();
     for text in topics {
@@ -320,7 +318,7 @@ pub(crate) fn parse_topics(admin: &mut Admin, topics: &[String]) -> Result<Vec<T
     Ok(partitions)
 }
 
-/// What a broker says about a group.
+/// A broker's error about a group, with a remedy for the common ones.
 pub(crate) fn failure_of_group(group: &str, code: ErrorCode, message: Option<&str>) -> Failure {
     let text = message.filter(|text| !text.is_empty()).unwrap_or(code.message());
     let failure =
@@ -334,7 +332,7 @@ pub(crate) fn failure_of_group(group: &str, code: ErrorCode, message: Option<&st
     }
 }
 
-/// Where a group has got to, with the leader epoch of the record before: everywhere, or in these partitions.
+/// A group's committed offsets and their leader epochs, for these partitions or for all.
 pub(crate) fn committed(
     admin: &mut Admin,
     group: &str,

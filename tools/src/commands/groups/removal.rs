@@ -1,4 +1,4 @@
-//! Deleting groups, and what they have committed.
+//! Deletes groups and committed offsets.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::{Admin, TopicPartition, by_topic, failure_of_group};
 use crate::support::failure::{Failure, first_of};
 use crate::support::output::{line, print_json};
 
-/// Deletes each group by its coordinator.
+/// Deletes each group at its coordinator.
 pub(crate) fn delete_groups(admin: &mut Admin, groups: &[String]) -> Result<Vec<(String, ErrorCode)>, Failure> {
     let verdict =
         |response: &DeleteGroupsResponse| response.results.first().map_or(ErrorCode::NONE, |result| result.error_code);
@@ -28,7 +28,7 @@ pub(crate) fn delete_groups(admin: &mut Admin, groups: &[String]) -> Result<Vec<
     groups.iter().map(delete).collect()
 }
 
-/// Tells how that went.
+/// Prints the result for each group.
 pub(super) fn report(outcomes: Vec<(String, ErrorCode)>, json: bool) -> Result<(), Failure> {
     #[derive(Serialize)]
     struct Row {
@@ -49,7 +49,7 @@ pub(super) fn report(outcomes: Vec<(String, ErrorCode)>, json: bool) -> Result<(
     first_of(failures)
 }
 
-/// Deletes what a group has committed in these partitions.
+/// Deletes a group's committed offsets in these partitions.
 pub(crate) fn delete_offsets(
     admin: &mut Admin,
     group: &str,
@@ -80,7 +80,7 @@ pub(crate) fn delete_offsets(
     Ok(outcomes)
 }
 
-/// Tells how that went.
+/// Prints the result for each partition.
 pub(super) fn report_offsets(
     group: &str,
     outcomes: BTreeMap<TopicPartition, ErrorCode>,

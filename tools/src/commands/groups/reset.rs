@@ -1,4 +1,4 @@
-//! Moving a group: what each of its partitions is to be set to, and doing it.
+//! Resets a group's offsets: computes the new offset of each partition, and commits it.
 
 use std::collections::BTreeMap;
 
@@ -20,21 +20,20 @@ use crate::support::output::{data_line, line, note, print_json, table};
 /// Last version of OffsetCommit that names topics.
 const COMMIT_BY_NAME_VERSION_MAX: i16 = 9;
 
-/// What to move.
+/// The partitions to reset.
 #[derive(Clone, Debug)]
 pub(crate) enum Scope {
     /// Topics, or some partitions of them as `orders:0,1`.
     Topics(Vec<String>),
-    /// Wherever the group has committed.
+    /// All partitions with a committed offset.
     Committed,
-    /// Whatever the plan names.
+    /// The partitions that `--from-file` lists.
     Plan,
 }
 
 /// Offsets by group.
 pub(crate) type Plans = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
 
-/// Where to.
 #[derive(Clone, Debug)]
 pub(crate) enum ResetTarget {
     Earliest,
@@ -46,16 +45,14 @@ pub(crate) enum ResetTarget {
     Planned(Plans),
 }
 
-/// What becomes of the plan.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mode {
-    /// It is carried out.
+    /// Commits the new offsets.
     pub(crate) executes: bool,
-    /// It is printed as lines for `--from-file`.
+    /// Prints the plan as lines for `--from-file`.
     pub(crate) exports: bool,
 }
 
-/// A change of offsets.
 #[derive(Clone, Debug)]
 pub(crate) struct Reset {
     pub(crate) groups: Vec<String>,
@@ -98,7 +95,7 @@ pub(super) fn parse_plan(text: &str, groups: &[String]) -> Result<Plans, Failure
     Ok(plans)
 }
 
-/// Plans a change for each group, tells it, and carries it out if that is wanted.
+/// Plans the reset of each group, commits it if requested, and prints the plan.
 pub(crate) fn reset(admin: &mut Admin, reset: &Reset, json: bool) -> Result<(), Failure> {
     let mut failures = Vec::new();
     let mut done: Vec<(String, BTreeMap<TopicPartition, i64>)> = Vec::new();
@@ -142,7 +139,7 @@ pub(crate) fn reset(admin: &mut Admin, reset: &Reset, json: bool) -> Result<(), 
 }
 
 fn one(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    // A group that is not there yet gets its first offsets in this way.
+    // The group need not exist: a reset gives a new group its first offsets.
     if let Ok(described) = describe_group(admin, group)
         && described.is_active()
     {
@@ -224,7 +221,7 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
     Ok(plan)
 }
 
-/// The nearest offset that the log has.
+/// Clamps an offset to the log's range, with a notice if it was outside.
 fn within(at: &TopicPartition, wanted: i64, start: i64, end: i64) -> i64 {
     let offset = wanted.clamp(start, end.max(start));
     if offset != wanted {
@@ -254,7 +251,7 @@ fn commit(admin: &mut Admin, group: &str, plan: &BTreeMap<TopicPartition, i64>) 
     };
     let request = OffsetCommitRequest {
         group_id: KafkaString::copied(group),
-        // No member, but somebody from outside.
+        // -1 marks a commit by an admin client, which is not a member.
         generation_id_or_member_epoch: -1,
         topics: by_topic(plan.iter().map(|(at, offset)| (at, *offset))).into_iter().map(topic).collect(),
         ..OffsetCommitRequest::default()

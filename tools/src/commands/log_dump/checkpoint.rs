@@ -1,4 +1,4 @@
-//! The small files: producer snapshots, checkpoints of offsets, leader epochs, and who a directory belongs to.
+//! Dumps the small files: producer snapshots, offset and leader epoch checkpoints, and directory metadata.
 
 use std::path::Path;
 
@@ -13,10 +13,9 @@ use serde_json::json;
 use crate::support::failure::Failure;
 use crate::support::output::{line, print_json};
 
-/// Which of them a file is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// `recovery-point-offset-checkpoint` and its sisters.
+    /// `recovery-point-offset-checkpoint` and the other checkpoints of the same format.
     Offsets,
     LeaderEpochs,
     MetaProperties,
@@ -114,7 +113,7 @@ struct ProducerRow<'a> {
     transaction_start: Option<i64>,
 }
 
-/// Prints the producers of a partition as they were at the offset in the name.
+/// Prints a producer snapshot. `known_to` is the offset in its file name.
 pub(super) fn producers(path: &Path, known_to: Offset, json: bool) -> Result<(), Failure> {
     let bytes = std::fs::read(path)?;
     let states = ProducerStates::from_snapshot(&bytes, known_to).map_err(|error| Failure::new(error.to_string()))?;

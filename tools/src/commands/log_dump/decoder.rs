@@ -1,4 +1,4 @@
-//! What the records of internal logs say.
+//! Decodes keys and values for the dump, including those of internal logs.
 
 use bytes::Bytes;
 use corelane_core::group::{LogRecordError, decode_log_record};
@@ -44,7 +44,7 @@ pub(super) enum ExplainError {
 }
 
 impl Decoder {
-    /// What a record says, or what is wrong with it.
+    /// Returns a record's key and value as text.
     pub(super) fn explain(self, record: &Record<'_>) -> Result<String, ExplainError> {
         let copied = |bytes: Option<&[u8]>| bytes.map(Bytes::copy_from_slice);
         match self {
@@ -66,7 +66,7 @@ impl Decoder {
     }
 }
 
-/// What a record of `__transaction_state` says: a transactional id, and how it stands unless it was deleted.
+/// Decodes a record of `__transaction_state`: a transactional id, and its state unless the record is a tombstone.
 fn explain_transaction(key: Option<Bytes>, value: Option<Bytes>) -> Result<String, ExplainError> {
     let named = |part: &'static str| move |source| ExplainError::Malformed { part, source };
     let mut key = Reader::new(key.ok_or(ExplainError::MissingKey)?);
@@ -83,7 +83,7 @@ fn explain_transaction(key: Option<Bytes>, value: Option<Bytes>) -> Result<Strin
     Ok(format!("key: {transactional_id} payload: {} {value:?}", state.unwrap_or("in an unknown state")))
 }
 
-/// What a record of a control batch says; `payload` is that of its batch.
+/// Decodes a control record. `payload` is the payload of its batch.
 pub(super) fn explain_control(record: &Record<'_>, payload: &[u8]) -> Result<String, ExplainError> {
     let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
     match ControlType::of_key(key) {

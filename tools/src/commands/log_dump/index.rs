@@ -1,4 +1,4 @@
-//! Entries of indexes, held against the segment that they are about.
+//! Dumps indexes, and verifies offset indexes against their segment.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use super::segment::BatchFile;
 use crate::support::failure::{Failure, first_of};
 use crate::support::output::{line, print_json};
 
-/// Entries at the end of an index that nothing was written to: a running broker of Kafka's reserves room for them.
+/// A running Kafka broker preallocates its indexes, so they end in entries of zeros.
 fn is_blank(entry: &[u8]) -> bool {
     entry.iter().all(|byte| *byte == 0)
 }
@@ -61,7 +61,7 @@ pub(super) fn offsets(path: &Path, base: Offset, options: &DumpOptions, json: bo
     first_of(failures)
 }
 
-/// What is wrong with an entry, if anything is: the batch at its position must end with its offset.
+/// Returns a failure unless the batch at the entry's position ends with the entry's offset.
 fn mismatch(log: &mut BatchFile, number: usize, offset: Offset, position: FilePosition) -> Option<Failure> {
     let wrong = |what: String| Some(Failure::new(format!("entry {number}: {what}")));
     match log.at(position.0) {

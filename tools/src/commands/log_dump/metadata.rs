@@ -1,5 +1,4 @@
-//! Records of the metadata log in the words of the dump, which are shorter than the schema's and show absent values as
-//! `None`.
+//! Formats metadata records for the dump. Names are shorter than the schema's, and absent values appear as `None`.
 
 use std::fmt;
 
@@ -57,7 +56,6 @@ macro_rules! features {
     }};
 }
 
-/// What a record says.
 pub(super) fn explain(record: &MetadataRecord) -> String {
     let text = match record {
         MetadataRecord::RegisterBroker(broker) => Text(format!("RegisterBroker({:?})", registration(broker))),
@@ -112,7 +110,7 @@ pub(super) fn explain(record: &MetadataRecord) -> String {
         }
         MetadataRecord::RemoveAccessControlEntry(entry) => text!(RemoveAccessControlEntry { id: entry.id }),
         MetadataRecord::ClearElr(cleared) => text!(ClearElr { topic: cleared.topic_name }),
-        // The keys of a credential help those who guess passwords.
+        // The credential's keys are omitted, because they would help to guess the password.
         MetadataRecord::UserScramCredential(credential) => text!(UserScramCredential {
             user: credential.name,
             mechanism: credential.mechanism,

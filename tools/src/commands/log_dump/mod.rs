@@ -1,6 +1,5 @@
-//! `corelane log dump`: explains the files of a data directory: segments, their indexes, producer snapshots, snapshots of
-//! the metadata log, checkpoints and the small text files. It reads and never writes; a damaged file is told with the
-//! position at which it stops making sense.
+//! `corelane log dump`: prints the files of a data directory: segments, indexes, producer snapshots, metadata
+//! snapshots, checkpoints and the small text files. It never writes. Damage is reported with its position in the file.
 
 mod checkpoint;
 mod decoder;
@@ -30,7 +29,7 @@ pub(crate) struct Log {
 enum Action {
     /// Explain files of a data directory. Nothing is written; a broker may be running.
     Dump {
-        /// Files, or directories of partitions whose files are all explained.
+        /// Files, or partition directories to dump all files of.
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
         #[command(flatten)]
@@ -40,25 +39,25 @@ enum Action {
     },
 }
 
-/// What of a segment to print; the words are those of kafka-dump-log.sh.
+/// Selects the parts of a segment to print. The options are those of kafka-dump-log.sh.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct DumpOptions {
     /// Print records with their keys and values, not only batches.
     #[arg(long)]
     pub(crate) print_data_log: bool,
-    /// Open every batch and look at each record.
+    /// Decompress every batch and iterate over its records.
     #[arg(long)]
     pub(crate) deep_iteration: bool,
-    /// Leave out what is told of each record but its key and value.
+    /// Print only the key and value of each record.
     #[arg(long)]
     pub(crate) skip_record_metadata: bool,
-    /// Stop after so many bytes of a segment.
+    /// Stop after this many bytes of a segment.
     #[arg(long, value_name = "BYTES")]
     pub(crate) max_bytes: Option<u64>,
     /// Only compare indexes with their segment.
     #[arg(long)]
     pub(crate) verify_index_only: bool,
-    /// Compare indexes with their segment and print nothing of them.
+    /// Compare indexes with their segment without printing their entries.
     #[arg(long)]
     pub(crate) index_sanity_check: bool,
     /// Read records as those of the metadata log; in its directory that is the default.
@@ -96,7 +95,6 @@ impl DumpOptions {
 }
 
 impl Log {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let Action::Dump { files, options, output } = &self.action;
         let mut all = Vec::new();
@@ -110,7 +108,7 @@ impl Log {
     }
 }
 
-/// The files of a directory that can be explained, by name.
+/// The files of a directory that can be dumped, sorted by name.
 fn files_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
     let named = |error: std::io::Error| Failure::from(error).during(&directory.display().to_string());
     let mut files = Vec::new();
@@ -127,7 +125,7 @@ fn files_in(directory: &Path) -> Result<Vec<PathBuf>, Failure> {
     }
 }
 
-/// What a file is, by its name.
+/// The type of a file, determined by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Segment(SegmentFile),
@@ -148,7 +146,7 @@ impl Kind {
     }
 }
 
-/// Explains files, one after the other; fails in the end if one of them is damaged or cannot be read.
+/// Dumps each file. Fails at the end if one is damaged or cannot be read.
 pub(crate) fn dump(files: &[PathBuf], options: &DumpOptions, json: bool) -> Result<(), Failure> {
     let mut failures = Vec::new();
     for path in files {

@@ -1,4 +1,4 @@
-//! Batches of a segment or of a snapshot of the metadata log, in the lines of kafka-dump-log.sh.
+//! Dumps the batches of a segment or a metadata snapshot, in the format of kafka-dump-log.sh.
 
 use std::fs::File;
 use std::io::{BufWriter, IsTerminal, Write};
@@ -31,13 +31,13 @@ impl BatchFile {
         Ok(Self { file, length, position: 0 })
     }
 
-    /// The batch at `position` and where it lies; none at the end.
+    /// Returns the batch at `position` with its position, or `None` at the end of the file.
     pub(super) fn at(&mut self, position: u64) -> Result<Option<(u64, Batch)>, Failure> {
         self.position = position;
         self.next()
     }
 
-    /// The next batch and where it lies; none at the end.
+    /// Returns the next batch with its position, or `None` at the end of the file.
     pub(super) fn next(&mut self) -> Result<Option<(u64, Batch)>, Failure> {
         let position = self.position;
         let left = self.length.saturating_sub(position);
@@ -49,7 +49,7 @@ impl BatchFile {
         let head_bytes = HEADER_BYTES.min(usize::try_from(left).unwrap_or(HEADER_BYTES));
         let head = head.get_mut(..head_bytes).unwrap_or_default();
         self.file.read_exact_at(head, position)?;
-        // Only a length that the file has room for is believed, so damage never takes memory.
+        // The length must fit in the file, so that a corrupt one cannot cause a huge allocation.
         let length = head
             .get(8..LENGTH_PREFIX_BYTES)
             .and_then(|bytes| bytes.first_chunk())
@@ -118,7 +118,7 @@ fn time_name(header: &BatchHeader) -> &'static str {
 
 fn row<'a>(file: &'a str, position: u64, batch: &Batch) -> BatchRow<'a> {
     let header = batch.header();
-    // A compressed message of an old format does not say how many it holds.
+    // A compressed message of an old format has no record count in its header.
     let contents = batch.clone().upgraded().map_or(*header, |upgraded| *upgraded.header());
     BatchRow {
         file,
@@ -206,7 +206,7 @@ pub(super) fn dump(path: &Path, base: Option<Offset>, options: &DumpOptions, jso
         }
         if let Some(wrong) = wrong {
             damage = Some(Failure::new(wrong));
-            // Its length was whole, so what follows can still be read.
+            // The batch's length was valid, so the following batches can still be read.
             out.flush()?;
         }
     }

@@ -16,10 +16,10 @@ use crate::support::output::{line, print_json, table};
 /// Arguments of `corelane perf compare`.
 #[derive(Args, Debug)]
 pub(super) struct CompareArguments {
-    /// Result files, as --result writes them. The first is what the others are compared with.
+    /// Result files, as --result writes them. The first is the baseline.
     #[arg(value_name = "FILE", required = true, num_args = 2..)]
     files: Vec<PathBuf>,
-    /// Write a page with all of them there.
+    /// Write an HTML page with all runs to this file.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
     /// Print each figure as a JSON object.
@@ -38,7 +38,7 @@ struct Row<'a> {
 }
 
 impl CompareArguments {
-    /// Reads the files and prints what they came to, side by side.
+    /// Reads the result files and prints their figures side by side.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let runs = self.files.iter().map(|path| Ok((shown(path), read(path)?))).collect::<Result<Vec<_>, Failure>>()?;
         let Some(((first_name, first), others)) = runs.split_first() else { return Ok(()) };

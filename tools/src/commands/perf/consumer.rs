@@ -23,7 +23,7 @@ use crate::support::client_properties::PropertyArguments;
 use crate::support::failure::Failure;
 use crate::support::name_pattern::included_topics;
 
-/// As kafka-consumer-perf-test asks for.
+/// The default of kafka-consumer-perf-test.
 const RECEIVE_BUFFER_BYTES: usize = 2_097_152;
 const HEADER: &str = "start.time, end.time, data.consumed.in.MB, MB.sec, data.consumed.in.nMsg, nMsg.sec, \
                       rebalance.time.ms, fetch.time.ms, fetch.MB.sec, fetch.nMsg.sec";
@@ -39,46 +39,46 @@ pub(crate) struct ConsumerArguments {
     /// Topic to read, or several, separated by commas.
     #[arg(long, short = 't', value_name = "TOPIC", value_delimiter = ',')]
     topic: Vec<String>,
-    /// Read the topics that there are now and whose names match a regular expression.
+    /// Read the existing topics whose names match a regular expression.
     #[arg(long, value_name = "REGEX")]
     include: Option<String>,
     /// Records to read.
     #[arg(long, alias = "messages", value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     num_records: u64,
-    /// Records a second at most, of all consumers together; -1 is as many as possible.
+    /// Maximum records per second, of all consumers together; -1 is no limit.
     #[arg(long, value_name = "RATE", default_value = "-1", value_parser = parse_rate, allow_hyphen_values = true)]
     throughput: Rate,
     /// Group to read in. By default a new one.
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
-    /// Begin behind the last record where the group has committed nothing. The default is to begin with the first.
+    /// Start at the end of partitions without a committed offset. The default is the earliest record.
     #[arg(long)]
     from_latest: bool,
     /// Consumers that share the topics, each with connections and a thread of its own.
     #[arg(long, value_name = "COUNT", default_value = "1", value_parser = parse_threads)]
     consumers: usize,
-    /// Bytes of one partition in an answer (max.partition.fetch.bytes) [default: 1048576].
+    /// Bytes per partition in a fetch response (max.partition.fetch.bytes) [default: 1048576].
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(i32).range(1..))]
     fetch_size: Option<i32>,
-    /// Bytes that the system keeps of what has come in (receive.buffer.bytes) [default: 2097152].
+    /// Size of the socket's receive buffer (receive.buffer.bytes) [default: 2097152].
     #[arg(long, value_name = "BYTES")]
     socket_buffer_size: Option<usize>,
     /// Milliseconds without a record after which it gives up.
     #[arg(long, value_name = "MS", default_value_t = 10_000)]
     timeout: u64,
-    /// Tell what was read in each interval, instead of once in the end.
+    /// Report each interval instead of only the total.
     #[arg(long)]
     show_detailed_stats: bool,
-    /// Milliseconds of such an interval.
+    /// Milliseconds of a reporting interval.
     #[arg(long, value_name = "MS", default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
     reporting_interval: u64,
-    /// Leave the names of the columns out.
+    /// Omit the column names.
     #[arg(long)]
     hide_header: bool,
-    /// How times are written, in letters of Java's SimpleDateFormat.
+    /// Format of times, as a pattern of Java's SimpleDateFormat.
     #[arg(long, value_name = "FORMAT", default_value = "yyyy-MM-dd HH:mm:ss:SSS")]
     date_format: DateFormat,
-    /// Take only values that `corelane perf producer` made from this seed, and name the first that is none of them.
+    /// Verify that `corelane perf producer` generated every value from this seed, and report the first mismatch.
     #[arg(long, value_name = "SEED")]
     check_values: Option<u64>,
     #[command(flatten)]
@@ -106,7 +106,6 @@ struct Outcome<'a> {
 }
 
 impl ConsumerArguments {
-    /// Reads and reports.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let began = wall_clock();
         let load = self.load(began)?;
@@ -121,7 +120,7 @@ impl ConsumerArguments {
         }
         let shows_progress = !self.show_detailed_stats && self.outcome.shows_progress();
         let result = consumer::run(&load, |total, window| {
-            // Nobody reading the interim lines is no reason to stop.
+            // A closed output must not stop the load, so write errors are ignored.
             if self.show_detailed_stats {
                 let columns = columns(total, window, window.seconds);
                 let _ = writeln!(std::io::stdout().lock(), "{}, 0, {columns}", time(wall_clock()));
@@ -225,7 +224,7 @@ impl ConsumerArguments {
     }
 }
 
-/// The columns behind the time: totals, with the rates of `window`.
+/// The columns after the time: the totals, and the rates of `window`.
 fn columns(total: &Consumed, window: &Consumed, seconds: f64) -> String {
     let per = |amount: f64, seconds: f64| amount / seconds.max(f64::MIN_POSITIVE);
     let fetch = window.fetch_seconds();

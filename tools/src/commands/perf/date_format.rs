@@ -1,21 +1,20 @@
-//! Times as Java's SimpleDateFormat writes them, as far as numbers go.
+//! The numeric subset of Java's SimpleDateFormat.
 
 use std::str::FromStr;
 
 use jiff::Zoned;
 
-/// A format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DateFormat(Vec<Part>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     Text(String),
-    /// A letter of the format, and the digits that its number has at least.
+    /// A pattern letter and its minimum number of digits.
     Field(char, usize),
 }
 
-/// Letters that are known.
+/// The supported pattern letters.
 const FIELDS: &str = "yMdHmsS";
 
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +39,7 @@ impl FromStr for DateFormat {
         };
         while let Some(letter) = letters.next() {
             if letter == '\'' {
-                // Two of them are one; else what stands between is text.
+                // Two quotes are a literal quote. Otherwise, the text between quotes is literal.
                 if letters.next_if_eq(&'\'').is_some() {
                     push(&mut parts, letter);
                     continue;
@@ -72,7 +71,6 @@ impl FromStr for DateFormat {
 }
 
 impl DateFormat {
-    /// A time in its format.
     pub(super) fn write(&self, at: &Zoned) -> String {
         let part = |part: &Part| match part {
             Part::Text(text) => text.clone(),

@@ -19,7 +19,7 @@ use crate::support::client_properties::PropertyArguments;
 use crate::support::failure::Failure;
 use crate::support::value_error::ValueError;
 
-/// Time between two lines about how it goes.
+/// The time between two progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Arguments of `corelane perf end-to-end`.
@@ -33,14 +33,14 @@ pub(crate) struct EndToEndArguments {
     /// Records to send.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u64).range(1..))]
     num_records: u64,
-    /// Records before them that do not count.
+    /// Records to send first, which are not measured.
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     warmup_records: u64,
     /// Bytes of each record's value, at least 8.
     #[arg(long, value_name = "BYTES")]
     record_size: usize,
-    /// Records a second, whatever becomes of those before; latency counts from when a record was due. -1 is one after the
-    /// other, as kafka-e2e-latency does it.
+    /// Records per second, sent on schedule; latency counts from when a record was due. With -1, each record waits for
+    /// the previous one, as in kafka-e2e-latency.
     #[arg(long, value_name = "RATE", default_value = "-1", value_parser = parse_rate, allow_hyphen_values = true)]
     throughput: Rate,
     /// Bytes of each record's key; 0 is no key.
@@ -75,7 +75,6 @@ fn parse_readers(text: &str) -> Result<usize, ValueError> {
 }
 
 impl EndToEndArguments {
-    /// Puts the load on and reports.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let load = self.load()?;
         crate::commands::consume::wait_for_topic(&mut load.cluster.driver(), &self.topic)?;
@@ -83,7 +82,7 @@ impl EndToEndArguments {
         let shows_progress = self.outcome.shows_progress();
         let arrived = end_to_end::run(&load, |window| {
             if shows_progress && !window.is_empty() {
-                // Nobody reading the interim lines is no reason to stop.
+                // A closed output must not stop the load, so write errors are ignored.
                 let (records, rate) = (window.records, window.records_rate());
                 let line = format!("{records} records arrived, {rate:.1} records/sec, {}.", quantiles(window));
                 let _ = writeln!(std::io::stderr().lock(), "{line}");
@@ -96,7 +95,7 @@ impl EndToEndArguments {
             writeln!(std::io::stdout().lock(), "{}", JsonReport::line(&self.topic, &steady)?)?;
         } else {
             let mut out = std::io::stdout().lock();
-            // The first two lines are those of Kafka's tool, which knows whole milliseconds only.
+            // The first two lines are those of Kafka's tool, which reports percentiles in whole milliseconds.
             writeln!(out, "Avg latency: {:.4} ms", steady.mean_ms())?;
             let whole = [0.5, 0.99, 0.999].map(|quantile| steady.latency_ms(quantile) as u64);
             writeln!(out, "Percentiles: 50th = {}, 99th = {}, 99.9th = {}", whole[0], whole[1], whole[2])?;
@@ -116,7 +115,7 @@ impl EndToEndArguments {
         let mut properties = self.properties.read(&self.cluster)?;
         let mut consumer = ConsumerOptions::default();
         properties.consumer(&mut consumer)?;
-        // As Kafka's tool: a record goes at once.
+        // Like Kafka's tool, send each record at once.
         let producer = ProducerOptions { linger_ms: 0, ..ProducerOptions::default() };
         let load = EndToEndLoad {
             cluster: properties.cluster(&self.cluster, true)?,

@@ -10,7 +10,7 @@ use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
 use crate::support::value_error::ValueError;
 
-/// Time that groups have for each phase of a load.
+/// The timeout of each phase of the load.
 const PATIENCE: Duration = Duration::from_secs(300);
 
 /// Arguments of `corelane perf groups`.
@@ -24,17 +24,17 @@ pub(super) struct GroupsArguments {
     /// Members of each group, each with a connection of its own.
     #[arg(long, value_name = "COUNT", default_value_t = 10, value_parser = parse_count)]
     members: usize,
-    /// What the names of groups begin with.
+    /// Prefix of the group names.
     #[arg(long, value_name = "TEXT", default_value = "perf-")]
     prefix: String,
-    /// Milliseconds without a heartbeat after which a member is gone.
+    /// Milliseconds without a heartbeat after which a member is removed.
     #[arg(long, value_name = "MS", default_value_t = 45_000)]
     session_timeout: i32,
-    /// Milliseconds between heartbeats, and so the longest until a member hears of a rebalance.
+    /// Milliseconds between heartbeats, which bounds how late a member learns of a rebalance.
     #[arg(long, value_name = "MS", default_value_t = 3_000)]
     heartbeat_interval: u64,
-    /// Topic that the members read in the consumer protocol (KIP-848), where the broker sets session and heartbeats; without
-    /// one they speak the classic protocol and read nothing.
+    /// Subscribe to this topic with the consumer protocol (KIP-848), where the broker sets the session timeout and
+    /// heartbeat interval. By default, members use the classic protocol and read nothing.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["session_timeout", "heartbeat_interval"])]
     topic: Option<String>,
 }
@@ -44,7 +44,6 @@ fn parse_count(text: &str) -> Result<usize, ValueError> {
 }
 
 impl GroupsArguments {
-    /// Puts the load on and reports.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let cluster = self.cluster.cluster(false)?;
         let load = GroupLoad {
@@ -60,7 +59,7 @@ impl GroupsArguments {
         };
         let (groups, members) = (self.groups, self.members);
         let report = groups::run(&load, || {
-            // Whoever measures the broker does it now, and reads nothing else.
+            // Benchmarks wait for this line and then measure the broker. A closed output must not stop the load.
             let _ = writeln!(std::io::stdout().lock(), "{groups} groups of {members} members are stable");
         });
         let report = report.map_err(|error| Failure::new(format!("groups at {}: {error}", load.address)))?;

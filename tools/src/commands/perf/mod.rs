@@ -1,4 +1,4 @@
-//! `corelane perf`: load on a broker, in the words of Kafka's own perf tools.
+//! `corelane perf`: load generators with the options and output of Kafka's perf tools.
 
 mod compare;
 mod consumer;
@@ -29,22 +29,22 @@ pub(crate) struct Perf {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Send records and tell throughput and latency, as kafka-producer-perf-test does.
+    /// Send records and report throughput and latency, as kafka-producer-perf-test does.
     Producer(ProducerArguments),
-    /// Read records and tell throughput, as kafka-consumer-perf-test does.
+    /// Read records and report throughput, as kafka-consumer-perf-test does.
     Consumer(ConsumerArguments),
     /// Time records from the producer to the consumer, as kafka-e2e-latency does.
     EndToEnd(EndToEndArguments),
-    /// Have many consumer groups join, roll one member each, and leave, and tell how long that took.
+    /// Measure how long many consumer groups take to join, replace one member each, and leave.
     Groups(GroupsArguments),
-    /// Set runs that --result has kept side by side.
+    /// Compare runs that were saved with --result.
     Compare(CompareArguments),
-    /// Stand in for a broker and do the least, to learn what a load can reach at most. It is no broker: it loses everything.
+    /// Run a minimal stand-in for a broker, to find the limit of a load generator. It is not a broker and loses all
+    /// data.
     Sink(SinkArguments),
 }
 
 impl Perf {
-    /// Puts the load on and reports.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match &self.command {
             Command::Producer(arguments) => arguments.run(),

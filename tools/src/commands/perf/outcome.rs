@@ -1,4 +1,4 @@
-//! What every load does with its result.
+//! Result handling that all loads share: objectives, result files, HTML pages and metrics.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,32 +19,31 @@ use crate::commands::configs;
 use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 
-/// What a result has to be, and where it goes.
+/// The objectives of a run and its output files.
 #[derive(Args, Debug)]
 pub(super) struct OutcomeArguments {
-    /// What the result has to be, as 'p99<5ms,p99.9<20ms,throughput>100MB/s'; if it is not, the exit status is 1. There
+    /// Objectives, such as 'p99<5ms,p99.9<20ms,throughput>100MB/s'; the exit status is 1 if one is missed. The metrics
     /// are pNN, avg and max in us, ms or s, and throughput in MB/s, MiB/s or records/s.
     #[arg(long, value_name = "OBJECTIVES")]
     slo: Option<Objectives>,
-    /// Keep the run there, with the machine, what the load was told and what the broker is set to; `corelane perf compare`
-    /// reads it.
+    /// Save the run to this file for `corelane perf compare`, with the machine, the load's options and the broker's
+    /// settings.
     #[arg(long, value_name = "FILE")]
     result: Option<PathBuf>,
-    /// Write a page with tables and plots there.
+    /// Write an HTML page with tables and plots to this file.
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
-    /// Tell on the standard error how it goes, also where that is no terminal.
+    /// Print progress on the standard error even if it is not a terminal.
     #[arg(long)]
     progress: bool,
 }
 
 impl OutcomeArguments {
-    /// Whether somebody wants to know how it goes.
     pub(super) fn shows_progress(&self) -> bool {
         self.progress || std::io::stderr().is_terminal()
     }
 
-    /// Keeps the run and writes its page, as far as that is asked for.
+    /// Writes the result file and the HTML page, if requested.
     pub(super) fn keep(&self, mut run: Run, settings: Settings, cluster: &Cluster) -> Result<(), Failure> {
         if self.result.is_none() && self.html.is_none() {
             return Ok(());
@@ -78,21 +77,20 @@ impl OutcomeArguments {
     }
 }
 
-/// Writes a whole file, and names it when that fails.
+/// Writes a file. The error includes its path.
 pub(super) fn write_file(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     fs::write(path, bytes).map_err(|error| Failure::from(error).during(&path.display().to_string()))
 }
 
-/// Where latencies go.
+/// The output file for latencies.
 #[derive(Args, Debug)]
 pub(super) struct HgrmArguments {
-    /// Write the latencies there, in milliseconds, as HdrHistogram's plotters read them.
+    /// Write the latencies to this file, in milliseconds, in the format of HdrHistogram's plotters.
     #[arg(long, value_name = "FILE")]
     hgrm: Option<PathBuf>,
 }
 
 impl HgrmArguments {
-    /// Writes the file, if there is to be one.
     pub(super) fn write(&self, latency_us: &Histogram<u64>) -> Result<(), Failure> {
         self.hgrm.as_ref().map_or(Ok(()), |path| write_file(path, hgrm::write(latency_us).as_bytes()))
     }
@@ -144,7 +142,7 @@ pub(super) fn quantiles(report: &Report) -> String {
     each.collect::<Vec<_>>().join(", ")
 }
 
-/// Prints what has gone through a client, under the names of Kafka's metrics and as its tools print them.
+/// Prints a client's traffic under the names of Kafka's metrics, in the layout of its tools.
 pub(super) fn print_metrics(
     group: &str,
     client_id: &str,

@@ -19,7 +19,7 @@ use crate::support::arguments::ClusterArguments;
 use crate::support::client_properties::{Properties, PropertyArguments};
 use crate::support::failure::Failure;
 
-/// Time of a transaction if none is given; Kafka's tool has the same.
+/// The default of Kafka's tool.
 const TRANSACTION_DURATION_MS: u64 = 3_000;
 
 /// Arguments of `corelane perf producer`.
@@ -27,7 +27,7 @@ const TRANSACTION_DURATION_MS: u64 = 3_000;
 pub(crate) struct ProducerArguments {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// Topic to write to; with several, separated by commas, records go to each in turn. The broker may create them.
+    /// Topic to write to. Several, separated by commas, get records round-robin. The broker may create them.
     #[arg(long, short = 't', value_name = "TOPIC", required = true, value_delimiter = ',')]
     topic: Vec<String>,
     /// Records to send.
@@ -35,19 +35,19 @@ pub(crate) struct ProducerArguments {
     num_records: u64,
     #[command(flatten)]
     records: RecordArguments,
-    /// Records a second; -1 is as many as possible. Latency counts from when a record was due.
+    /// Records per second; -1 is no limit. Latency counts from when a record was due.
     #[arg(long, value_name = "RATE", default_value = "-1", value_parser = parse_rate, allow_hyphen_values = true)]
     throughput: Rate,
-    /// How many of the records come before the steady state, which is reported on a line of its own.
+    /// Number of records before the steady state, which is reported on a line of its own.
     #[arg(long, value_name = "COUNT", default_value_t = 0)]
     warmup_records: u64,
-    /// Milliseconds between two lines about what was sent since.
+    /// Milliseconds between progress lines.
     #[arg(long, value_name = "MS", default_value_t = 5_000, value_parser = clap::value_parser!(u64).range(1..))]
     reporting_interval: u64,
     /// Producers that share the records, each with connections of its own.
     #[arg(long, value_name = "COUNT", default_value = "1", value_parser = parse_threads)]
     producers: usize,
-    /// Threads that the producers are spread over; by default as many as there are processors, at most one for each.
+    /// Threads to spread the producers over; by default one per processor, and at most one per producer.
     #[arg(long, value_name = "COUNT", value_parser = parse_threads)]
     threads: Option<usize>,
     /// Records of each producer that may wait for their acknowledgement; 1 sends one at a time.
@@ -66,16 +66,15 @@ pub(crate) struct ProducerArguments {
     /// Print the result, of the steady state if there is a warm-up, as a JSON object; latencies in milliseconds.
     #[arg(long, short = 'J')]
     json: bool,
-    /// Write in transactions, under this transactional id; with several producers each has its number behind.
+    /// Write in transactions with this transactional id. With several producers, each appends its number.
     #[arg(long, value_name = "ID")]
     transactional_id: Option<String>,
-    /// Milliseconds from the first record of a transaction to its commit (3000 where there are transactions).
+    /// Milliseconds from the first record of a transaction to its commit (3000 by default).
     #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..))]
     transaction_duration_ms: Option<u64>,
 }
 
 impl ProducerArguments {
-    /// Puts the load on and reports.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let load = self.load()?;
         let shows_progress = !self.json || self.outcome.shows_progress();
@@ -92,7 +91,7 @@ impl ProducerArguments {
                 window.mean_ms(),
                 window.latency_ms(1.0)
             );
-            // Nobody reading the interim lines is no reason to stop.
+            // A closed output must not stop the load, so write errors are ignored.
             let _ = match self.json {
                 true => writeln!(std::io::stderr().lock(), "{line}"),
                 false => writeln!(std::io::stdout().lock(), "{line}"),

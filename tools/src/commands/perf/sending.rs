@@ -1,4 +1,4 @@
-//! How loads send, and what.
+//! Arguments that loads share: producer settings, record contents, rates and CPU pinning.
 
 use std::path::{Path, PathBuf};
 
@@ -15,13 +15,13 @@ use crate::support::client_properties::Properties;
 use crate::support::failure::Failure;
 use crate::support::value_error::ValueError;
 
-/// How a load sends. What is not given is as with Kafka's Java producer.
+/// Producer settings. The defaults are those of Kafka's Java producer.
 #[derive(Args, Debug)]
 pub(super) struct SendingArguments {
     /// Codec of the batches (compression.type).
     #[arg(long, short = 'z', value_enum, value_name = "CODEC")]
     codec: Option<CodecName>,
-    /// Whose word to wait for: nobody's (0), the leader's (1) or that of all replicas in sync.
+    /// Acknowledgements to wait for: none (0), the leader's (1) or those of all in-sync replicas.
     #[arg(long, alias = "producer-acks", value_name = "0|1|all", value_parser = parse_acks, allow_hyphen_values = true)]
     acks: Option<Acks>,
     /// Milliseconds that a batch waits for more records (linger.ms).
@@ -33,7 +33,7 @@ pub(super) struct SendingArguments {
 }
 
 impl SendingArguments {
-    /// The options that `properties` and then these flags make of `options`.
+    /// Applies `properties` to `options`, and then these flags.
     pub(super) fn options(
         &self,
         properties: &mut Properties,
@@ -53,12 +53,12 @@ impl SendingArguments {
     }
 }
 
-/// A setting as a result file keeps it.
+/// A setting for the result file.
 pub(super) fn setting(name: &str, value: impl ToString) -> (String, String) {
     (name.to_owned(), value.to_string())
 }
 
-/// Producer settings as a result file keeps them, under Kafka's names.
+/// The producer settings for the result file, under Kafka's names.
 pub(super) fn producer_settings(options: &ProducerOptions) -> Settings {
     let acks = match options.acks {
         Acks::None => "0",
@@ -83,17 +83,17 @@ pub(super) fn producer_settings(options: &ProducerOptions) -> Settings {
     settings
 }
 
-/// What records hold.
+/// The contents of the generated records.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("value").required(true).args(["record_size", "payload_file", "payload_monotonic"])))]
 pub(super) struct RecordArguments {
     /// Bytes of each record's value: 1024, or uniform:100-2000, or normal:1000,200 (mean and standard deviation).
     #[arg(long, value_name = "SIZE")]
     record_size: Option<Sizes>,
-    /// File with values, of which each record gets any.
+    /// File of values; each record gets a random one.
     #[arg(long, value_name = "FILE")]
     payload_file: Option<PathBuf>,
-    /// What stands between the values of --payload-file: a regular expression.
+    /// Regular expression that separates the values of --payload-file.
     #[arg(long, value_name = "REGEX", default_value = "\\r?\\n")]
     payload_delimiter: String,
     /// Values are numbers, each one larger than the last.
@@ -102,12 +102,12 @@ pub(super) struct RecordArguments {
     /// Keys of the records: none, sequential:COUNT, uniform:COUNT or zipf:COUNT,EXPONENT.
     #[arg(long, value_name = "KEYS", default_value = "none")]
     keys: Keys,
-    /// Bytes of each key, which is a number with zeros in front.
+    /// Bytes of each key, which is a zero-padded number.
     #[arg(long, value_name = "BYTES", default_value_t = 16, value_parser = parse_key_size)]
     key_size: usize,
     #[command(flatten)]
     headers: HeaderArguments,
-    /// What random values and keys begin with: the same seed gives the same ones.
+    /// Seed of the random keys and values.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     seed: u64,
 }
@@ -144,7 +144,6 @@ impl HeaderArguments {
 }
 
 impl RecordArguments {
-    /// What records hold.
     pub(super) fn spec(&self) -> Result<RecordSpec, Failure> {
         let values = match (&self.record_size, &self.payload_file) {
             (Some(sizes), _) => Values::Random(*sizes),
@@ -155,7 +154,7 @@ impl RecordArguments {
         Ok(RecordSpec { keys: self.keys, key_bytes: self.key_size, values, headers, seed: self.seed })
     }
 
-    /// Them as a result file keeps them.
+    /// These arguments, for the result file.
     pub(super) fn settings(&self) -> Settings {
         let value = match (&self.record_size, &self.payload_file) {
             (Some(sizes), _) => setting("record-size", sizes),
@@ -173,13 +172,13 @@ fn read_values(path: &Path, delimiter: &str) -> Result<Vec<Vec<u8>>, Failure> {
         .map_err(|_| Failure::new(format!("--payload-delimiter {delimiter}: it is no regular expression")))?;
     let bytes = std::fs::read(path).map_err(|error| Failure::from(error).during(&name))?;
     let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, _, ..]);
-    // Text in another code page would be sent as other bytes than the file has.
+    // Text in another encoding would be changed by decoding, so the records would differ from the file.
     if !is_utf16 && std::str::from_utf8(&bytes).is_err() {
         return Err(Failure::new(format!("{name}: it is not UTF-8 text")).remedy("Save it as UTF-8."));
     }
     let text = decode_properties(&bytes);
     let mut values: Vec<Vec<u8>> = delimiter.split(&text).map(|value| value.as_bytes().to_vec()).collect();
-    // As Kafka's tool: what is behind the last delimiter is no value if it is empty.
+    // Like Kafka's tool, drop empty values at the end.
     while values.last().is_some_and(Vec::is_empty) {
         values.pop();
     }
@@ -192,7 +191,7 @@ fn read_values(path: &Path, delimiter: &str) -> Result<Vec<Vec<u8>>, Failure> {
 /// Where threads run.
 #[derive(Args, Debug)]
 pub(super) struct PlacementArguments {
-    /// Processors to pin the threads of the load to, in turn, as 0,1; by default the system places them.
+    /// Processors to pin the load's threads to, round-robin, such as 0,1. By default, threads are not pinned.
     #[arg(long, value_name = "NUMBERS", value_delimiter = ',')]
     pub(super) cpus: Vec<usize>,
 }
@@ -203,11 +202,11 @@ impl PlacementArguments {
     }
 }
 
-/// Records a second; none is no limit.
+/// Records per second. `None` is no limit.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rate(pub(super) Option<f64>);
 
-/// A rate as Kafka's tools take it, where -1 is no limit.
+/// Parses a rate. As in Kafka's tools, -1 is no limit.
 pub(super) fn parse_rate(text: &str) -> Result<Rate, ValueError> {
     match text.parse::<f64>() {
         Ok(-1.0) => Ok(Rate(None)),
@@ -222,7 +221,6 @@ impl std::fmt::Display for Rate {
     }
 }
 
-/// A count of threads.
 pub(super) fn parse_threads(text: &str) -> Result<usize, ValueError> {
     let count = text.parse().ok().filter(|count| (1..=1_000).contains(count));
     count.ok_or(ValueError::CountOutOfRange { max: 1_000 })

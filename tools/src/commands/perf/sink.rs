@@ -13,29 +13,29 @@ use crate::support::failure::Failure;
 /// Arguments of `corelane perf sink`.
 #[derive(Args, Debug)]
 pub(super) struct SinkArguments {
-    /// Port on 127.0.0.1; 0 is any that is free.
+    /// Port on 127.0.0.1; 0 picks a free one.
     #[arg(long, value_name = "PORT", default_value_t = 0)]
     port: u16,
-    /// What becomes of records.
+    /// How produced records are handled.
     #[arg(long, value_enum, default_value_t = SinkMode::Discard)]
     mode: SinkMode,
-    /// Partitions of every topic that a client names without having created it.
+    /// Partitions of each automatically created topic.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     partitions: u32,
-    /// Where `--mode append` writes a file for each partition. It is made if it is not there; files of the same names are
+    /// Directory in which `--mode append` writes a file per partition. It is created if missing; existing files are
     /// overwritten.
     #[arg(long, value_name = "FOLDER", required_if_eq("mode", "append"))]
     directory: Option<PathBuf>,
-    /// Bytes of each partition that `--mode memory` keeps; older ones go.
+    /// Bytes per partition that `--mode memory` keeps; older records are dropped.
     #[arg(long, value_name = "BYTES", default_value_t = 256 << 20)]
     memory_bytes: u64,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum SinkMode {
-    /// Acknowledge and count: what a producer can reach at most.
+    /// Count and acknowledge them, to find a producer's maximum rate.
     Discard,
-    /// Compare checksums and write to files, without a sync, then acknowledge.
+    /// Verify checksums, write to files without a sync, then acknowledge.
     Append,
     /// Keep the newest in memory, for consumers to read.
     Memory,
@@ -47,7 +47,7 @@ impl SinkArguments {
         let mode = match self.mode {
             SinkMode::Discard => Mode::Discard,
             SinkMode::Append => {
-                // Clap has seen to it that there is one.
+                // clap requires the directory in this mode.
                 let directory = self.directory.clone().unwrap_or_default();
                 let made = std::fs::create_dir_all(&directory);
                 made.map_err(|error| Failure::from(error).during(&directory.display().to_string()))?;
@@ -68,7 +68,7 @@ impl SinkArguments {
             out.flush()?;
         }
         bare.run(|complaint| {
-            // Nobody is left to tell if the standard error is closed.
+            // A write error cannot be reported anywhere else.
             let _ = writeln!(std::io::stderr().lock(), "corelane: {complaint}");
         })?;
         Ok(())

@@ -1,4 +1,4 @@
-//! Where records come from: lines of the standard input or of files, or files whole, read on a thread of its own.
+//! Reads lines or whole files from the standard input or from files, on a separate thread.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -10,30 +10,29 @@ use corelane_perf::driver::Waker;
 
 use crate::support::failure::Failure;
 
-/// Lines that are read ahead at once, and how many times that.
+/// The read-ahead limit: lines per chunk, and chunks in the channel.
 const LINES_MAX: usize = 512;
 const CHUNKS_MAX: usize = 8;
-/// Bytes that are read at once.
+/// The size of the read buffer.
 const INPUT_BYTES: usize = 64 * 1024;
 
-/// What some programs write in front of UTF-8 text. It is no part of the first line.
+/// The UTF-8 byte order mark, which is not part of the first line.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-/// What UTF-16 text begins with. Its line ends are no single bytes, so its lines would be cut inside of characters.
+/// UTF-16 line ends have two bytes, so splitting such text at `\n` would break characters.
 const UTF_16_BOMS: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
-/// Where records end.
+/// The delimiter of records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Split {
-    /// With `\n` or `\r\n`.
+    /// `\n` or `\r\n`.
     #[default]
     Lines,
-    /// Also with a lone `\r`, as in Java's readers.
+    /// Also a lone `\r`, as in Java's readers.
     JavaLines,
-    /// With the file.
+    /// The end of the file.
     Whole,
 }
 
-/// Something to read.
 #[derive(Clone, Debug)]
 pub(super) enum Source {
     StandardInput,
@@ -53,7 +52,7 @@ impl Source {
         }
     }
 
-    /// That it can be opened.
+    /// Checks that the source can be opened.
     pub(super) fn check(&self) -> Result<(), Failure> {
         match self {
             Self::StandardInput => Ok(()),
@@ -69,10 +68,10 @@ impl Source {
     }
 }
 
-/// Lines without their ends, in order; or why reading stopped.
+/// Lines without their line ends, in order, or the error that stopped reading.
 pub(super) type Chunk = Result<Vec<Vec<u8>>, Failure>;
 
-/// Reads one source after the other. The channel ends where they do.
+/// Reads the sources in order on a new thread. The channel closes after the last one.
 pub(super) fn read_lines(waker: Waker, sources: Vec<Source>, split: Split) -> Receiver<Chunk> {
     let (sender, receiver) = sync_channel(CHUNKS_MAX);
     thread::spawn(move || {
@@ -96,7 +95,7 @@ pub(super) fn read_lines(waker: Waker, sources: Vec<Source>, split: Split) -> Re
     receiver
 }
 
-/// False if nobody wants more.
+/// Returns false if the receiver is gone.
 fn send_whole(mut input: Box<dyn Read>, sender: &SyncSender<Chunk>, waker: &Waker) -> io::Result<bool> {
     let mut content = Vec::new();
     input.read_to_end(&mut content)?;
@@ -109,7 +108,7 @@ fn send_lines(input: Box<dyn Read>, split: Split, sender: &SyncSender<Chunk>, wa
     let mut lines = Lines::new(BufReader::with_capacity(INPUT_BYTES, input), split);
     loop {
         let mut chunk = Vec::new();
-        // What is at hand goes at once: a line typed at a terminal must not wait for the next one.
+        // Send when the buffer is empty: a line typed at a terminal must not wait for the next one.
         while chunk.len() < LINES_MAX {
             let Some(line) = lines.next_line()? else { break };
             chunk.push(line);
@@ -169,7 +168,7 @@ impl<R: Read> Lines<R> {
             line.pop();
         }
         if std::mem::take(&mut self.is_first) {
-            // Other bytes than text may begin like this too, but have no zero before the first line end.
+            // Binary data may start with these bytes too, so a zero byte in the first line is also required.
             if UTF_16_BOMS.iter().any(|mark| line.starts_with(mark)) && line.contains(&0) {
                 let why = "it is UTF-16 text; save it as UTF-8, or send it through `iconv -f UTF-16 -t UTF-8`";
                 return Err(io::Error::new(io::ErrorKind::InvalidData, why));

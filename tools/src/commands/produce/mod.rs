@@ -25,7 +25,7 @@ pub(crate) use self::syntax::{HeaderSyntax, LineSyntax};
 pub(crate) use self::input::Split;
 use self::input::{Source, read_lines};
 
-/// Milliseconds that a topic which is not there has to appear: a broker may create it by itself when it is named.
+/// How long to wait for a missing topic, which the broker may create automatically.
 const TOPIC_APPEARS_MS: u64 = 5_000;
 
 /// Arguments of `corelane produce`.
@@ -42,7 +42,7 @@ pub(crate) struct Produce {
     /// Topic to write to. The broker may create it.
     #[arg(long, short = 't', value_name = "TOPIC")]
     pub(crate) topic: String,
-    /// Partition to write to; by default the one that the key says, or any.
+    /// Partition to write to; by default chosen by the key, or any if there is no key.
     #[arg(long, short = 'p', value_name = "NUMBER")]
     pub(crate) partition: Option<i32>,
     #[command(flatten)]
@@ -59,7 +59,7 @@ pub(crate) struct Produce {
     /// Level of the codec; its own default if not given.
     #[arg(long, value_name = "LEVEL", allow_hyphen_values = true)]
     pub(crate) codec_level: Option<i32>,
-    /// Whose word to wait for: nobody's (0), the leader's (1) or that of all replicas in sync.
+    /// Acknowledgements to wait for: none (0), the leader's (1) or those of all in-sync replicas.
     #[arg(long, alias = "request-required-acks", value_name = "0|1|all", default_value = "all", value_parser = parse_acks, allow_hyphen_values = true)]
     pub(crate) acks: Acks,
     /// Milliseconds that a batch waits for more lines.
@@ -68,7 +68,7 @@ pub(crate) struct Produce {
     /// Bytes of a batch, before compression.
     #[arg(long, value_name = "BYTES", default_value_t = 65_536)]
     pub(crate) batch_size: usize,
-    /// Bytes of a request, and so of a record (max.request.size). What the topic takes is set there, as max.message.bytes.
+    /// Maximum bytes of a request, and so of a record (max.request.size). The topic's own limit is max.message.bytes.
     #[arg(long, value_name = "BYTES", default_value_t = 1_048_576)]
     pub(crate) max_request_size: usize,
     /// Milliseconds after which a record that could not be delivered counts as failed.
@@ -77,16 +77,15 @@ pub(crate) struct Produce {
     /// Print partition and offset of each record once it is acknowledged.
     #[arg(long)]
     pub(crate) print_offsets: bool,
-    /// Send the next line when the last one is acknowledged.
+    /// Sends each line only after the previous one is acknowledged.
     #[arg(skip)]
     pub(crate) is_synchronous: bool,
-    /// Where lines end.
     #[arg(skip)]
     pub(crate) split: Split,
-    /// Tell of a record that cannot be sent, and send the others.
+    /// Reports a record that cannot be sent and continues, instead of failing.
     #[arg(skip)]
     pub(crate) skips_failures: bool,
-    /// How records are sent, instead of what the flags say.
+    /// Producer options that replace the flags.
     #[arg(skip)]
     pub(crate) sending: Option<ProducerOptions>,
 }
@@ -122,9 +121,9 @@ pub(crate) fn parse_acks(text: &str) -> Result<Acks, ValueError> {
 }
 
 impl Produce {
-    /// Sends every line, and waits for the broker's word on all of them.
+    /// Sends every line and waits for all acknowledgements.
     pub(crate) fn run(&self) -> Result<(), Failure> {
-        // A file that cannot be read is told before anything is sent.
+        // Report an unreadable file before anything is sent.
         self.sources().iter().try_for_each(Source::check)?;
         let mut driver = self.cluster.driver(true)?;
         match self.wait_for_topic(&mut driver) {
@@ -185,7 +184,7 @@ impl Produce {
         }
     }
 
-    /// Lines of the standard input for this topic, with the defaults of the flags.
+    /// Sends the standard input to this topic, with the defaults of the flags.
     pub(crate) fn to_topic(topic: &str) -> Self {
         Self {
             cluster: ClusterArguments::of(Vec::new()),
@@ -239,7 +238,7 @@ impl Produce {
         }
     }
 
-    /// Waits until the topic can be written to, so that a wrong address or name is told at once.
+    /// Waits for the topic's metadata, so that a wrong address or name is reported at once.
     fn wait_for_topic(&self, driver: &mut Driver) -> Result<(), Failure> {
         driver.client.want_topic(&self.topic);
         let deadline = driver.now().plus_ms(TOPIC_APPEARS_MS);
@@ -263,14 +262,14 @@ impl Produce {
 struct Run<'a> {
     produce: &'a Produce,
     producer: Producer,
-    /// Lines that were taken.
+    /// The number of lines handled so far.
     appended: u64,
-    /// Number of the line that each record came from, counted from 1.
+    /// The line number of each pending record, counted from 1.
     lines_of: BTreeMap<u64, u64>,
 }
 
 impl Run<'_> {
-    /// Takes a line; false if there is no room for it now.
+    /// Appends a line to the producer. Returns false if it must be retried later.
     fn append(&mut self, driver: &mut Driver, line: &[u8]) -> Result<bool, Failure> {
         let Produce { topic, partition, header, timestamp, syntax, .. } = self.produce;
         let number = self.appended + 1;
@@ -285,7 +284,7 @@ impl Run<'_> {
             headers: &headers,
         };
         let now = driver.now();
-        // Any bits do for spreading records without keys over partitions.
+        // The clock is random enough to spread records without keys over partitions.
         let random = u32::try_from(now.0 >> 10 & 0xffff_ffff).unwrap_or_default();
         match self.producer.append(now, &driver.client, topic, partition.map(PartitionIndex), &record, random) {
             Ok(id) => {
@@ -326,7 +325,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Ends with a failure, or tells of it and goes on.
+    /// Returns the failure, or with `skips_failures` prints it and continues.
     fn give_up(&self, failure: Failure) -> Result<(), Failure> {
         match self.produce.skips_failures {
             true => {

@@ -1,38 +1,37 @@
-//! What the parts of a line are.
+//! Splits an input line into headers, key and value.
 
 use clap::Args;
 
 /// How a line becomes a record.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct LineSyntax {
-    /// What parts key and value in a line; a line without it has no key. By default lines have no keys.
+    /// Separator between key and value. A line without it has no key. By default, lines have no keys.
     #[arg(long, short = 'K', value_name = "TEXT")]
     pub(crate) key_separator: Option<String>,
-    /// A key or value that is this text is null.
+    /// A key or value equal to this text is sent as null.
     #[arg(long, alias = "null-value", value_name = "TEXT")]
     pub(crate) null_marker: Option<String>,
-    /// Headers stand at the beginning of a line.
+    /// If set, lines start with headers.
     #[arg(skip)]
     pub(crate) headers: Option<HeaderSyntax>,
-    /// A line without one of its parts is an error.
+    /// Makes a missing separator an error.
     #[arg(skip)]
     pub(crate) requires_parts: bool,
 }
 
-/// How headers stand in a line: `key:value,key:value` and a tab, in Kafka's console producer.
+/// The syntax of headers in a line. The default of Kafka's console producer is `key:value,key:value` and a tab.
 #[derive(Clone, Debug)]
 pub(crate) struct HeaderSyntax {
-    /// What stands behind the headers.
+    /// Ends the headers.
     pub(crate) delimiter: String,
-    /// What stands between two headers.
+    /// Separates two headers.
     pub(crate) separator: String,
-    /// What stands between key and value of a header.
+    /// Separates a header's key from its value.
     pub(crate) key_separator: String,
 }
 
 type HeaderParts<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// The parts of a line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Parsed<'a> {
     pub(super) headers: Vec<HeaderParts<'a>>,
@@ -57,7 +56,6 @@ fn split_at<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])
 }
 
 impl LineSyntax {
-    /// Takes a line apart.
     pub(super) fn parse<'a>(&self, line: &'a [u8]) -> Result<Parsed<'a>, LineError> {
         let mut rest = line;
         let mut headers = Vec::new();

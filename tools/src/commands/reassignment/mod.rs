@@ -1,4 +1,4 @@
-//! Moving replicas between brokers: where they are, what is being moved, and how the controllers are asked to move more.
+//! Partition reassignment: lists replicas and ongoing reassignments, and starts or cancels reassignments.
 
 pub(crate) mod plan;
 pub(crate) mod throttle;
@@ -26,7 +26,7 @@ pub(crate) struct StoredReplica {
     pub(crate) bytes: u64,
 }
 
-/// What every broker has on its disks, by partition and broker.
+/// The replicas on all brokers' disks, by partition and broker id.
 pub(crate) fn stored(admin: &mut Admin) -> Result<BTreeMap<(TopicPartition, i32), StoredReplica>, Failure> {
     let mut stored = BTreeMap::new();
     for node in admin.brokers()? {
@@ -43,7 +43,7 @@ pub(crate) fn stored(admin: &mut Admin) -> Result<BTreeMap<(TopicPartition, i32)
     Ok(stored)
 }
 
-/// Partitions that are being moved, with what is known of it.
+/// The ongoing reassignments.
 pub(crate) fn moving(admin: &mut Admin) -> Result<BTreeMap<TopicPartition, OngoingPartitionReassignment>, Failure> {
     let request = ListPartitionReassignmentsRequest { timeout_ms: CHANGE_TIMEOUT_MS, topics: None };
     let response = admin.call(Destination::Controller, request)?;
@@ -60,11 +60,11 @@ pub(crate) fn moving(admin: &mut Admin) -> Result<BTreeMap<TopicPartition, Ongoi
     Ok(moving)
 }
 
-/// Why controllers refuse to move a partition, or all of them.
+/// The controller's error for one partition, or for the whole request if `partition` is `None`.
 pub(crate) struct ReassignmentError {
     pub(crate) partition: Option<TopicPartition>,
     pub(crate) code: ErrorCode,
-    /// What they say themselves, which may be nothing.
+    /// May be empty.
     pub(crate) message: String,
 }
 
@@ -74,13 +74,13 @@ impl ReassignmentError {
         (!code.is_none()).then_some(Self { partition, code, message })
     }
 
-    /// Puts the partition before these words.
+    /// Prefixes a message with the partition, if any.
     pub(crate) fn prefixed(&self, words: &str) -> String {
         self.partition.as_ref().map_or_else(|| words.to_owned(), |at| format!("{at}: {words}"))
     }
 }
 
-/// Gives partitions other replicas, or with `None` leaves them where they were. Gives what is refused.
+/// Reassigns partitions. `None` cancels a partition's reassignment. Returns the controller's errors.
 pub(crate) fn reassign<'a>(
     admin: &mut Admin,
     wanted: impl IntoIterator<Item = (&'a TopicPartition, Option<Vec<i32>>)>,

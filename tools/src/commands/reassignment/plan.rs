@@ -1,10 +1,10 @@
-//! Decides which replicas move where, without asking anybody.
+//! Plans replica moves. This module does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::support::admin::TopicPartition;
 
-/// Where all replicas are, and which brokers there are.
+/// The brokers and the replica assignment of a cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Layout {
     /// The brokers that are up, with their racks.
@@ -21,12 +21,12 @@ pub(crate) struct Step {
     pub(crate) to: i32,
 }
 
-/// Why there is no plan.
+/// A partition, and the broker from which its replica has nowhere to move.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct NoTargetBroker(pub(crate) TopicPartition, pub(crate) i32);
 
 impl Layout {
-    /// Takes every replica off `from`, each to the broker of `to` that has the fewest.
+    /// Moves every replica off `from`, each to the broker of `to` that has the fewest.
     ///
     /// # Errors
     /// A partition has a replica on every broker of `to` already.
@@ -41,7 +41,7 @@ impl Layout {
                 }
                 let others: Vec<i32> = replicas.iter().copied().filter(|id| *id != leaving).collect();
                 let free = to.iter().filter(|id| !from.contains(id) && !replicas.contains(id));
-                // In a rack of its own if there is one, then where there is least.
+                // Prefer a rack without another replica, then the broker with the fewest replicas.
                 let cost =
                     |id: &i32| (shares_rack(&self.racks, *id, &others), counts.get(id).copied().unwrap_or(0), *id);
                 let Some(target) = free.copied().min_by_key(cost) else {
@@ -55,7 +55,7 @@ impl Layout {
         Ok(steps)
     }
 
-    /// Moves as few replicas as it takes until no broker has two more than one of `to`.
+    /// Moves as few replicas as needed until no broker has two more replicas than any broker of `to`.
     pub(crate) fn even_out(&mut self, to: &BTreeSet<i32>) -> Vec<Step> {
         let mut steps = Vec::new();
         let (mut counts, mut leads) = (self.counts(), self.leads());
@@ -68,7 +68,7 @@ impl Layout {
             let pairs = targets.iter().flat_map(|to| sources.iter().map(move |from| (*from, *to)));
             let mut uneven = pairs.filter(|(from, to)| count(&counts, *from) >= count(&counts, *to) + 2);
             let found = uneven.find_map(|(from, to)| {
-                // With a leadership if it has more of them, else without one.
+                // Prefer a leader replica if the source leads more partitions than the target, else a follower.
                 let wants_lead = count(&leads, from) > count(&leads, to);
                 let step = self.movable(from, to, wants_lead).or_else(|| self.movable(from, to, !wants_lead));
                 step.map(|partition| Step { partition, from, to })
@@ -87,7 +87,7 @@ impl Layout {
         }
     }
 
-    /// A partition whose replica can go from one broker to another without two in a rack that were in two.
+    /// Finds a partition whose replica can move from `from` to `to` without reducing its spread over racks.
     fn movable(&self, from: i32, to: i32, as_leader: bool) -> Option<TopicPartition> {
         let fits = |replicas: &Vec<i32>| {
             let others: Vec<i32> = replicas.iter().copied().filter(|id| *id != from).collect();

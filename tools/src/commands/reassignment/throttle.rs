@@ -1,5 +1,5 @@
-//! The rate at which replicas are moved. As kafka-reassign-partitions does it: the topics name the replicas that are copied
-//! slowly, the brokers say how slowly.
+//! Replication throttles, set as kafka-reassign-partitions does: topic settings list the throttled replicas, and broker
+//! settings hold the rate.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,16 +28,16 @@ const DELETE: i8 = 1;
 #[derive(Clone, Debug)]
 pub(crate) struct Move {
     pub(crate) partition: TopicPartition,
-    /// The replicas that there are.
+    /// The current replicas.
     pub(crate) from: Vec<i32>,
-    /// Those that there will be.
+    /// The target replicas.
     pub(crate) to: Vec<i32>,
 }
 
-/// Settings of a resource, and their new values.
+/// A setting and its new value. `None` deletes it.
 type Change<'a> = (&'a str, Option<String>);
 
-/// Has these moves copy no more than so many bytes a second, on each broker and in each direction.
+/// Throttles these moves on each broker and in each direction.
 pub(crate) fn limit(admin: &mut Admin, moves: &[Move], bytes_per_second: u64) -> Result<(), Failure> {
     let mut topics: BTreeMap<&str, [BTreeSet<String>; 2]> = BTreeMap::new();
     let mut brokers = BTreeSet::new();
@@ -55,7 +55,7 @@ pub(crate) fn limit(admin: &mut Admin, moves: &[Move], bytes_per_second: u64) ->
     set_rates(admin, &brokers, &RATES.map(|name| (name, Some(bytes_per_second.to_string()))))
 }
 
-/// The topics that say which of their replicas are slow.
+/// The topics that list throttled replicas.
 pub(crate) fn throttled_topics(admin: &mut Admin) -> Result<BTreeSet<String>, Failure> {
     let names = admin.topics(None)?.into_iter().filter_map(|topic| topic.name);
     let resources = names.map(|resource_name| DescribeConfigsResource {
@@ -71,14 +71,14 @@ pub(crate) fn throttled_topics(admin: &mut Admin) -> Result<BTreeSet<String>, Fa
     Ok(results.filter(|result| is_throttled(&result.configs)).map(|result| result.resource_name.to_string()).collect())
 }
 
-/// Has these brokers forget their rates, and these topics which of their replicas were slow.
+/// Removes the throttle rates from these brokers, and the lists of throttled replicas from these topics.
 pub(crate) fn lift(admin: &mut Admin, brokers: &BTreeSet<i32>, topics: &BTreeSet<String>) -> Result<(), Failure> {
     set_rates(admin, brokers, &[RATES[0], RATES[1], LOG_DIR_RATE].map(|name| (name, None)))?;
     topics.iter().try_for_each(|topic| alter(admin, Destination::Any, TOPIC, topic, &REPLICAS.map(|name| (name, None))))
 }
 
 fn set_rates(admin: &mut Admin, brokers: &BTreeSet<i32>, changes: &[Change<'_>]) -> Result<(), Failure> {
-    // Kafka's brokers change settings of their own only.
+    // A Kafka broker alters only its own settings, so each request goes to that broker.
     let there = admin.brokers()?;
     brokers
         .iter()

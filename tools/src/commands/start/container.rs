@@ -1,4 +1,4 @@
-//! `corelane start --from-environment`: the broker of a container, which is told by variables and mounted files what to do.
+//! `corelane start --from-environment`: configures a broker in a container from variables and mounted files.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,14 +12,14 @@ use crate::commands::format::{Directories, all, identity};
 use crate::support::broker_settings::{BrokerSettings, read_file, refused};
 use crate::support::failure::Failure;
 
-/// Where people mount the settings of a broker: in the images of apache/kafka and of Bitnami.
+/// The mount paths of the settings in the images of apache/kafka and Bitnami.
 const SETTINGS: &[&str] = &["/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"];
-/// Where the data are, as in apache/kafka's image.
+/// The data directory of apache/kafka's image.
 const DATA_DIRECTORY: &str = "/var/lib/kafka/data";
-/// Where they are if there is a volume for Bitnami's image, and where that may be mounted.
+/// The data directory of Bitnami's image. It is used if one of `BITNAMI_VOLUMES` is mounted.
 const BITNAMI_DATA_DIRECTORY: &str = "/bitnami/kafka/data";
 const BITNAMI_VOLUMES: [&str; 3] = ["/bitnami", "/bitnami/kafka", BITNAMI_DATA_DIRECTORY];
-/// The cluster of every node of apache/kafka's image that is told none.
+/// The default cluster id of apache/kafka's image.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Variables that Bitnami's image also reads from the file that `NAME_FILE` names.
 const FROM_FILES: &[&str] = &[
@@ -30,7 +30,7 @@ const FROM_FILES: &[&str] = &[
     "KAFKA_TLS_CLIENT_AUTH",
 ];
 
-/// What a container says about its broker.
+/// The broker's configuration in the container's environment.
 pub(super) struct Container {
     environment: Environment,
     /// The folder with the settings, if a variable names it.
@@ -77,7 +77,7 @@ impl Container {
         named.chain(SETTINGS.iter().map(PathBuf::from)).find(|path| path.exists())
     }
 
-    /// Gives new data directories their identity, if the node is told its cluster or has to share it with others.
+    /// Formats new data directories if a cluster id is given or the node belongs to a cluster.
     pub(super) fn prepare(&self, config: &BrokerConfig) -> Result<(), Failure> {
         let directories = all(config);
         directories.iter().try_for_each(|directory| check_writable(directory))?;
@@ -86,7 +86,7 @@ impl Container {
             return Ok(());
         };
         if self.environment.is_bitnami {
-            // There, the directory knows better.
+            // In Bitnami's image, the id of a formatted directory overrides the variable.
             let found = directories.iter().find_map(|directory| identity(directory).transpose()).transpose()?;
             cluster_id = found.map_or(cluster_id, |found| found.cluster_id);
         }
@@ -97,7 +97,7 @@ impl Container {
     }
 }
 
-/// Where the data are among these mounts, in the words of proc(5): the fifth one of a line is the mount point.
+/// Chooses the data directory from the text of `/proc/self/mountinfo`, whose fifth field is the mount point.
 fn data_directory(mounts: &str) -> &'static str {
     let mut points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
     if points.any(|point| BITNAMI_VOLUMES.contains(&point)) { BITNAMI_DATA_DIRECTORY } else { DATA_DIRECTORY }

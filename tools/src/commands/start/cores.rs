@@ -3,9 +3,9 @@
 /// Which cores the shards run on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Cores {
-    /// So many, whichever.
+    /// Any cores, this many.
     Count(usize),
-    /// These.
+    /// The cores with these numbers.
     List(Vec<usize>),
 }
 
@@ -29,7 +29,7 @@ impl Cores {
     pub(super) fn parse(text: &str) -> Result<Self, CoresError> {
         let wrong = || CoresError::Malformed(text.to_owned());
         if let Ok(count) = text.parse::<usize>() {
-            // No node runs on no core, so 0 can only be the first one's number.
+            // A node cannot run on zero cores, so 0 means core number 0.
             return Ok(if count > 0 { Self::Count(count) } else { Self::List(vec![0]) });
         }
         let mut list = Vec::new();

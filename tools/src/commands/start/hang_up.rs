@@ -7,19 +7,19 @@ use corelane_server::sys::linux::{block_signals, let_stop_signals_end_the_proces
 use signal_hook::consts::SIGHUP;
 use signal_hook::iterator::Signals;
 
-/// Has the broker that this process is about to run stop at SIGHUP, unless it was started to ignore that, as by nohup.
+/// Makes SIGHUP stop the broker, unless the process was started with SIGHUP ignored, as by nohup.
 pub(super) fn stop_at_hang_up() -> io::Result<()> {
     let status = fs::read_to_string("/proc/self/status")?;
     if is_ignored(&status, SIGHUP) {
         return Ok(());
     }
-    // The thread inherits this: a SIGTERM must come to the shards and not to it, where it would end the process.
+    // The new thread inherits the mask. SIGTERM must reach the shards; on this thread it would kill the process.
     block_signals()?;
     let mut signals = Signals::new([SIGHUP])?;
     thread::Builder::new().name("hang-up".to_owned()).spawn(move || {
         if signals.forever().next().is_some() {
             node::request_stop();
-            // As after SIGTERM, the next one ends the process at once. This does not fail on any Linux.
+            // As after SIGTERM, a second signal ends the process at once. This call does not fail on Linux.
             let _ = let_stop_signals_end_the_process();
         }
     })?;

@@ -1,4 +1,4 @@
-//! The name under which other machines know this one, for listeners whose settings name no host.
+//! Finds the host name to advertise for listeners that name no host.
 
 use std::fs;
 use std::io;
@@ -12,11 +12,10 @@ pub(super) enum HostNameError {
     Unresolved { name: String, source: io::Error },
 }
 
-/// This machine's canonical host name, or why it has none that clients could connect to.
+/// Returns this machine's canonical host name.
 ///
-/// It is found as Kafka's `InetAddress.getLocalHost().getCanonicalHostName()` finds it: the machine's name, its address,
-/// and the first name that `/etc/hosts` has for that address. A name that only a name server has for the address is not
-/// looked up; the machine's own name stands for it.
+/// Like Kafka's `InetAddress.getLocalHost().getCanonicalHostName()`, it resolves the host name and takes the first name
+/// that `/etc/hosts` lists for the address. It makes no reverse DNS lookup, and falls back to the host name.
 pub(super) fn canonical_host_name() -> Result<String, HostNameError> {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").map_err(HostNameError::Unreadable)?;
     let name = name.trim();
@@ -27,7 +26,7 @@ pub(super) fn canonical_host_name() -> Result<String, HostNameError> {
     Ok(canonical(name, &addresses, &String::from_utf8_lossy(&hosts)))
 }
 
-/// The first name that the text of a hosts file has for the first address, IPv4 before IPv6; else the name itself.
+/// The first name in `hosts` for the first address, preferring IPv4. Falls back to `name`.
 fn canonical(name: &str, addresses: &[IpAddr], hosts: &str) -> String {
     let first = addresses.iter().find(|address| address.is_ipv4()).or(addresses.first());
     let named = hosts.lines().find_map(|line| {

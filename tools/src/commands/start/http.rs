@@ -1,4 +1,4 @@
-//! Starts what a broker serves over HTTP: health checks and metrics, the console, and the schema registry.
+//! Starts a broker's HTTP services: health checks and metrics, the console, and the schema registry.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -23,11 +23,11 @@ use crate::support::failure::Failure;
 pub(super) struct OwnWeb {
     web: Web,
     cluster: Cluster,
-    /// The listener that they use, as it is advertised. `None` if a file says how they reach the cluster.
+    /// The advertised listener that they connect to. `None` if a client config file describes the connection.
     advertised: Option<Listener>,
 }
 
-/// Opens the configured ports. The shards must answer the returned questions.
+/// Opens the configured ports. The shards must answer the metrics queries in the returned inbox.
 pub(super) fn start(
     config: &BrokerConfig,
     shards: usize,
@@ -35,7 +35,7 @@ pub(super) fn start(
     if config.admin_address.is_none() && config.web.is_none() {
         return Ok((None, None));
     }
-    // The threads inherit this: a SIGTERM must come to the shards and not to them, where it would end the process.
+    // New threads inherit the mask. SIGTERM must reach the shards; on these threads it would kill the process.
     block_signals()?;
     let (metrics_client, pushes, queries) = queries(shards);
     if let Some(address) = &config.admin_address {
@@ -78,7 +78,7 @@ impl OwnWeb {
         Ok(Self { web: listen(options, "corelane.console.password")?, cluster, advertised })
     }
 
-    /// Begins to serve. Only now is the broker's port known, if the system chose it.
+    /// Starts serving once the broker is ready. A port that the system chose is not known earlier.
     pub(super) fn serve(mut self, ready: &Ready) {
         if let Some(Listener { name, host, port }) = self.advertised
             && let Some((_, addresses)) = ready.listening.iter().find(|(listener, _)| *listener == name)
@@ -88,7 +88,7 @@ impl OwnWeb {
             self.cluster.config.bootstrap = vec![address.clone()];
             self.cluster.shortcut = Some((address, connectable(*local)));
         }
-        // The broker serves whether or not anybody reads this.
+        // A closed output must not stop the broker.
         let _ = writeln!(std::io::stdout().lock(), "{}", self.web.locations());
         self.web.serve(self.cluster);
     }

@@ -31,18 +31,18 @@ pub(crate) struct Start {
     /// Cores to run on: a number of cores, or which ones, as 0,1 or 2-5. All that the process may use by default.
     #[arg(long, value_name = "CORES", value_parser = Cores::parse)]
     cores: Option<Cores>,
-    /// Shards to start, for tests and benchmarks. They are placed on the cores in turn. One for each core by default; more
-    /// than that make the broker slower.
+    /// Number of shards, for tests and benchmarks. They are assigned to the cores round-robin. The default is one per
+    /// core; more make the broker slower.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..=SHARDS_MAX as i64))]
     shards: Option<u16>,
-    /// Take settings from the environment variables of Kafka's container images too (KAFKA_..., KAFKA_CFG_...). They win over
-    /// a file, and are for a container: without --config, a server.properties that is mounted there counts.
+    /// Also read settings from the environment variables of Kafka's container images (KAFKA_..., KAFKA_CFG_...). They
+    /// override the file. Without --config, a server.properties mounted in the container is used.
     #[arg(long)]
     from_environment: bool,
 }
 
 impl Start {
-    /// Runs a broker until it is told to stop.
+    /// Runs a broker until it receives a stop signal.
     pub(crate) fn run(&self, log: Logging) -> Result<(), Failure> {
         let container = if self.from_environment { Some(Container::from_environment()?) } else { None };
         let (mut config, mut notices) = match &container {
@@ -95,12 +95,12 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
     let allowed = allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
     let cores: Vec<usize> = match cores {
         Some(cores) => cores.choose(&allowed).map_err(|error| Failure::new(error.to_string()))?,
-        // A container may be given less time than its cores have.
+        // A container's CPU quota may allow fewer cores than its affinity mask.
         None => allowed.into_iter().take(std::thread::available_parallelism().map_or(1, usize::from)).collect(),
     };
     let cores: Vec<usize> = cores.iter().copied().cycle().take(shards.map_or(cores.len(), usize::from)).collect();
     hang_up::stop_at_hang_up()?;
-    // Before the logs are opened: a long recovery must not look like a broker that is stuck.
+    // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.
     let (queries, web) = http::start(&config, cores.len())?;
     let started = std::time::Instant::now();
     let announce = move |ready: Ready| {
@@ -111,7 +111,7 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
         let listening: Vec<String> = listening.collect();
         let (partitions, ms) = (ready.partitions, started.elapsed().as_millis());
         let noun = if partitions == 1 { "partition" } else { "partitions" };
-        // The broker serves whether or not anybody reads this.
+        // A closed output must not stop the broker.
         let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {partitions} {noun}", listening.join(", "));
         if let Some(web) = web {
             web.serve(&ready);

@@ -1,4 +1,4 @@
-//! Tells the service manager that the broker serves, as sd_notify(3) does: what depends on it starts only then.
+//! Notifies the service manager of readiness, as sd_notify(3) does, so that dependent units can start.
 
 use std::ffi::OsStr;
 use std::io;
@@ -8,7 +8,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 const LOGGER: &str = "corelane::start::service";
 
-/// Says that clients can connect, if a service manager wants to know.
+/// Sends `READY=1` if `NOTIFY_SOCKET` is set.
 pub(super) fn notify_ready() {
     let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else { return };
     if let Err(error) = send(&name, b"READY=1") {
@@ -16,7 +16,7 @@ pub(super) fn notify_ready() {
     }
 }
 
-/// A name that begins with `@` is no file but an abstract one.
+/// A name that starts with `@` is an abstract socket address.
 fn send(name: &OsStr, message: &[u8]) -> io::Result<()> {
     let address = match name.as_bytes() {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,

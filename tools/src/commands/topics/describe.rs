@@ -1,4 +1,4 @@
-//! What a topic is: its partitions, who leads and keeps them, and what it was set to. The layout is kafka-topics.sh's.
+//! Describes topics in the layout of kafka-topics.sh: partitions, leaders, replicas and settings.
 
 use std::collections::BTreeMap;
 
@@ -19,35 +19,33 @@ use crate::support::admin::{Admin, numbers};
 use crate::support::failure::{Failure, first_of};
 use crate::support::output::{line, print_json};
 
-/// Number of the resource type "topic" in DescribeConfigs.
+/// The resource type of topics in DescribeConfigs.
 const TOPIC_RESOURCE: i8 = 2;
 const MIN_IN_SYNC: &str = "min.insync.replicas";
-/// Number of the source "nobody has set it" in DescribeConfigs.
+/// The config source of a setting that has its default value.
 const DEFAULT_SOURCE: i8 = 5;
 
-/// What a topic is set to.
 #[derive(Clone, Default)]
 struct Settings {
-    /// What was set on it, or for all topics on its broker, in the broker's order.
+    /// The non-default settings, from the topic or its broker, in the order of the response.
     set: Vec<(String, String)>,
-    /// `min.insync.replicas`, whoever set it.
+    /// The effective `min.insync.replicas`.
     min_in_sync: usize,
 }
 
 /// Which partitions to print.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Filter {
-    /// All.
     All,
     /// Those with a replica that is not in sync.
     UnderReplicated,
     /// Those without a leader.
     Unavailable,
-    /// Those with fewer replicas in sync than `min.insync.replicas`, which take no acks=all.
+    /// Those with fewer in-sync replicas than `min.insync.replicas`, which reject acks=all.
     UnderMinIsr,
-    /// Those with just as many.
+    /// Those with exactly `min.insync.replicas` in-sync replicas.
     AtMinIsr,
-    /// None, but the topics that were set to something.
+    /// No partitions, only the topics that have non-default settings.
     WithOverrides,
 }
 
@@ -96,7 +94,7 @@ fn describe_partitions(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>
         let next = response
             .next_cursor
             .map(|next| Cursor { topic_name: next.topic_name, partition_index: next.partition_index });
-        // A cursor that stands still would be asked about for ever.
+        // A cursor that does not advance would loop forever.
         if next.is_none() || next == cursor {
             return Ok(found.into_values().collect());
         }
@@ -104,7 +102,7 @@ fn describe_partitions(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>
     }
 }
 
-/// The same as Metadata tells it: without eligible leaders.
+/// The fallback through Metadata, which lacks the eligible leader replicas.
 fn describe_by_metadata(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic>, Failure> {
     let partition =
         |partition: corelane_core::protocol::messages::metadata_response::MetadataResponsePartition| Partition {
@@ -125,7 +123,7 @@ fn describe_by_metadata(admin: &mut Admin, names: &[String]) -> Result<Vec<Topic
     Ok(topics.collect())
 }
 
-/// What each topic is set to, in the order of the topics.
+/// The settings of each topic, in the order of `names`.
 fn settings(admin: &mut Admin, names: &[KafkaString]) -> Result<Vec<Settings>, Failure> {
     let resource = |name: &KafkaString| DescribeConfigsResource {
         resource_type: TOPIC_RESOURCE,
@@ -172,7 +170,7 @@ struct PartitionRow {
     in_sync: Vec<i32>,
 }
 
-/// Prints topics; fails in the end if one of them is not there.
+/// Prints topics. Fails at the end if one does not exist.
 pub(crate) fn describe(admin: &mut Admin, names: &[String], filter: Filter, json: bool) -> Result<(), Failure> {
     let mut known = Vec::new();
     let mut failures = Vec::new();
@@ -242,7 +240,7 @@ fn print(name: &str, topic: &Topic, configs: &Settings, filter: Filter) -> Resul
     Ok(())
 }
 
-/// Ids with commas between; the broker may not tell of some.
+/// Joins ids with commas. `N/A` if the broker did not report the list.
 fn ids(nodes: Option<&Vec<NodeId>>) -> String {
     nodes.map_or_else(|| "N/A".to_owned(), |nodes| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
 }

@@ -33,7 +33,7 @@ enum Action {
         cluster: ClusterArguments,
         #[command(flatten)]
         output: OutputArguments,
-        /// Leave out the topics that brokers use for themselves.
+        /// Exclude internal topics.
         #[arg(long)]
         exclude_internal: bool,
     },
@@ -45,20 +45,20 @@ enum Action {
         output: OutputArguments,
         #[command(flatten)]
         names: Names,
-        /// Partitions; as the broker is set up by default.
+        /// Number of partitions; by default the broker's setting.
         #[arg(long, value_name = "COUNT")]
         partitions: Option<i32>,
-        /// Copies of each partition; as the broker is set up by default.
+        /// Replicas of each partition; by default the broker's setting.
         #[arg(long, value_name = "COUNT")]
         replication_factor: Option<i16>,
         /// A configuration of the topic; may be given several times.
         #[arg(long, value_name = "NAME=VALUE", value_parser = parse_pair)]
         config: Vec<(String, String)>,
-        /// Succeed if the topic is there already.
+        /// Succeed if the topic already exists.
         #[arg(long)]
         if_not_exists: bool,
     },
-    /// Print partitions, leaders and configuration of topics; of all of them if none is named.
+    /// Print partitions, leaders and configuration of the given topics, or of all.
     Describe {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -75,7 +75,7 @@ enum Action {
         output: OutputArguments,
         #[command(flatten)]
         names: Names,
-        /// How many there are to be in all.
+        /// The new total number of partitions.
         #[arg(long, value_name = "COUNT")]
         partitions: i32,
     },
@@ -87,19 +87,19 @@ enum Action {
         output: OutputArguments,
         #[command(flatten)]
         names: Names,
-        /// Succeed if the topic is not there.
+        /// Succeed if the topic does not exist.
         #[arg(long)]
         if_exists: bool,
     },
 }
 
-/// Topics, named plainly or with `--topic` as kafka-topics.sh wants it.
+/// Topics, as positional arguments or with `--topic` as in kafka-topics.sh.
 #[derive(Args, Debug)]
 struct Names {
     /// Topics.
     #[arg(value_name = "TOPIC")]
     plain: Vec<String>,
-    /// The same as naming the topic plainly.
+    /// The same as the positional argument.
     #[arg(long = "topic", value_name = "TOPIC", value_delimiter = ',')]
     flagged: Vec<String>,
 }
@@ -116,7 +116,6 @@ impl Names {
 }
 
 impl Topics {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             Action::List { cluster, output, exclude_internal } => {
@@ -182,7 +181,7 @@ fn list(admin: &mut Admin, exclude_internal: bool, json: bool) -> Result<(), Fai
     topics.filter_map(|topic| topic.name).try_for_each(line)
 }
 
-/// How a change of several topics went.
+/// The results of a change to several topics.
 pub(crate) struct Changed {
     names: Vec<String>,
     failures: Vec<Failure>,
@@ -200,13 +199,13 @@ impl Changed {
         Self { names, failures }
     }
 
-    /// The names of all, if all succeeded; tells of those that did not.
+    /// Returns the topic names if every change succeeded, and reports the failures otherwise.
     pub(crate) fn all(self) -> Result<Vec<String>, Failure> {
         first_of(self.failures)?;
         Ok(self.names)
     }
 
-    /// Tells which topics were created, changed or deleted, and which were not.
+    /// Prints the topics that were created, changed or deleted, and reports the failures.
     fn report(self, done: &'static str, output: &OutputArguments) -> Result<(), Failure> {
         #[derive(Serialize)]
         struct Row {
@@ -233,7 +232,7 @@ fn outcome(
     Err(Failure::of_topic(name, code, message.map_or("", |text| text.as_str())))
 }
 
-/// Creates topics that are like `template`; yields the names of all that are there now.
+/// Creates topics from `template`. With `if_not_exists`, an existing topic counts as a success.
 pub(crate) fn create(
     admin: &mut Admin,
     names: &[String],
@@ -253,7 +252,6 @@ pub(crate) fn create(
     })))
 }
 
-/// Deletes topics.
 pub(crate) fn delete(admin: &mut Admin, names: &[String], if_exists: bool) -> Result<Changed, Failure> {
     let topic =
         |name: &String| DeleteTopicState { name: Some(KafkaString::copied(name)), ..DeleteTopicState::default() };
@@ -272,7 +270,7 @@ pub(crate) fn delete(admin: &mut Admin, names: &[String], if_exists: bool) -> Re
     })))
 }
 
-/// Gives topics so many partitions in all; `assignments` has the brokers of each new one.
+/// Grows topics to `partitions` partitions. `assignments` lists the brokers of each new one.
 pub(crate) fn alter(
     admin: &mut Admin,
     names: &[String],

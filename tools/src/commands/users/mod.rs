@@ -1,5 +1,5 @@
-//! `corelane users`: who can log in by SCRAM. A password comes from a prompt or a file, never from the command line, where
-//! every user of the machine could read it.
+//! `corelane users`: manages SCRAM credentials. A password comes from a prompt or a file, never from the command line,
+//! where every user of the machine could read it.
 
 mod password;
 
@@ -43,9 +43,9 @@ enum Action {
         #[arg(value_name = "USER")]
         users: Vec<String>,
     },
-    /// Set the password of a user, who need not be there yet.
+    /// Set the password of a new or existing user.
     ///
-    /// The password is asked for at the terminal, or is the first line of the standard input if that is none.
+    /// The password is read from the terminal, or else from the first line of the standard input.
     Set {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -55,14 +55,14 @@ enum Action {
         /// A file whose first line is the password.
         #[arg(long, value_name = "FILE")]
         password_file: Option<PathBuf>,
-        /// The mechanism that it is for; may be given several times.
+        /// The SCRAM mechanism; may be given several times.
         #[arg(long, value_enum, value_name = "MECHANISM", default_value = "SCRAM-SHA-512")]
         mechanism: Vec<Mechanism>,
         /// Rounds of hashing: more make it costlier to guess the password from a stolen hash, and to log in.
         #[arg(long, value_name = "COUNT", default_value_t = 4_096, value_parser = clap::value_parser!(u32).range(4_096..=16_384))]
         iterations: u32,
     },
-    /// Take the passwords of a user away.
+    /// Remove the passwords of a user.
     Remove {
         #[command(flatten)]
         cluster: ClusterArguments,
@@ -100,7 +100,6 @@ struct Row {
 }
 
 impl Users {
-    /// Does what is asked.
     pub(crate) fn run(&self) -> Result<(), Failure> {
         match &self.action {
             Action::List { cluster, output, users } => {
@@ -113,12 +112,12 @@ impl Users {
                 table(&["USER", "MECHANISM", "ITERATIONS"], &[], &rows).into_iter().try_for_each(line)
             }
             Action::Set { cluster, user, password_file, mechanism, iterations } => {
-                // Before anybody types a password.
+                // Connect first, so that a connection error appears before the password prompt.
                 let mut admin = cluster.admin()?;
                 admin.brokers()?;
                 let password = password::read(user, password_file.as_deref())?;
                 let iterations = NonZeroU32::new(*iterations).unwrap_or(NonZeroU32::MIN);
-                // A request can change one credential of a user.
+                // A request can change only one credential per user.
                 for mechanism in mechanism {
                     let upsertions = vec![upsertion(user, mechanism.hash(), &password, iterations)?];
                     alter(&mut admin, AlterUserScramCredentialsRequest { upsertions, ..Default::default() })?;

@@ -15,7 +15,6 @@ const CONTROL_H: u8 = 0x08;
 const CONTROL_U: u8 = 0x15;
 const DELETE: u8 = 0x7f;
 
-/// The password of a user.
 pub(super) fn read(user: &str, file: Option<&Path>) -> Result<String, Failure> {
     let password = match file {
         Some(path) => {
@@ -40,7 +39,7 @@ fn first_line(source: impl Read) -> std::io::Result<String> {
     Ok(line.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// A terminal that shows nothing of what is typed, until this is dropped.
+/// A terminal with echo turned off. Dropping it restores the previous mode.
 struct Silent {
     terminal: File,
     before: Termios,
@@ -51,7 +50,7 @@ impl Silent {
         let terminal = OpenOptions::new().read(true).write(true).open("/dev/tty")?;
         let before = tcgetattr(&terminal).map_err(std::io::Error::from)?;
         let mut silent = before.clone();
-        // Control-C comes as a byte too: it must not end the program before the terminal is as it was.
+        // Control-C is read as a byte, so that it cannot end the program before the terminal is restored.
         silent.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
         silent.special_codes[SpecialCodeIndex::VMIN] = 1;
         silent.special_codes[SpecialCodeIndex::VTIME] = 0;
@@ -74,7 +73,7 @@ fn read_hidden(prompt: &str) -> Result<String, Failure> {
     typed(&mut silent.terminal)
 }
 
-/// What somebody types until Enter.
+/// Reads keys until Enter, and applies the editing keys.
 fn typed(mut keys: impl Read) -> Result<String, Failure> {
     let mut typed = Vec::new();
     let mut key = [0];
@@ -85,7 +84,7 @@ fn typed(mut keys: impl Read) -> Result<String, Failure> {
             CONTROL_C => return Err(Failure::new("interrupted; nothing was changed")),
             CONTROL_U => typed.clear(),
             CONTROL_H | DELETE => {
-                // A letter may have several bytes.
+                // A character may have several bytes.
                 while typed.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {}
             }
             byte => typed.push(byte),
