@@ -6,7 +6,9 @@ use std::io::BufRead;
 use clap::{ArgGroup, Parser};
 
 use super::Bootstrap;
-use crate::commands::acls::{Entry, Resource, Resources, Rights, Wanted, add, list, list_of, print, remove, to_add};
+use crate::commands::acls::{
+    AclsByResource, Entry, Resource, Resources, Rights, add, list, list_of, print, remove, to_add,
+};
 use crate::support::admin::Admin;
 use crate::support::failure::Failure;
 use crate::support::output::line;
@@ -18,13 +20,13 @@ use crate::support::output::line;
 pub(super) struct Acls {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Print ACLs: all of them, or those of the resources that are named.
+    /// Print all ACLs, or those of the given resources.
     #[arg(long, conflicts_with_all = ["producer", "consumer", "allow_principal", "deny_principal"])]
     list: bool,
-    /// Allow or deny something.
+    /// Add ACLs that allow or deny operations.
     #[arg(long)]
     add: bool,
-    /// Take ACLs back. Without a principal, those of everybody.
+    /// Remove ACLs. Without a principal, remove those of all principals.
     #[arg(long)]
     remove: bool,
     /// With --list: only those for this principal.
@@ -40,7 +42,6 @@ pub(super) struct Acls {
 }
 
 impl Acls {
-    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let admin = &mut self.bootstrap.admin()?;
         if self.list {
@@ -51,15 +52,15 @@ impl Acls {
             return wanted.into_iter().try_for_each(|(resource, entries)| add_new(admin, &resource, entries));
         }
         for (resource, entries) in self.rights.on(&self.resources)? {
-            let question = if entries.is_empty() {
+            let prompt = if entries.is_empty() {
                 format!("Are you sure you want to delete all ACLs for resource filter `{resource}`? (y/n)")
             } else {
                 let entries: Vec<String> = entries.iter().map(|entry| format!("\t{entry}")).collect();
                 let entries = entries.join("\n");
                 format!("Are you sure you want to remove ACLs: \n {entries}\n from resource filter `{resource}`? (y/n)")
             };
-            if self.force || is_confirmed(&question)? {
-                remove(admin, &Wanted::from([(resource, entries)]))?;
+            if self.force || is_confirmed(&prompt)? {
+                remove(admin, &AclsByResource::from([(resource, entries)]))?;
             }
         }
         Ok(())
@@ -81,7 +82,7 @@ impl Acls {
     }
 }
 
-/// Adds what is not there yet.
+/// Adds the entries that do not exist yet.
 fn add_new(admin: &mut Admin, resource: &Resource, entries: BTreeSet<Entry>) -> Result<(), Failure> {
     let known = list_of(admin, Some(resource))?.remove(resource).unwrap_or_default();
     let (known, new): (BTreeSet<_>, BTreeSet<_>) = entries.into_iter().partition(|entry| known.contains(entry));
@@ -91,11 +92,11 @@ fn add_new(admin: &mut Admin, resource: &Resource, entries: BTreeSet<Entry>) -> 
     }
     let entries: Vec<String> = new.iter().map(|entry| format!("\t{entry}")).collect();
     line(format!("Adding ACLs for resource `{resource}`: \n {}\n", entries.join("\n")))?;
-    add(admin, &Wanted::from([(resource.clone(), new)]))
+    add(admin, &AclsByResource::from([(resource.clone(), new)]))
 }
 
-fn is_confirmed(question: &str) -> Result<bool, Failure> {
-    line(question)?;
+fn is_confirmed(prompt: &str) -> Result<bool, Failure> {
+    line(prompt)?;
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
     Ok(answer.trim().eq_ignore_ascii_case("y"))

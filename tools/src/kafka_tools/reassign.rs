@@ -1,5 +1,5 @@
-//! kafka-reassign-partitions.sh and kafka-leader-election.sh. A single node has nothing to move and nobody else to elect; scripts
-//! that ask for it all the same get the answers that they wait for.
+//! kafka-reassign-partitions.sh and kafka-leader-election.sh. A single node has nothing to move or elect, but scripts
+//! that call these tools still get the output that they expect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
 use serde::{Deserialize, Serialize};
 
 use super::Bootstrap;
-use super::telling::{exception, words};
+use super::failure_style::{exception, words};
 use crate::commands::reassignment::throttle::{self, Move};
 use crate::commands::reassignment::{self, moving, stored};
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic, numbers};
@@ -31,16 +31,16 @@ pub(super) struct Reassign {
     /// Print a plan for --execute.
     #[arg(long, requires = "topics_to_move_json_file", requires = "broker_list")]
     generate: bool,
-    /// Carry a plan out.
+    /// Execute a plan.
     #[arg(long, requires = "reassignment_json_file")]
     execute: bool,
-    /// Say how far a plan is.
+    /// Print the progress of a plan.
     #[arg(long, requires = "reassignment_json_file")]
     verify: bool,
-    /// Print what is being moved.
+    /// Print the ongoing reassignments.
     #[arg(long)]
     list: bool,
-    /// Stop a plan that is being carried out.
+    /// Cancel the reassignments of a plan.
     #[arg(long, requires = "reassignment_json_file")]
     cancel: bool,
     /// {"topics": [{"topic": "orders"}], "version": 1}
@@ -52,7 +52,7 @@ pub(super) struct Reassign {
     /// Brokers to move to.
     #[arg(long, value_name = "ID,ID", value_delimiter = ',')]
     broker_list: Vec<i32>,
-    /// Copy at most so many bytes a second; --verify takes the throttle away.
+    /// Limit copying to this many bytes per second; --verify removes the throttle.
     #[arg(long, value_name = "BYTES")]
     throttle: Option<i64>,
     /// Without effect: replicas do not move between directories.
@@ -64,7 +64,7 @@ pub(super) struct Reassign {
     /// With --verify or --cancel: leave throttles as they are.
     #[arg(long)]
     preserve_throttles: bool,
-    /// Change a plan that is being carried out.
+    /// Execute the plan although other reassignments are in progress.
     #[arg(long)]
     additional: bool,
     /// Milliseconds to wait.
@@ -86,11 +86,11 @@ struct TopicName {
 struct Plan {
     #[serde(default)]
     version: i32,
-    partitions: Vec<Place>,
+    partitions: Vec<PartitionAssignment>,
 }
 
 #[derive(Deserialize, Serialize)]
-struct Place {
+struct PartitionAssignment {
     topic: String,
     partition: i32,
     replicas: Vec<i32>,
@@ -108,12 +108,11 @@ fn write_json(plan: &Plan) -> Result<(), Failure> {
     line(serde_json::to_string(plan).map_err(|error| Failure::new(error.to_string()))?)
 }
 
-fn places(plan: &Plan) -> Vec<TopicPartition> {
-    plan.partitions.iter().map(|place| TopicPartition::new(&place.topic, place.partition)).collect()
+fn plan_partitions(plan: &Plan) -> Vec<TopicPartition> {
+    plan.partitions.iter().map(|assignment| TopicPartition::new(&assignment.topic, assignment.partition)).collect()
 }
 
 impl Reassign {
-    /// Does what is asked.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let admin = &mut self.bootstrap.admin()?;
         if self.list {
@@ -132,7 +131,7 @@ impl Reassign {
 
     fn execute(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
         let there = admin.brokers()?;
-        let mut wanted = plan.partitions.iter().flat_map(|place| &place.replicas);
+        let mut wanted = plan.partitions.iter().flat_map(|assignment| &assignment.replicas);
         if let Some(id) = wanted.find(|id| !there.contains(&NodeId(**id))) {
             line(format!("Error: Unknown broker id {id}"))?;
             return Err(Failure::new(format!("there is no broker {id}; there are {there:?}")));
@@ -145,7 +144,7 @@ impl Reassign {
             return Err(Failure::new("partitions are being moved already; --additional moves these too"));
         }
         line("Current partition replica assignment\n")?;
-        let partitions = places(plan);
+        let partitions = plan_partitions(plan);
         let current = current(admin, &partitions)?;
         write_json(&current)?;
         line("\nSave this to use as the --reassignment-json-file option during rollback")?;
@@ -162,7 +161,7 @@ impl Reassign {
             throttle::limit(admin, &moves.collect::<Vec<_>>(), rate)?;
             line(format!("The inter-broker throttle limit was set to {rate} B/s"))?;
         }
-        let replicas = plan.partitions.iter().map(|place| Some(place.replicas.clone()));
+        let replicas = plan.partitions.iter().map(|assignment| Some(assignment.replicas.clone()));
         reassign(admin, partitions.iter().cloned().zip(replicas), "reassigning")?;
         let (plural, names) = names(&partitions);
         line(format!("Successfully started partition reassignment{plural} for {names}"))
@@ -171,7 +170,7 @@ impl Reassign {
     fn verify(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
         line("Status of partition reassignment:")?;
         let moving = moving(admin)?;
-        let now = current(admin, &places(plan))?;
+        let now = current(admin, &plan_partitions(plan))?;
         for (wanted, found) in plan.partitions.iter().zip(&now.partitions) {
             let at = TopicPartition::new(&wanted.topic, wanted.partition);
             if moving.contains_key(&at) {
@@ -190,7 +189,8 @@ impl Reassign {
 
     fn cancel(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
         let moving = moving(admin)?;
-        let moved: Vec<TopicPartition> = places(plan).into_iter().filter(|at| moving.contains_key(at)).collect();
+        let moved: Vec<TopicPartition> =
+            plan_partitions(plan).into_iter().filter(|at| moving.contains_key(at)).collect();
         if moved.is_empty() {
             line("None of the specified partition reassignments are active.")?;
         } else {
@@ -210,11 +210,12 @@ impl Reassign {
         let partitions = admin.partitions_of(&names)?;
         let current = current(admin, &partitions)?;
         // Each partition keeps its number of replicas, on the brokers that were named.
-        let proposed = current.partitions.iter().zip(0..).map(|(place, start): (&Place, usize)| {
+        let proposed = current.partitions.iter().zip(0..).map(|(assignment, start): (&PartitionAssignment, usize)| {
             let targets = targets.iter().cycle().skip(start % targets.len().max(1));
-            let replicas: Vec<i32> = targets.take(place.replicas.len().min(self.broker_list.len())).copied().collect();
+            let replicas: Vec<i32> =
+                targets.take(assignment.replicas.len().min(self.broker_list.len())).copied().collect();
             let log_dirs = vec!["any".to_owned(); replicas.len()];
-            Place { topic: place.topic.clone(), partition: place.partition, replicas, log_dirs }
+            PartitionAssignment { topic: assignment.topic.clone(), partition: assignment.partition, replicas, log_dirs }
         });
         let proposed = Plan { version: 1, partitions: proposed.collect() };
         if targets.is_empty() {
@@ -227,7 +228,7 @@ impl Reassign {
     }
 }
 
-/// Where partitions are.
+/// The current assignment of these partitions.
 fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Failure> {
     let names: BTreeSet<String> = partitions.iter().map(|at| at.topic.clone()).collect();
     let mut replicas = BTreeMap::new();
@@ -238,15 +239,15 @@ fn current(admin: &mut Admin, partitions: &[TopicPartition]) -> Result<Plan, Fai
         }
     }
     let stored = stored(admin)?;
-    let place = |at: &TopicPartition| {
+    let assignment = |at: &TopicPartition| {
         let replicas = replicas.get(at).cloned().unwrap_or_default();
         let log_dir = |node: &i32| {
             stored.get(&(at.clone(), *node)).map_or_else(|| "any".to_owned(), |replica| replica.log_dir.clone())
         };
         let log_dirs = replicas.iter().map(log_dir).collect();
-        Place { topic: at.topic.clone(), partition: at.partition, replicas, log_dirs }
+        PartitionAssignment { topic: at.topic.clone(), partition: at.partition, replicas, log_dirs }
     };
-    Ok(Plan { version: 1, partitions: partitions.iter().map(place).collect() })
+    Ok(Plan { version: 1, partitions: partitions.iter().map(assignment).collect() })
 }
 
 fn list(admin: &mut Admin) -> Result<(), Failure> {
@@ -270,13 +271,13 @@ fn ids(ids: &[i32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// The end of a word for partitions, and their names.
+/// Returns the plural suffix for these partitions, and their names.
 fn names(partitions: &[TopicPartition]) -> (&'static str, String) {
     let names: Vec<String> = partitions.iter().map(ToString::to_string).collect();
     (if names.len() == 1 { "" } else { "s" }, names.join(","))
 }
 
-/// Asks the controllers, and tells of refusals as Kafka's tool does.
+/// Starts or cancels reassignments, and reports errors as Kafka's tool does.
 fn reassign(
     admin: &mut Admin,
     wanted: impl IntoIterator<Item = (TopicPartition, Option<Vec<i32>>)>,
@@ -287,18 +288,17 @@ fn reassign(
     if refused.is_empty() {
         return Ok(());
     }
-    let refused: Vec<String> =
-        refused.iter().map(|refusal| refusal.say(&words(refusal.code, &refusal.message))).collect();
+    let refused: Vec<String> = refused.iter().map(|error| error.prefixed(&words(error.code, &error.message))).collect();
     let refused = refused.join("\n");
     line(format!("Error: Error {what} partition(s):\n{refused}"))?;
     Err(Failure::new(refused))
 }
 
-/// Takes every throttle away, as Kafka's tool does.
+/// Removes the throttles of all brokers and of the plan's topics, as Kafka's tool does.
 fn clear_throttles(admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
-    let named = plan.partitions.iter().flat_map(|place| place.replicas.iter().copied());
+    let named = plan.partitions.iter().flat_map(|assignment| assignment.replicas.iter().copied());
     let brokers: BTreeSet<i32> = admin.brokers()?.into_iter().map(|id| id.0).chain(named).collect();
-    let topics: BTreeSet<String> = plan.partitions.iter().map(|place| place.topic.clone()).collect();
+    let topics: BTreeSet<String> = plan.partitions.iter().map(|assignment| assignment.topic.clone()).collect();
     throttle::lift(admin, &brokers, &topics)?;
     let plural = |count: usize| if count == 1 { "" } else { "s" };
     let ids = ids(&brokers.iter().copied().collect::<Vec<_>>());
@@ -320,13 +320,13 @@ enum Election {
 pub(super) struct LeaderElection {
     #[command(flatten)]
     bootstrap: Bootstrap,
-    /// Who may lead: the first replica, or any if none is in sync.
+    /// Elect the preferred replica, or with unclean any replica if none is in sync.
     #[arg(long, value_enum, value_name = "TYPE", ignore_case = true)]
     election_type: Election,
     /// All partitions.
     #[arg(long)]
     all_topic_partitions: bool,
-    /// A topic, whose partition is named too.
+    /// A topic; requires --partition.
     #[arg(long, value_name = "TOPIC", requires = "partition")]
     topic: Option<String>,
     /// The partition.
@@ -349,7 +349,6 @@ struct PartitionName {
 }
 
 impl LeaderElection {
-    /// Asks for it.
     pub(super) fn run(&self) -> Result<(), Failure> {
         let wanted: Option<Vec<TopicPartition>> = match (&self.topic, self.partition, &self.path_to_json_file) {
             (Some(topic), Some(partition), _) => Some(vec![TopicPartition::new(topic, partition)]),
@@ -396,7 +395,7 @@ impl LeaderElection {
             let partitions = elected.join(", ");
             line(format!("Successfully completed leader election ({kind}) for partitions {partitions}"))?;
         }
-        // Of all partitions, only those are told of that have changed.
+        // With --all-topic-partitions, only partitions whose leader changed are printed.
         if !unneeded.is_empty() && wanted.is_some() {
             line(format!("Valid replica already elected for partitions {}", unneeded.join(", ")))?;
         }

@@ -1,28 +1,29 @@
-//! What kafka-console-consumer.sh prints of a record, by its formatter and the `print.*` properties.
+//! Prints records as kafka-console-consumer.sh does, according to its formatter and the `print.*` properties.
 
 use std::io::{self, Write};
 
 use corelane_core::record::{Header, TimestampType};
 
 use super::deserializer::Deserializer;
+use super::error::FormatterError;
 use super::internal_records::InternalTopic;
-use super::print::PlacedRecord;
+use super::print::ConsumedRecord;
 use crate::support::output::note;
 
-/// Which of Kafka's formatters prints.
+/// Kafka's message formatters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Formatter {
-    /// The parts of the record that are wanted.
+    /// Prints the selected parts of the record.
     Parts,
-    /// The same, and a line on the standard error.
+    /// Like `Parts`, and also logs a line on the standard error.
     Logging,
-    /// Nothing.
+    /// Prints nothing.
     Silent,
-    /// What a record of an internal topic says, as JSON.
+    /// Prints a record of an internal topic as JSON.
     Internal(InternalTopic),
 }
 
-/// Which parts of a record to print and what stands between them; the names are those of the properties.
+/// The parts of a record to print, and their separators. Fields are named after the formatter's properties.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConsoleFormat {
     formatter: Formatter,
@@ -68,8 +69,9 @@ impl Default for ConsoleFormat {
 }
 
 impl ConsoleFormat {
-    /// That of a Java class. Releases of Kafka have had the same ones in several packages, and within other classes.
-    pub(crate) fn of_class(class: &str) -> Result<Self, String> {
+    /// Looks up a formatter by its simple class name, because its package and outer class differ between Kafka
+    /// releases.
+    pub(crate) fn of_class(class: &str) -> Result<Self, FormatterError> {
         let formatter = match class.rsplit(['.', '$']).next().unwrap_or(class) {
             "DefaultMessageFormatter" => Formatter::Parts,
             "LoggingMessageFormatter" => Formatter::Logging,
@@ -77,19 +79,13 @@ impl ConsoleFormat {
             "OffsetsMessageFormatter" => Formatter::Internal(InternalTopic::Offsets),
             "GroupMetadataMessageFormatter" => Formatter::Internal(InternalTopic::Groups),
             "TransactionLogMessageFormatter" => Formatter::Internal(InternalTopic::Transactions),
-            _ => {
-                return Err(format!(
-                    "the Java class {class} cannot run here; there are DefaultMessageFormatter, LoggingMessageFormatter, \
-                     NoOpMessageFormatter, OffsetsMessageFormatter, GroupMetadataMessageFormatter, \
-                     TransactionLogMessageFormatter"
-                ));
-            }
+            _ => return Err(FormatterError::UnknownFormatter(class.to_owned())),
         };
         Ok(Self { formatter, ..Self::default() })
     }
 
-    /// Sets a property; false if it has no effect here. An error tells why its value cannot be taken.
-    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<bool, String> {
+    /// Sets a property. Returns false if the property is not supported.
+    pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<bool, FormatterError> {
         // Anything else is false, as in Java.
         let is_on = value.trim().eq_ignore_ascii_case("true");
         match name {
@@ -114,18 +110,17 @@ impl ConsoleFormat {
         Ok(true)
     }
 
-    /// Prints one record.
-    pub(crate) fn print(&self, out: &mut impl Write, placed: &PlacedRecord<'_>) -> io::Result<()> {
+    pub(crate) fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
         let text = match self.formatter {
             Formatter::Silent => return Ok(()),
-            Formatter::Internal(topic) => topic.explain(placed.record).map(|json| json.map(String::into_bytes)),
-            Formatter::Parts | Formatter::Logging => self.parts(placed).map(Some),
+            Formatter::Internal(topic) => topic.explain(consumed.record).map(|json| json.map(String::into_bytes)),
+            Formatter::Parts | Formatter::Logging => self.parts(consumed).map(Some),
         };
         match text {
             Ok(Some(text)) => out.write_all(&text)?,
             Ok(None) => return Ok(()),
             Err(why) => {
-                let PlacedRecord { topic, partition, offset, .. } = placed;
+                let ConsumedRecord { topic, partition, offset, .. } = consumed;
                 let why = format!("{topic}-{partition}, offset {offset}: {why}");
                 if self.skips_failures {
                     note(why);
@@ -138,13 +133,13 @@ impl ConsoleFormat {
             let text = |bytes: Option<&[u8]>| {
                 bytes.map_or_else(|| "null".to_owned(), |bytes| String::from_utf8_lossy(bytes).into_owned())
             };
-            note(format!("key:{}, value:{}", text(placed.record.key), text(placed.record.value)));
+            note(format!("key:{}, value:{}", text(consumed.record.key), text(consumed.record.value)));
         }
         Ok(())
     }
 
-    fn parts(&self, placed: &PlacedRecord<'_>) -> Result<Vec<u8>, String> {
-        let PlacedRecord { partition, offset, timestamp, timestamp_type, epoch, record, .. } = placed;
+    fn parts(&self, consumed: &ConsumedRecord<'_>) -> Result<Vec<u8>, FormatterError> {
+        let ConsumedRecord { partition, offset, timestamp, timestamp_type, epoch, record, .. } = consumed;
         let mut parts: Vec<Vec<u8>> = Vec::new();
         if self.print_timestamp {
             let kind = match timestamp_type {
@@ -164,7 +159,7 @@ impl ConsoleFormat {
             let header = |Header { key, value }: Header<'_>| {
                 Ok([key, b":", read(self.headers_deserializer, value)?.as_slice()].concat())
             };
-            let headers: Vec<Vec<u8>> = record.headers.map(header).collect::<Result<_, String>>()?;
+            let headers: Vec<Vec<u8>> = record.headers.map(header).collect::<Result<_, FormatterError>>()?;
             parts.push(match headers.is_empty() {
                 true => b"NO_HEADERS".to_vec(),
                 false => headers.join(self.headers_separator.as_bytes()),

@@ -1,5 +1,7 @@
-//! Records of internal topics as JSON, in the words of Kafka's formatters.
+//! Formats records of internal topics as JSON, as Kafka's formatters do.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use corelane_core::base::Uuid;
 use corelane_core::protocol::records::{
@@ -11,7 +13,9 @@ use corelane_core::protocol::{Message, Record as _};
 use corelane_core::record::Record;
 use serde::Serialize;
 
-/// Which records of which topic are printed; others are passed over.
+use super::error::FormatterError;
+
+/// The kind of record to print. Other kinds are skipped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InternalTopic {
     /// Offsets, of `__consumer_offsets`.
@@ -41,11 +45,11 @@ struct Value<V: Serialize> {
 }
 
 impl InternalTopic {
-    /// What a record says; nothing if it is not of the kind that is wanted.
-    pub(crate) fn explain(self, record: &Record<'_>) -> Result<Option<String>, String> {
+    /// Returns a record as JSON, or `None` if it is of another kind.
+    pub(crate) fn explain(self, record: &Record<'_>) -> Result<Option<String>, FormatterError> {
         let Some(key) = record.key else { return Ok(None) };
         let mut key = Reader::new(Bytes::copy_from_slice(key));
-        let kind = key.i16().map_err(|error| format!("malformed key: {error}"))?;
+        let kind = key.i16().map_err(|source| FormatterError::Malformed { part: "key", source })?;
         match (self, kind) {
             (Self::Offsets, LegacyOffsetCommitKey::ID | OffsetCommitKey::ID) => {
                 let OffsetCommitKey { group, topic, partition } = decode(&mut key, 0, "key")?;
@@ -72,8 +76,8 @@ impl InternalTopic {
     }
 }
 
-fn decode<M: Message>(reader: &mut Reader, version: i16, part: &str) -> Result<M, String> {
-    M::decode(reader, version).map_err(|error| format!("malformed {part}: {error}"))
+fn decode<M: Message>(reader: &mut Reader, version: i16, part: &'static str) -> Result<M, FormatterError> {
+    M::decode(reader, version).map_err(|source| FormatterError::Malformed { part, source })
 }
 
 fn json<M: Message, V: Serialize>(
@@ -81,20 +85,20 @@ fn json<M: Message, V: Serialize>(
     key: impl Serialize,
     record: &Record<'_>,
     explain: impl Fn(i16, M) -> V,
-) -> Result<Option<String>, String> {
+) -> Result<Option<String>, FormatterError> {
     let value = match record.value {
         None => None,
         Some(bytes) => {
             let mut reader = Reader::new(Bytes::copy_from_slice(bytes));
-            let version = reader.i16().map_err(|error| format!("malformed value: {error}"))?;
+            let version = reader.i16().map_err(|source| FormatterError::Malformed { part: "value", source })?;
             if !M::VERSIONS.contains(&version) {
-                return Err(format!("version {version} of its value is not known"));
+                return Err(FormatterError::UnknownVersion(version));
             }
             Some(Value { version, data: explain(version, decode(&mut reader, version, "value")?) })
         }
     };
     let line = Line { key: Key { r#type: kind, data: key }, value };
-    serde_json::to_string(&line).map(Some).map_err(|error| error.to_string())
+    Ok(Some(serde_json::to_string(&line)?))
 }
 
 #[derive(Serialize)]
@@ -168,8 +172,8 @@ fn group_value(version: i16, value: GroupMetadataValue) -> GroupValue {
                 client_host: member.client_host.to_string(),
                 rebalance_timeout: (version >= 1).then_some(member.rebalance_timeout),
                 session_timeout: member.session_timeout,
-                subscription: base64(&member.subscription),
-                assignment: base64(&member.assignment),
+                subscription: BASE64.encode(&member.subscription),
+                assignment: BASE64.encode(&member.assignment),
             })
             .collect(),
     }
@@ -227,32 +231,5 @@ fn transaction_value(_: i16, value: TransactionLogValue) -> TransactionValue {
         transaction_last_update_timestamp_ms: value.transaction_last_update_timestamp_ms,
         transaction_start_timestamp_ms: value.transaction_start_timestamp_ms,
         client_transaction_version: Some(value.client_transaction_version).filter(|version| *version != 0),
-    }
-}
-
-fn base64(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let bits = chunk.iter().chain(&[0; 2]).take(3).fold(0_u32, |bits, byte| bits << 8 | u32::from(*byte));
-        for digit in 0..4 {
-            let index = (bits >> (18 - 6 * digit) & 63) as usize;
-            text.push(if digit <= chunk.len() { char::from(DIGITS[index]) } else { '=' });
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bytes_are_padded_base64() {
-        for (bytes, text) in
-            [(&b""[..], ""), (b"f", "Zg=="), (b"fo", "Zm8="), (b"foo", "Zm9v"), (b"\xff\xfe\xfdx", "//79eA==")]
-        {
-            assert_eq!(base64(bytes), text);
-        }
     }
 }

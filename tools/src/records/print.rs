@@ -1,15 +1,17 @@
 //! How a record is printed: a pattern like kcat's, or JSON.
 
-use std::fmt::Write as _;
 use std::io::{self, Write};
 
 use corelane_core::base::{LeaderEpoch, Offset, PartitionIndex, Timestamp};
 use corelane_core::record::{Header, Record, TimestampType};
+use serde::Serialize;
+use serde::ser::{SerializeMap, Serializer};
+use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
 
 use super::console_format::ConsoleFormat;
 
-/// A record with its place.
-pub(crate) struct PlacedRecord<'a> {
+/// A record with its topic, partition and offset.
+pub(crate) struct ConsumedRecord<'a> {
     pub(crate) topic: &'a str,
     pub(crate) partition: PartitionIndex,
     pub(crate) offset: Offset,
@@ -19,14 +21,14 @@ pub(crate) struct PlacedRecord<'a> {
     pub(crate) record: &'a Record<'a>,
 }
 
-/// What to print for each record.
+/// The output format of records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
     /// The pieces of a pattern, in order.
     Pattern(Vec<Piece>),
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
-    /// What Kafka's console consumer prints.
+    /// The format of Kafka's console consumer.
     Console(ConsoleFormat),
 }
 
@@ -45,10 +47,24 @@ pub(crate) enum Piece {
     Headers,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PatternError {
+    #[error("%{0} is none of %t %p %o %T %k %K %s %S %h %%")]
+    UnknownField(char),
+    #[error("a % at the end stands for nothing; write %% for the sign")]
+    TrailingPercent,
+    #[error("\\x{0} is not \\x and two hexadecimal digits")]
+    InvalidHex(String),
+    #[error("\\{0} is none of \\n \\t \\r \\0 \\\\ \\xHH")]
+    UnknownEscape(char),
+    #[error("a backslash at the end stands for nothing; write \\\\ for one")]
+    TrailingBackslash,
+}
+
 impl Format {
     /// Parses a pattern: `%t` topic, `%p` partition, `%o` offset, `%T` timestamp, `%k` key, `%K` its length, `%s` (or
     /// `%v`) value, `%S` its length, `%h` headers, `%%` a percent sign, and `\n`, `\t`, `\r`, `\0`, `\\`, `\xHH`.
-    pub(crate) fn parse(pattern: &str) -> Result<Self, String> {
+    pub(crate) fn parse(pattern: &str) -> Result<Self, PatternError> {
         let mut pieces = Vec::new();
         let mut text = Vec::new();
         let mut characters = pattern.chars();
@@ -68,8 +84,8 @@ impl Format {
                         text.push(b'%');
                         continue;
                     }
-                    Some(other) => return Err(format!("%{other} is none of %t %p %o %T %k %K %s %S %h %%")),
-                    None => return Err("a % at the end stands for nothing; write %% for the sign".to_owned()),
+                    Some(other) => return Err(PatternError::UnknownField(other)),
+                    None => return Err(PatternError::TrailingPercent),
                 },
                 '\\' => {
                     text.push(escape(&mut characters)?);
@@ -92,17 +108,16 @@ impl Format {
         Ok(Self::Pattern(pieces))
     }
 
-    /// Prints one record.
-    pub(crate) fn print(&self, out: &mut impl Write, placed: &PlacedRecord<'_>) -> io::Result<()> {
+    pub(crate) fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
         match self {
-            Self::Json => print_json(out, placed),
-            Self::Console(format) => format.print(out, placed),
-            Self::Pattern(pieces) => pieces.iter().try_for_each(|piece| piece.print(out, placed)),
+            Self::Json => print_json(out, consumed),
+            Self::Console(format) => format.print(out, consumed),
+            Self::Pattern(pieces) => pieces.iter().try_for_each(|piece| piece.print(out, consumed)),
         }
     }
 }
 
-fn escape(characters: &mut std::str::Chars<'_>) -> Result<u8, String> {
+fn escape(characters: &mut std::str::Chars<'_>) -> Result<u8, PatternError> {
     match characters.next() {
         Some('n') => Ok(b'\n'),
         Some('t') => Ok(b'\t'),
@@ -111,16 +126,16 @@ fn escape(characters: &mut std::str::Chars<'_>) -> Result<u8, String> {
         Some('\\') => Ok(b'\\'),
         Some('x') => {
             let digits: String = characters.take(2).collect();
-            u8::from_str_radix(&digits, 16).map_err(|_| format!("\\x{digits} is not \\x and two hexadecimal digits"))
+            u8::from_str_radix(&digits, 16).map_err(|_| PatternError::InvalidHex(digits))
         }
-        Some(other) => Err(format!("\\{other} is none of \\n \\t \\r \\0 \\\\ \\xHH")),
-        None => Err("a backslash at the end stands for nothing; write \\\\ for one".to_owned()),
+        Some(other) => Err(PatternError::UnknownEscape(other)),
+        None => Err(PatternError::TrailingBackslash),
     }
 }
 
 impl Piece {
-    fn print(&self, out: &mut impl Write, placed: &PlacedRecord<'_>) -> io::Result<()> {
-        let PlacedRecord { topic, partition, offset, timestamp, record, .. } = placed;
+    fn print(&self, out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
+        let ConsumedRecord { topic, partition, offset, timestamp, record, .. } = consumed;
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| i64::try_from(bytes.len()).unwrap_or(i64::MAX));
         match self {
             Self::Text(text) => out.write_all(text),
@@ -149,62 +164,67 @@ impl Piece {
 
 /// One object: `topic`, `partition`, `offset`, `timestamp`, `key`, `value`, and `headers` as a list of objects with
 /// `key` and `value`. Bytes that are not UTF-8 are in `key_hex` or `value_hex` instead.
-fn print_json(out: &mut impl Write, placed: &PlacedRecord<'_>) -> io::Result<()> {
-    let PlacedRecord { topic, partition, offset, timestamp, record, .. } = placed;
-    let mut line = String::from("{\"topic\":");
-    push_text(&mut line, topic);
-    // Writing to a string does not fail.
-    let _ = write!(line, ",\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp},");
-    push_bytes(&mut line, "key", record.key);
-    line.push(',');
-    push_bytes(&mut line, "value", record.value);
-    line.push_str(",\"headers\":[");
-    for (i, Header { key, value }) in record.headers.enumerate() {
-        line.push_str(if i > 0 { ",{" } else { "{" });
-        push_bytes(&mut line, "key", Some(key));
-        line.push(',');
-        push_bytes(&mut line, "value", value);
-        line.push('}');
-    }
-    line.push_str("]}\n");
-    out.write_all(line.as_bytes())
+fn print_json(out: &mut impl Write, consumed: &ConsumedRecord<'_>) -> io::Result<()> {
+    let ConsumedRecord { topic, partition, offset, timestamp, record, .. } = consumed;
+    let row = JsonRecord {
+        topic,
+        partition: partition.0,
+        offset: offset.0,
+        timestamp: timestamp.0,
+        content: KeyValue { key: record.key, value: record.value },
+        headers: record.headers.map(|Header { key, value }| KeyValue { key: Some(key), value }).collect(),
+    };
+    row.serialize(&mut serde_json::Serializer::with_formatter(&mut *out, NumericEscapes))?;
+    out.write_all(b"\n")
 }
 
-fn push_bytes(line: &mut String, name: &str, bytes: Option<&[u8]>) {
-    match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
-        None => {
-            let _ = write!(line, "\"{name}\":null");
-        }
-        Some((_, Ok(text))) => {
-            let _ = write!(line, "\"{name}\":");
-            push_text(line, text);
-        }
-        Some((bytes, Err(_))) => {
-            let _ = write!(line, "\"{name}_hex\":\"");
-            for byte in bytes {
-                let _ = write!(line, "{byte:02x}");
+#[derive(Serialize)]
+struct JsonRecord<'a> {
+    topic: &'a str,
+    partition: i32,
+    offset: i64,
+    timestamp: i64,
+    #[serde(flatten)]
+    content: KeyValue<'a>,
+    headers: Vec<KeyValue<'a>>,
+}
+
+/// The key and value of a record or a header.
+struct KeyValue<'a> {
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+}
+
+impl Serialize for KeyValue<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(2))?;
+        for (name, hex_name, bytes) in [("key", "key_hex", self.key), ("value", "value_hex", self.value)] {
+            match bytes.map(std::str::from_utf8).transpose() {
+                Ok(text) => map.serialize_entry(name, &text)?,
+                Err(_) => map.serialize_entry(hex_name, &hex(bytes.unwrap_or_default()))?,
             }
-            line.push('"');
         }
+        map.end()
     }
 }
 
-fn push_text(line: &mut String, text: &str) {
-    line.push('"');
-    for c in text.chars() {
-        match c {
-            '"' => line.push_str("\\\""),
-            '\\' => line.push_str("\\\\"),
-            '\n' => line.push_str("\\n"),
-            '\r' => line.push_str("\\r"),
-            '\t' => line.push_str("\\t"),
-            c if u32::from(c) < 0x20 => {
-                let _ = write!(line, "\\u{:04x}", u32::from(c));
-            }
-            c => line.push(c),
-        }
+fn hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+/// Compact JSON that writes backspace and form feed as `\u0008` and `\u000c` instead of `\b` and `\f`.
+struct NumericEscapes;
+
+impl Formatter for NumericEscapes {
+    fn write_char_escape<W: Write + ?Sized>(&mut self, writer: &mut W, escape: CharEscape) -> io::Result<()> {
+        let escape = match escape {
+            CharEscape::Backspace => CharEscape::AsciiControl(0x08),
+            CharEscape::FormFeed => CharEscape::AsciiControl(0x0c),
+            other => other,
+        };
+        CompactFormatter.write_char_escape(writer, escape)
     }
-    line.push('"');
 }
 
 #[cfg(test)]
@@ -221,7 +241,7 @@ mod tests {
         let payload = batch.payload();
         let record = batch.records(&payload).next().unwrap().unwrap();
         let mut out = Vec::new();
-        let placed = PlacedRecord {
+        let consumed = ConsumedRecord {
             topic: "t",
             partition: PartitionIndex(2),
             offset: Offset(7),
@@ -230,7 +250,7 @@ mod tests {
             epoch: LeaderEpoch(0),
             record: &record,
         };
-        format.print(&mut out, &placed).unwrap();
+        format.print(&mut out, &consumed).unwrap();
         String::from_utf8(out).unwrap()
     }
 
@@ -251,6 +271,7 @@ mod tests {
             "{\"topic\":\"t\",\"partition\":2,\"offset\":7,\"timestamp\":5,\"key\":\"\\\"\\\\\\n\\u0001\",\
              \"value_hex\":\"ff00\",\"headers\":[{\"key\":\"a\",\"value\":\"1\"},{\"key\":\"b\",\"value\":null}]}\n"
         );
+        assert!(printed(&Format::Json, None, Some(b"\x08\x0c\x7f/")).contains("\"value\":\"\\u0008\\u000c\x7f/\""));
         assert!(printed(&Format::Json, None, Some(b"")).contains("\"key\":null,\"value\":\"\""));
     }
 }

@@ -1,9 +1,10 @@
-//! Settings of clients under Kafka's names, from the command line and from files.
+//! Client settings under Kafka's names, from the command line and from files.
 //!
-//! A file that was written for Kafka's own clients is taken as it is. A setting that can have no effect here gets a notice;
-//! one that would change what is written or who may see it, if it were passed over, is refused.
+//! A file written for Kafka's own clients is accepted as it is. An unsupported setting gets a notice. It is an error
+//! only if ignoring it would change the records written or their visibility.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::Path;
 use std::str::FromStr;
 
@@ -24,45 +25,45 @@ use super::arguments::{ClusterArguments, parse_pair, read_settings};
 use super::failure::Failure;
 use super::output::note;
 use super::time::parse_duration;
+use super::value_error::ValueError;
 use crate::commands::produce::parse_acks;
 
-/// Heartbeats, at least, in the time after which a silent member is let go.
+/// The minimum number of heartbeats per session timeout.
 const HEARTBEATS_IN_SESSION: u32 = 3;
-/// Settings of SASL that act.
+/// The supported SASL settings.
 const OF_SASL: &[&str] = &["sasl.mechanism", "sasl.jaas.config"];
-/// Settings of TLS that act, beside those of the stores.
+/// The supported TLS settings, besides those of key stores and trust stores.
 const OF_TLS: &[&str] = &["ssl.cipher.suites", "ssl.enabled.protocols", "ssl.endpoint.identification.algorithm"];
-/// Settings that Kafka's tools replace by their own, whatever is given.
+/// Settings that Kafka's tools always overwrite, so they need no notice.
 const REPLACED: &[&str] = &["key.serializer", "value.serializer", "key.deserializer", "value.deserializer"];
 
 /// Settings of the client.
 #[derive(Args, Debug)]
 pub(crate) struct PropertyArguments {
-    /// Settings of the client under Kafka's names, such as linger.ms=10 batch.size=32768. They come before those of
-    /// --command-config.
+    /// Client settings under Kafka's names, such as linger.ms=10 batch.size=32768. They override --command-config.
     #[arg(long, alias = "producer-props", value_name = "NAME=VALUE", num_args = 1.., value_parser = parse_pair)]
     command_property: Vec<(String, String)>,
-    /// Print what has gone through the client in the end, under the names of Kafka's metrics.
+    /// Print the client's traffic at the end, under the names of Kafka's metrics.
     #[arg(long)]
     pub(crate) print_metrics: bool,
 }
 
 impl PropertyArguments {
-    /// All of them, with those in the file that `cluster` names.
+    /// Reads the `--command-config` file of `cluster`, then `--command-property`.
     pub(crate) fn read(&self, cluster: &ClusterArguments) -> Result<Properties, Failure> {
         Properties::read(cluster.clone().take_file().as_deref(), &self.command_property)
     }
 }
 
-/// Settings that nobody has taken yet.
+/// The client settings that have not been used yet. Each parser removes those that it uses.
 #[derive(Debug, Default)]
 pub(crate) struct Properties {
-    /// Value, and where it stands, by name.
+    /// The value and the source of each setting, by name.
     given: BTreeMap<String, (String, SettingSource)>,
 }
 
 impl Properties {
-    /// Those of a file and, before them, those of the command line.
+    /// Reads the file, if any. The command line's `pairs` override it.
     pub(crate) fn read(file: Option<&Path>, pairs: &[(String, String)]) -> Result<Self, Failure> {
         let mut given = BTreeMap::new();
         if let Some(path) = file {
@@ -76,31 +77,34 @@ impl Properties {
         Ok(Self { given })
     }
 
-    /// The value of a setting, which somebody else takes.
+    /// Returns a setting without removing it.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.given.get(name).map(|(value, _)| value.trim())
     }
 
-    /// Takes a setting as it stands.
+    /// Takes a setting as a string.
     pub(crate) fn text(&mut self, name: &str) -> Option<String> {
         self.given.remove(name).map(|(value, _)| value.trim().to_owned())
     }
 
-    fn take<T>(&mut self, name: &str, parse: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, Failure> {
+    fn take<T, E: Display>(&mut self, name: &str, parse: impl Fn(&str) -> Result<T, E>) -> Result<Option<T>, Failure> {
         let Some((value, origin)) = self.given.remove(name) else { return Ok(None) };
         let wrong = |why| Failure::new(format!("{origin}: {name}={value}: {why}"));
         parse(value.trim()).map(Some).map_err(wrong)
     }
 
     /// Takes a number, which is at least `min`.
-    pub(crate) fn number<T: FromStr + PartialOrd + std::fmt::Display>(
+    pub(crate) fn number<T: FromStr + PartialOrd + Display>(
         &mut self,
         name: &str,
         min: T,
         into: &mut T,
     ) -> Result<(), Failure> {
         let parse = |text: &str| {
-            text.parse().ok().filter(|number| *number >= min).ok_or_else(|| format!("it is a number from {min} on"))
+            text.parse()
+                .ok()
+                .filter(|number| *number >= min)
+                .ok_or_else(|| ValueError::BelowMinimum { min: min.to_string() })
         };
         if let Some(number) = self.take(name, parse)? {
             *into = number;
@@ -109,23 +113,24 @@ impl Properties {
     }
 
     pub(crate) fn switch(&mut self, name: &str, into: &mut bool) -> Result<(), Failure> {
-        let parse = |text: &str| text.to_ascii_lowercase().parse().map_err(|_| "it is true or false".to_owned());
+        let parse = |text: &str| text.to_ascii_lowercase().parse().map_err(|_| ValueError::Expected("true or false"));
         if let Some(on) = self.take(name, parse)? {
             *into = on;
         }
         Ok(())
     }
 
-    /// How the cluster is reached.
+    /// Takes the connection settings and builds the cluster's client configuration.
     pub(crate) fn cluster(&mut self, arguments: &ClusterArguments, auto_create: bool) -> Result<Cluster, Failure> {
         self.reach(arguments.clone())?.cluster(auto_create)
     }
 
-    /// The same arguments with what the settings say about the connection.
+    /// Takes the connection settings and applies them to `arguments`.
     pub(crate) fn reach(&mut self, mut arguments: ClusterArguments) -> Result<ClusterArguments, Failure> {
         arguments.take_file();
         arguments.connection.access = self.access()?;
-        let servers = self.take("bootstrap.servers", |text| text.split(',').map(Address::parse).collect())?;
+        let servers =
+            self.take("bootstrap.servers", |text| text.split(',').map(Address::parse).collect::<Result<Vec<_>, _>>())?;
         if let Some(servers) = servers.filter(|_| !arguments.has_servers()) {
             arguments = arguments.servers_of(servers);
         }
@@ -134,14 +139,14 @@ impl Properties {
         }
         let mut timeout_ms = arguments.timeout_ms();
         self.number("request.timeout.ms", 1, &mut timeout_ms)?;
-        // The time that a question has in all, however often it is repeated: that is what our own timeout means.
+        // Kafka's limit for a call with all its retries, which is the meaning of our request timeout.
         self.number("default.api.timeout.ms", 1, &mut timeout_ms)?;
         arguments = arguments.request_timeout_ms(timeout_ms);
-        let count = |text: &str| text.parse::<u64>().map(Some).map_err(|_| "it is a number from 0 on".to_owned());
+        let count = |text: &str| text.parse::<u64>().map(Some).map_err(|_| ValueError::Expected("a number from 0 on"));
         let bytes = |text: &str| match text.parse::<i64>() {
             Ok(-1) => Ok(None),
             Ok(bytes @ 0..) => Ok(usize::try_from(bytes).ok()),
-            _ => Err("it is a number of bytes, or -1 for what the system gives".to_owned()),
+            _ => Err(ValueError::Expected("a number of bytes, or -1 for what the system gives")),
         };
         let connection = &mut arguments.connection;
         connection.retry_backoff_ms = self.take("retry.backoff.ms", count)?.flatten().or(connection.retry_backoff_ms);
@@ -153,24 +158,24 @@ impl Properties {
         Ok(arguments)
     }
 
-    /// Takes the mechanisms by which a server's users log in as themselves: those of settings with SASL that name no user.
-    /// The remaining settings then describe the connection without a login.
+    /// Takes the SASL mechanisms with which web users log in as themselves. That applies if the settings enable SASL
+    /// but name no user. The remaining settings then describe the connection without a login.
     pub(crate) fn user_mechanisms(&mut self) -> Result<Vec<String>, Failure> {
         let names_user = self.get("sasl.jaas.config").is_some();
-        let Some((protocol, place)) = self.given.get_mut("security.protocol") else { return Ok(Vec::new()) };
+        let Some((protocol, origin)) = self.given.get_mut("security.protocol") else { return Ok(Vec::new()) };
         let without_login = match SecurityProtocol::parse(protocol.trim()) {
             Some(SecurityProtocol::SaslPlaintext) if !names_user => SecurityProtocol::Plaintext,
             Some(SecurityProtocol::SaslSsl) if !names_user => SecurityProtocol::Ssl,
             _ => return Ok(Vec::new()),
         };
         without_login.name().clone_into(protocol);
-        let remedy = format!("set it to one or more of {}", Credentials::MECHANISMS.join(", "));
-        let missing = Failure::new(format!("{place}: sasl.mechanism is missing; {remedy}"));
-        let known = |name: &str| Credentials::MECHANISMS.contains(&name).then(|| name.to_owned()).ok_or(remedy.clone());
+        let unknown = || ValueError::UnknownMechanism { supported: Credentials::MECHANISMS.to_vec() };
+        let missing = Failure::new(format!("{origin}: sasl.mechanism is missing; {}", unknown()));
+        let known = |name: &str| Credentials::MECHANISMS.contains(&name).then(|| name.to_owned()).ok_or_else(unknown);
         self.take("sasl.mechanism", |text| text.split(',').map(str::trim).map(known).collect())?.ok_or(missing)
     }
 
-    /// How brokers want to be reached.
+    /// Takes the TLS and SASL settings.
     fn access(&mut self) -> Result<groups::Access, Failure> {
         let setting = |(name, (value, place)): (&String, &(String, SettingSource))| Setting {
             name: name.clone(),
@@ -192,7 +197,7 @@ impl Properties {
         Ok(groups::Access { tls, credentials })
     }
 
-    /// How records are sent.
+    /// Takes the producer settings.
     pub(crate) fn producer(&mut self, options: &mut ProducerOptions) -> Result<(), Failure> {
         if let Some(acks) = self.take("acks", parse_acks)? {
             options.acks = acks;
@@ -204,7 +209,7 @@ impl Properties {
             "snappy" => Ok(Codec::Snappy),
             "lz4" => Ok(Codec::Lz4),
             "zstd" => Ok(Codec::Zstd),
-            _ => Err("it is one of none, gzip, snappy, lz4 and zstd".to_owned()),
+            _ => Err(ValueError::Expected("one of none, gzip, snappy, lz4 and zstd")),
         };
         if let Some(codec) = self.take("compression.type", codec)? {
             options.compression.codec = codec;
@@ -214,7 +219,7 @@ impl Properties {
             ("compression.lz4.level", Codec::Lz4),
             ("compression.zstd.level", Codec::Zstd),
         ] {
-            let level = self.take(name, |text| text.parse().map_err(|_| "it is a number".to_owned()))?;
+            let level = self.take(name, |text| text.parse().map_err(|_| ValueError::Expected("a number")))?;
             if options.compression.codec == codec && level.is_some() {
                 options.compression.level = level;
             }
@@ -228,23 +233,23 @@ impl Properties {
         Ok(())
     }
 
-    /// The transactional id, if there is one, and how long a transaction may be open.
+    /// Takes the transactional id, if any, and the transaction timeout in milliseconds.
     pub(crate) fn transactions(&mut self) -> Result<(Option<String>, i32), Failure> {
         let mut timeout_ms = 60_000;
         self.number("transaction.timeout.ms", 1, &mut timeout_ms)?;
         let transactional_id = self.take("transactional.id", |text| match text {
-            "" => Err("it is not empty".to_owned()),
+            "" => Err(ValueError::Expected("not empty")),
             text => Ok(text.to_owned()),
         })?;
         Ok((transactional_id, timeout_ms))
     }
 
-    /// How records are fetched.
+    /// Takes the fetch settings.
     pub(crate) fn consumer(&mut self, options: &mut ConsumerOptions) -> Result<(), Failure> {
         let isolation = |text: &str| match text {
             "read_uncommitted" => Ok(IsolationLevel::ReadUncommitted),
             "read_committed" => Ok(IsolationLevel::ReadCommitted),
-            _ => Err("it is read_uncommitted or read_committed".to_owned()),
+            _ => Err(ValueError::Expected("read_uncommitted or read_committed")),
         };
         if let Some(isolation) = self.take("isolation.level", isolation)? {
             options.isolation = isolation;
@@ -257,9 +262,9 @@ impl Properties {
         Ok(())
     }
 
-    /// How a consumer takes part in its group, and where it begins where the group has committed nothing.
+    /// Takes the group membership settings. `auto.offset.reset` goes to `start`.
     pub(crate) fn member(&mut self, options: &mut MemberOptions, start: &mut StartOffset) -> Result<(), Failure> {
-        if let Some(group) = self.take("group.id", |text| Ok(text.to_owned()))? {
+        if let Some(group) = self.text("group.id") {
             options.group = group;
         }
         let reset = |text: &str| match text.split_once(':') {
@@ -268,7 +273,7 @@ impl Properties {
             Some(("by_duration", duration)) => {
                 Ok(StartOffset::Time(Timestamp(wall_clock().0.saturating_sub(parse_duration(duration)?))))
             }
-            _ => Err("it is earliest, latest or by_duration:PT1H".to_owned()),
+            _ => Err(ValueError::Expected("earliest, latest or by_duration:PT1H")),
         };
         if let Some(reset) = self.take("auto.offset.reset", reset)? {
             *start = reset;
@@ -290,11 +295,11 @@ impl Properties {
         Ok(())
     }
 
-    /// Names the settings that nobody has taken in a notice, and refuses one that must not be passed over.
+    /// Prints a notice about the unused settings, or fails if one of them must not be ignored.
     pub(crate) fn finish(self) -> Result<(), Failure> {
         let mut passed_over: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (name, (value, origin)) in self.given {
-            if let Some(why) = refusal(&name, value.trim()) {
+            if let Some(why) = rejection_reason(&name, value.trim()) {
                 return Err(Failure::new(format!("{origin}: {name}={value}: {why}")));
             }
             if !REPLACED.contains(&name.as_str()) {
@@ -312,8 +317,8 @@ impl Properties {
     }
 }
 
-/// Why a setting cannot be passed over: records would become others, or go elsewhere.
-fn refusal(name: &str, value: &str) -> Option<&'static str> {
+/// The reason why a setting must not be ignored: it would change the records or their destination.
+fn rejection_reason(name: &str, value: &str) -> Option<&'static str> {
     match (name, value) {
         (_, "") | ("partitioner.ignore.keys" | "transaction.two.phase.commit.enable", "false") => None,
         ("interceptor.classes" | "partitioner.class", _) => {
@@ -328,12 +333,12 @@ fn refusal(name: &str, value: &str) -> Option<&'static str> {
     }
 }
 
-/// An assignor by its name in the protocol or by that of its Java class.
-pub(crate) fn assignor(name: &str) -> Result<Assignor, String> {
+/// Parses an assignor's protocol name or Java class name.
+pub(crate) fn assignor(name: &str) -> Result<Assignor, ValueError> {
     match name.rsplit('.').next().unwrap_or(name) {
         "range" | "RangeAssignor" => Ok(Assignor::Range),
         "cooperative-sticky" | "CooperativeStickyAssignor" => Ok(Assignor::CooperativeSticky),
-        _ => Err(format!("`{name}` is not there, only range and cooperative-sticky are")),
+        _ => Err(ValueError::UnknownAssignor(name.to_owned())),
     }
 }
 
@@ -403,7 +408,7 @@ mod tests {
     #[test]
     fn only_what_changes_records_is_not_passed_over() {
         let finish = |pairs: &[&str]| properties(pairs).finish().map_err(|failure| failure.to_string());
-        // Without effect on Kafka's tools too: over PLAINTEXT, or because they replace it.
+        // Kafka's tools ignore these too: SASL settings over PLAINTEXT, and settings that they overwrite.
         let settings =
             ["sasl.mechanism=PLAIN", "no.such=1", "max.poll.records=1", "key.serializer=x", "partitioner.class="];
         assert_eq!(finish(&settings), Ok(()));

@@ -5,16 +5,16 @@ use corelane_server::sys::linux::LISTEN_BACKLOG;
 use super::finding::{Finding, Outcome, Unknown};
 use super::machine::Machine;
 
-/// Cores from which one of them, with all packets to receive, is clearly busier than the others.
+/// From this many cores on, a core that receives all packets is clearly busier than the others.
 const CORES_FOR_QUEUES_MIN: usize = 4;
-/// Packets of which one may be lost in the machine's own queues.
+/// One dropped packet in this many is tolerated.
 const PACKETS_PER_DROP_MIN: u64 = 1_000_000;
 
-/// How many connections may wait to be accepted.
+/// Checks the limit on connections that wait to be accepted.
 pub(super) fn connection_queue(machine: &Machine) -> Outcome {
-    let places = machine.number("/proc/sys/net/core/somaxconn")?;
-    let found = format!("{places} places");
-    if places >= u64::from(LISTEN_BACKLOG.unsigned_abs()) {
+    let backlog = machine.number("/proc/sys/net/core/somaxconn")?;
+    let found = format!("{backlog} places");
+    if backlog >= u64::from(LISTEN_BACKLOG.unsigned_abs()) {
         return Ok(Finding::fine(found));
     }
     Ok(Finding::costs(
@@ -24,7 +24,7 @@ pub(super) fn connection_queue(machine: &Machine) -> Outcome {
     ))
 }
 
-/// Whether packets are lost between the network device and the sockets. They are sent again after 200 ms or more.
+/// Checks for packets dropped between the network device and the sockets. A retransmission takes 200 ms or more.
 pub(super) fn packet_queues(machine: &Machine) -> Outcome {
     const STATISTICS: &str = "/proc/net/softnet_stat";
     // One line for each core: packets received, packets dropped …, as hexadecimal numbers.
@@ -42,11 +42,11 @@ pub(super) fn packet_queues(machine: &Machine) -> Outcome {
     if dropped.saturating_mul(PACKETS_PER_DROP_MIN) <= received {
         return Ok(Finding::fine(found));
     }
-    let places = machine.number("/proc/sys/net/core/netdev_max_backlog").unwrap_or(1000);
+    let backlog = machine.number("/proc/sys/net/core/netdev_max_backlog").unwrap_or(1000);
     Ok(Finding::costs(
         found,
         "The sender notices a lost packet late, and sends it again after up to 200 ms or more.",
-        format!("`sysctl net.core.netdev_max_backlog={}`", places.saturating_mul(4)),
+        format!("`sysctl net.core.netdev_max_backlog={}`", backlog.saturating_mul(4)),
     ))
 }
 
@@ -92,9 +92,9 @@ mod tests {
     use crate::commands::check::machine::sample::machine;
 
     #[test]
-    fn the_connection_queue_needs_the_places_that_the_broker_asks_for() {
-        let judged = |places: &str| {
-            connection_queue(&machine(&[("/proc/sys/net/core/somaxconn", places)]).machine).map(|found| found.verdict)
+    fn the_connection_queue_must_hold_the_listen_backlog() {
+        let judged = |backlog: &str| {
+            connection_queue(&machine(&[("/proc/sys/net/core/somaxconn", backlog)]).machine).map(|found| found.verdict)
         };
         assert_eq!(judged("128\n"), Ok(Verdict::Costs));
         assert_eq!(judged(&LISTEN_BACKLOG.to_string()), Ok(Verdict::Fine));

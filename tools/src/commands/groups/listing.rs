@@ -1,4 +1,4 @@
-//! Which groups there are: every broker is asked for those that it coordinates.
+//! Lists groups. Every broker returns those that it coordinates.
 
 use corelane_client::Destination;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
@@ -12,30 +12,29 @@ const STATES: &[&str] =
     &["PreparingRebalance", "CompletingRebalance", "Stable", "Dead", "Empty", "Assigning", "Reconciling", "NotReady"];
 const TYPES: &[&str] = &["classic", "consumer"];
 
-/// What to list.
+/// The filters and columns of a listing.
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
-    /// Print states, of these only if there are any.
+    /// If set, prints the states. If not empty, also filters by them.
     pub(crate) states: Option<Vec<String>>,
-    /// Print types, of these only if there are any.
+    /// If set, prints the types. If not empty, also filters by them.
     pub(crate) types: Option<Vec<String>>,
-    /// Groups of whom.
-    pub(crate) of: Whose,
+    pub(crate) of: GroupFilter,
 }
 
-/// Whose groups to list. Other kinds of clients, such as Connect's workers, use groups for their own purposes.
+/// Selects groups by protocol type. Other clients than consumers, such as Connect's workers, also use groups.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) enum Whose {
-    /// Those of consumers, and those that have offsets only.
+pub(crate) enum GroupFilter {
+    /// Consumer groups, and groups that only store offsets.
     #[default]
     Consumers,
-    /// Those that speak this protocol; the protocol is printed too.
+    /// Groups of this protocol type, which is printed too.
     Protocol(String),
     /// All, with their types and protocols.
     All,
 }
 
-impl Whose {
+impl GroupFilter {
     fn includes(&self, listed: &Listed) -> bool {
         match self {
             Self::Consumers => listed.protocol_type.is_empty() || listed.protocol_type == "consumer",
@@ -76,10 +75,14 @@ fn all(admin: &mut Admin) -> Result<Vec<Listed>, Failure> {
 
 /// Names of all consumer groups.
 pub(crate) fn names(admin: &mut Admin) -> Result<Vec<String>, Failure> {
-    Ok(all(admin)?.into_iter().filter(|each| Whose::Consumers.includes(each)).map(|listed| listed.group).collect())
+    Ok(all(admin)?
+        .into_iter()
+        .filter(|each| GroupFilter::Consumers.includes(each))
+        .map(|listed| listed.group)
+        .collect())
 }
 
-/// One of the names that there are, whatever its letters' case.
+/// Checks each of `wanted` against `names`, ignoring case, and returns them in lower case.
 fn known(wanted: &[String], names: &[&str], what: &str) -> Result<Vec<String>, Failure> {
     let unknown = wanted.iter().find(|name| !names.iter().any(|known| known.eq_ignore_ascii_case(name)));
     match unknown {
@@ -88,7 +91,6 @@ fn known(wanted: &[String], names: &[&str], what: &str) -> Result<Vec<String>, F
     }
 }
 
-/// Prints groups.
 pub(crate) fn list(admin: &mut Admin, listing: &Listing, json: bool) -> Result<(), Failure> {
     let states = known(listing.states.as_deref().unwrap_or_default(), STATES, "state")?;
     let types = known(listing.types.as_deref().unwrap_or_default(), TYPES, "type")?;
@@ -99,7 +101,7 @@ pub(crate) fn list(admin: &mut Admin, listing: &Listing, json: bool) -> Result<(
         return print_json(found);
     }
     let (has_types, has_protocols) =
-        (listing.types.is_some() || listing.of == Whose::All, listing.of != Whose::Consumers);
+        (listing.types.is_some() || listing.of == GroupFilter::All, listing.of != GroupFilter::Consumers);
     let mut header = vec!["GROUP"];
     header.extend(has_types.then_some("TYPE"));
     header.extend(has_protocols.then_some("PROTOCOL"));
@@ -123,7 +125,7 @@ pub(crate) fn list(admin: &mut Admin, listing: &Listing, json: bool) -> Result<(
 /// Prints groups with types and protocols, as kafka-groups.sh does.
 pub(crate) fn list_all(
     admin: &mut Admin,
-    of: &Whose,
+    of: &GroupFilter,
     kind: Option<&str>,
     protocol: Option<&str>,
 ) -> Result<(), Failure> {

@@ -1,4 +1,4 @@
-//! Moving a group: what each of its partitions is to be set to, and doing it.
+//! Resets a group's offsets: computes the new offset of each partition, and commits it.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use corelane_core::protocol::messages::offset_commit_request::{
 use corelane_core::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use serde::Serialize;
 
-use super::describe::ask;
+use super::describe::describe_group;
 use super::{Admin, TopicPartition, by_topic, committed, failure_of_group, parse_topics};
 use crate::support::admin::{EARLIEST, LATEST};
 use crate::support::failure::{Failure, first_of};
@@ -20,23 +20,22 @@ use crate::support::output::{data_line, line, note, print_json, table};
 /// Last version of OffsetCommit that names topics.
 const COMMIT_BY_NAME_VERSION_MAX: i16 = 9;
 
-/// What to move.
+/// The partitions to reset.
 #[derive(Clone, Debug)]
 pub(crate) enum Scope {
     /// Topics, or some partitions of them as `orders:0,1`.
     Topics(Vec<String>),
-    /// Wherever the group has committed.
+    /// All partitions with a committed offset.
     Committed,
-    /// Whatever the plan names.
+    /// The partitions that `--from-file` lists.
     Plan,
 }
 
 /// Offsets by group.
 pub(crate) type Plans = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
 
-/// Where to.
 #[derive(Clone, Debug)]
-pub(crate) enum Where {
+pub(crate) enum ResetTarget {
     Earliest,
     Latest,
     Current,
@@ -46,21 +45,19 @@ pub(crate) enum Where {
     Planned(Plans),
 }
 
-/// What becomes of the plan.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mode {
-    /// It is carried out.
+    /// Commits the new offsets.
     pub(crate) executes: bool,
-    /// It is printed as lines for `--from-file`.
+    /// Prints the plan as lines for `--from-file`.
     pub(crate) exports: bool,
 }
 
-/// A change of offsets.
 #[derive(Clone, Debug)]
 pub(crate) struct Reset {
     pub(crate) groups: Vec<String>,
     pub(crate) scope: Scope,
-    pub(crate) to: Where,
+    pub(crate) to: ResetTarget,
     pub(crate) mode: Mode,
 }
 
@@ -98,7 +95,7 @@ pub(super) fn parse_plan(text: &str, groups: &[String]) -> Result<Plans, Failure
     Ok(plans)
 }
 
-/// Plans a change for each group, tells it, and carries it out if that is wanted.
+/// Plans the reset of each group, commits it if requested, and prints the plan.
 pub(crate) fn reset(admin: &mut Admin, reset: &Reset, json: bool) -> Result<(), Failure> {
     let mut failures = Vec::new();
     let mut done: Vec<(String, BTreeMap<TopicPartition, i64>)> = Vec::new();
@@ -142,8 +139,8 @@ pub(crate) fn reset(admin: &mut Admin, reset: &Reset, json: bool) -> Result<(), 
 }
 
 fn one(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicPartition, i64>, Failure> {
-    // A group that is not there yet gets its first offsets in this way.
-    if let Ok(described) = ask(admin, group)
+    // The group need not exist: a reset gives a new group its first offsets.
+    if let Ok(described) = describe_group(admin, group)
         && described.is_active()
     {
         return Err(Failure::new(format!(
@@ -170,7 +167,7 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
     let partitions = match (&reset.scope, &reset.to) {
         (Scope::Topics(topics), _) => parse_topics(admin, topics)?,
         (Scope::Committed, _) => committed(admin, group, None)?.into_keys().collect(),
-        (Scope::Plan, Where::Planned(plans)) => {
+        (Scope::Plan, ResetTarget::Planned(plans)) => {
             plans.get(group).into_iter().flat_map(BTreeMap::keys).cloned().collect()
         }
         (Scope::Plan, _) => Vec::new(),
@@ -187,11 +184,11 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
     let starts = at_time(admin, EARLIEST)?;
     let ends = at_time(admin, LATEST)?;
     let by_time = match reset.to {
-        Where::Time(time) => at_time(admin, time.0)?,
+        ResetTarget::Time(time) => at_time(admin, time.0)?,
         _ => BTreeMap::new(),
     };
     let current = match reset.to {
-        Where::Current | Where::Shift(_) => committed(admin, group, Some(&partitions))?,
+        ResetTarget::Current | ResetTarget::Shift(_) => committed(admin, group, Some(&partitions))?,
         _ => BTreeMap::new(),
     };
     let mut plan = BTreeMap::new();
@@ -200,11 +197,11 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
         let (start, end) = (bound(&starts), bound(&ends));
         let is_at = current.get(at).map(|(offset, _)| offset.0);
         let wanted = match &reset.to {
-            Where::Earliest => start,
-            Where::Latest => end,
-            Where::Current => is_at.unwrap_or(end),
-            Where::Offset(offset) => offset.0,
-            Where::Shift(count) => match is_at {
+            ResetTarget::Earliest => start,
+            ResetTarget::Latest => end,
+            ResetTarget::Current => is_at.unwrap_or(end),
+            ResetTarget::Offset(offset) => offset.0,
+            ResetTarget::Shift(count) => match is_at {
                 Some(offset) => offset.saturating_add(*count),
                 None => {
                     return Err(Failure::new(format!(
@@ -213,18 +210,18 @@ fn plan(admin: &mut Admin, group: &str, reset: &Reset) -> Result<BTreeMap<TopicP
                     .remedy("Set one with --to-offset, --to-earliest or --to-latest."));
                 }
             },
-            Where::Time(_) => by_time.get(at).copied().flatten().unwrap_or_else(|| {
+            ResetTarget::Time(_) => by_time.get(at).copied().flatten().unwrap_or_else(|| {
                 note(format!("no record of {at} is that young, so its end is taken"));
                 end
             }),
-            Where::Planned(plans) => plans.get(group).and_then(|plan| plan.get(at)).copied().unwrap_or(end),
+            ResetTarget::Planned(plans) => plans.get(group).and_then(|plan| plan.get(at)).copied().unwrap_or(end),
         };
         plan.insert(at.clone(), within(at, wanted, start, end));
     }
     Ok(plan)
 }
 
-/// The nearest offset that the log has.
+/// Clamps an offset to the log's range, with a notice if it was outside.
 fn within(at: &TopicPartition, wanted: i64, start: i64, end: i64) -> i64 {
     let offset = wanted.clamp(start, end.max(start));
     if offset != wanted {
@@ -254,7 +251,7 @@ fn commit(admin: &mut Admin, group: &str, plan: &BTreeMap<TopicPartition, i64>) 
     };
     let request = OffsetCommitRequest {
         group_id: KafkaString::copied(group),
-        // No member, but somebody from outside.
+        // -1 marks a commit by an admin client, which is not a member.
         generation_id_or_member_epoch: -1,
         topics: by_topic(plan.iter().map(|(at, offset)| (at, *offset))).into_iter().map(topic).collect(),
         ..OffsetCommitRequest::default()

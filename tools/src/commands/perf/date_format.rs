@@ -1,27 +1,36 @@
-//! Times as Java's SimpleDateFormat writes them, as far as numbers go.
+//! The numeric subset of Java's SimpleDateFormat.
 
 use std::str::FromStr;
 
 use jiff::Zoned;
 
-/// A format.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DateFormat(Vec<Part>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Part {
     Text(String),
-    /// A letter of the format, and the digits that its number has at least.
+    /// A pattern letter and its minimum number of digits.
     Field(char, usize),
 }
 
-/// Letters that are known.
+/// The supported pattern letters.
 const FIELDS: &str = "yMdHmsS";
 
-impl FromStr for DateFormat {
-    type Err = String;
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DateFormatError {
+    #[error("a quotation mark is not closed")]
+    UnclosedQuote,
+    #[error("the letter {0} is not known here; there are {known}", known = FIELDS)]
+    UnknownLetter(char),
+    #[error("months are written as numbers here: M or MM")]
+    MonthName,
+}
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for DateFormat {
+    type Err = DateFormatError;
+
+    fn from_str(text: &str) -> Result<Self, DateFormatError> {
         let mut parts: Vec<Part> = Vec::new();
         let mut letters = text.chars().peekable();
         let push = |parts: &mut Vec<Part>, letter| match parts.last_mut() {
@@ -30,7 +39,7 @@ impl FromStr for DateFormat {
         };
         while let Some(letter) = letters.next() {
             if letter == '\'' {
-                // Two of them are one; else what stands between is text.
+                // Two quotes are a literal quote. Otherwise, the text between quotes is literal.
                 if letters.next_if_eq(&'\'').is_some() {
                     push(&mut parts, letter);
                     continue;
@@ -39,12 +48,12 @@ impl FromStr for DateFormat {
                     match letters.next() {
                         Some('\'') if letters.next_if_eq(&'\'').is_none() => break,
                         Some(letter) => push(&mut parts, letter),
-                        None => return Err("a quotation mark is not closed".to_owned()),
+                        None => return Err(DateFormatError::UnclosedQuote),
                     }
                 }
             } else if letter.is_ascii_alphabetic() {
                 if !FIELDS.contains(letter) {
-                    return Err(format!("the letter {letter} is not known here; there are {FIELDS}"));
+                    return Err(DateFormatError::UnknownLetter(letter));
                 }
                 match parts.last_mut() {
                     Some(Part::Field(last, digits)) if *last == letter => *digits += 1,
@@ -55,14 +64,13 @@ impl FromStr for DateFormat {
             }
         }
         if parts.iter().any(|part| matches!(part, Part::Field('M', 3..))) {
-            return Err("months are written as numbers here: M or MM".to_owned());
+            return Err(DateFormatError::MonthName);
         }
         Ok(Self(parts))
     }
 }
 
 impl DateFormat {
-    /// A time in its format.
     pub(super) fn write(&self, at: &Zoned) -> String {
         let part = |part: &Part| match part {
             Part::Text(text) => text.clone(),

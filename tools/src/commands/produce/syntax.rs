@@ -1,43 +1,53 @@
-//! What the parts of a line are.
+//! Splits an input line into headers, key and value.
 
 use clap::Args;
 
 /// How a line becomes a record.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct LineSyntax {
-    /// What parts key and value in a line; a line without it has no key. By default lines have no keys.
+    /// Separator between key and value. A line without it has no key. By default, lines have no keys.
     #[arg(long, short = 'K', value_name = "TEXT")]
     pub(crate) key_separator: Option<String>,
-    /// A key or value that is this text is null.
+    /// A key or value equal to this text is sent as null.
     #[arg(long, alias = "null-value", value_name = "TEXT")]
     pub(crate) null_marker: Option<String>,
-    /// Headers stand at the beginning of a line.
+    /// If set, lines start with headers.
     #[arg(skip)]
     pub(crate) headers: Option<HeaderSyntax>,
-    /// A line without one of its parts is an error.
+    /// Makes a missing separator an error.
     #[arg(skip)]
     pub(crate) requires_parts: bool,
 }
 
-/// How headers stand in a line: `key:value,key:value` and a tab, in Kafka's console producer.
+/// The syntax of headers in a line. The default of Kafka's console producer is `key:value,key:value` and a tab.
 #[derive(Clone, Debug)]
 pub(crate) struct HeaderSyntax {
-    /// What stands behind the headers.
+    /// Ends the headers.
     pub(crate) delimiter: String,
-    /// What stands between two headers.
+    /// Separates two headers.
     pub(crate) separator: String,
-    /// What stands between key and value of a header.
+    /// Separates a header's key from its value.
     pub(crate) key_separator: String,
 }
 
 type HeaderParts<'a> = (&'a [u8], Option<&'a [u8]>);
 
-/// The parts of a line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Parsed<'a> {
     pub(super) headers: Vec<HeaderParts<'a>>,
     pub(super) key: Option<&'a [u8]>,
     pub(super) value: Option<&'a [u8]>,
+}
+
+/// The part of a line that lacks its separator.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LineError {
+    #[error("there is no {delimiter:?} behind headers")]
+    Headers { delimiter: String },
+    #[error("there is no {separator:?} behind a key")]
+    Key { separator: String },
+    #[error("there is no {separator:?} in the header `{header}`")]
+    HeaderKey { separator: String, header: String },
 }
 
 fn split_at<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
@@ -46,8 +56,7 @@ fn split_at<'a>(line: &'a [u8], separator: &[u8]) -> Option<(&'a [u8], &'a [u8])
 }
 
 impl LineSyntax {
-    /// Takes a line apart.
-    pub(super) fn parse<'a>(&self, line: &'a [u8]) -> Result<Parsed<'a>, String> {
+    pub(super) fn parse<'a>(&self, line: &'a [u8]) -> Result<Parsed<'a>, LineError> {
         let mut rest = line;
         let mut headers = Vec::new();
         if let Some(syntax) = &self.headers {
@@ -57,7 +66,7 @@ impl LineSyntax {
                     rest = behind;
                 }
                 None if self.requires_parts => {
-                    return Err(format!("there is no {:?} behind headers", syntax.delimiter));
+                    return Err(LineError::Headers { delimiter: syntax.delimiter.clone() });
                 }
                 None => {}
             }
@@ -66,7 +75,7 @@ impl LineSyntax {
             None => (None, rest),
             Some(separator) => match split_at(rest, separator.as_bytes()) {
                 Some((key, value)) => (Some(key), value),
-                None if self.requires_parts => return Err(format!("there is no {separator:?} behind a key")),
+                None if self.requires_parts => return Err(LineError::Key { separator: separator.clone() }),
                 None => (None, rest),
             },
         };
@@ -81,7 +90,7 @@ impl LineSyntax {
         self.null_marker.as_ref().is_some_and(|marker| bytes == marker.as_bytes())
     }
 
-    fn parse_headers<'a>(&self, text: &'a [u8], syntax: &HeaderSyntax) -> Result<Vec<HeaderParts<'a>>, String> {
+    fn parse_headers<'a>(&self, text: &'a [u8], syntax: &HeaderSyntax) -> Result<Vec<HeaderParts<'a>>, LineError> {
         if self.is_null(text) {
             return Ok(Vec::new());
         }
@@ -95,8 +104,8 @@ impl LineSyntax {
             match split_at(header, syntax.key_separator.as_bytes()) {
                 Some((key, value)) => headers.push((key, Some(value).filter(|value| !self.is_null(value)))),
                 None if self.requires_parts => {
-                    let header = String::from_utf8_lossy(header);
-                    return Err(format!("there is no {:?} in the header `{header}`", syntax.key_separator));
+                    let header = String::from_utf8_lossy(header).into_owned();
+                    return Err(LineError::HeaderKey { separator: syntax.key_separator.clone(), header });
                 }
                 None => headers.push((header, None)),
             }

@@ -1,4 +1,4 @@
-//! `corelane start --from-environment`: the broker of a container, which is told by variables and mounted files what to do.
+//! `corelane start --from-environment`: configures a broker in a container from variables and mounted files.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,14 +12,14 @@ use crate::commands::format::{Directories, all, identity};
 use crate::support::broker_settings::{BrokerSettings, read_file, refused};
 use crate::support::failure::Failure;
 
-/// Where people mount the settings of a broker: in the images of apache/kafka and of Bitnami.
+/// The mount paths of the settings in the images of apache/kafka and Bitnami.
 const SETTINGS: &[&str] = &["/mnt/shared/config/server.properties", "/bitnami/kafka/config/server.properties"];
-/// Where the data are, as in apache/kafka's image.
+/// The data directory of apache/kafka's image.
 const DATA_DIRECTORY: &str = "/var/lib/kafka/data";
-/// Where they are if there is a volume for Bitnami's image, and where that may be mounted.
+/// The data directory of Bitnami's image. It is used if one of `BITNAMI_VOLUMES` is mounted.
 const BITNAMI_DATA_DIRECTORY: &str = "/bitnami/kafka/data";
 const BITNAMI_VOLUMES: [&str; 3] = ["/bitnami", "/bitnami/kafka", BITNAMI_DATA_DIRECTORY];
-/// The cluster of every node of apache/kafka's image that is told none.
+/// The default cluster id of apache/kafka's image.
 const CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Variables that Bitnami's image also reads from the file that `NAME_FILE` names.
 const FROM_FILES: &[&str] = &[
@@ -30,7 +30,7 @@ const FROM_FILES: &[&str] = &[
     "KAFKA_TLS_CLIENT_AUTH",
 ];
 
-/// What a container says about its broker.
+/// The broker's configuration in the container's environment.
 pub(super) struct Container {
     environment: Environment,
     /// The folder with the settings, if a variable names it.
@@ -39,7 +39,7 @@ pub(super) struct Container {
 
 impl Container {
     /// Reads the variables of this process.
-    pub(super) fn look() -> Result<Self, Failure> {
+    pub(super) fn from_environment() -> Result<Self, Failure> {
         let text = |value: std::ffi::OsString| value.to_string_lossy().into_owned();
         let mut variables: BTreeMap<String, String> =
             std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
@@ -77,27 +77,27 @@ impl Container {
         named.chain(SETTINGS.iter().map(PathBuf::from)).find(|path| path.exists())
     }
 
-    /// Gives new data directories their identity, if the node is told its cluster or has to share it with others.
+    /// Formats new data directories if a cluster id is given or the node belongs to a cluster.
     pub(super) fn prepare(&self, config: &BrokerConfig) -> Result<(), Failure> {
         let directories = all(config);
         directories.iter().try_for_each(|directory| check_writable(directory))?;
-        let told = self.environment.cluster_id.as_deref();
-        let Some(mut cluster_id) = told.or(config.cluster.as_ref().map(|_| CLUSTER_ID)).map(str::to_owned) else {
+        let configured = self.environment.cluster_id.as_deref();
+        let Some(mut cluster_id) = configured.or(config.cluster.as_ref().map(|_| CLUSTER_ID)).map(str::to_owned) else {
             return Ok(());
         };
         if self.environment.is_bitnami {
-            // There, the directory knows better.
+            // In Bitnami's image, the id of a formatted directory overrides the variable.
             let found = directories.iter().find_map(|directory| identity(directory).transpose()).transpose()?;
             cluster_id = found.map_or(cluster_id, |found| found.cluster_id);
         }
-        let directories = Directories::look(config, &cluster_id).map_err(|failure| {
+        let directories = Directories::scan(config, &cluster_id).map_err(|failure| {
             failure.remedy("Mount an empty volume, or give the variables of the node that this one belongs to.")
         })?;
         directories.empty.iter().try_for_each(|directory| directories.format(directory))
     }
 }
 
-/// Where the data are among these mounts, in the words of proc(5): the fifth one of a line is the mount point.
+/// Chooses the data directory from the text of `/proc/self/mountinfo`, whose fifth field is the mount point.
 fn data_directory(mounts: &str) -> &'static str {
     let mut points = mounts.lines().filter_map(|line| line.split(' ').nth(4));
     if points.any(|point| BITNAMI_VOLUMES.contains(&point)) { BITNAMI_DATA_DIRECTORY } else { DATA_DIRECTORY }

@@ -1,4 +1,4 @@
-//! Starts what a broker serves over HTTP: health checks and metrics, the console, and the schema registry.
+//! Starts a broker's HTTP services: health checks and metrics, the console, and the schema registry.
 
 use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -23,11 +23,11 @@ use crate::support::failure::Failure;
 pub(super) struct OwnWeb {
     web: Web,
     cluster: Cluster,
-    /// The listener that they use, as it is advertised. `None` if a file says how they reach the cluster.
+    /// The advertised listener that they connect to. `None` if a client config file describes the connection.
     advertised: Option<Listener>,
 }
 
-/// Opens the configured ports. The shards must answer the returned questions.
+/// Opens the configured ports. The shards must answer the metrics queries in the returned inbox.
 pub(super) fn start(
     config: &BrokerConfig,
     shards: usize,
@@ -35,19 +35,19 @@ pub(super) fn start(
     if config.admin_address.is_none() && config.web.is_none() {
         return Ok((None, None));
     }
-    // The threads inherit this: a SIGTERM must come to the shards and not to them, where it would end the process.
+    // New threads inherit the mask. SIGTERM must reach the shards; on these threads it would kill the process.
     block_signals()?;
-    let (asker, pushes, queries) = queries(shards);
+    let (metrics_client, pushes, queries) = queries(shards);
     if let Some(address) = &config.admin_address {
-        corelane_admin::start(address, asker.clone(), pushes)?;
+        corelane_admin::start(address, metrics_client.clone(), pushes)?;
     }
-    let web = config.web.clone().map(|web| OwnWeb::listen(config, web, asker)).transpose()?;
+    let web = config.web.clone().map(|web| OwnWeb::listen(config, web, metrics_client)).transpose()?;
     let has_console = config.web.as_ref().is_some_and(|web| web.console_address.is_some());
     Ok(((config.admin_address.is_some() || has_console).then_some(queries), web))
 }
 
 impl OwnWeb {
-    fn listen(config: &BrokerConfig, web: WebConfig, asker: MetricsClient) -> Result<Self, Failure> {
+    fn listen(config: &BrokerConfig, web: WebConfig, metrics_client: MetricsClient) -> Result<Self, Failure> {
         let ((cluster, mechanisms), advertised) = match web.access {
             WebAccess::Listener(index) => {
                 let security = &config.security[index];
@@ -73,12 +73,12 @@ impl OwnWeb {
             registry_topic: web.registry_topic,
             mechanisms,
             https: web.https,
-            shards: Some(asker),
+            shards: Some(metrics_client),
         };
         Ok(Self { web: listen(options, "corelane.console.password")?, cluster, advertised })
     }
 
-    /// Begins to serve. Only now is the broker's port known, if the system chose it.
+    /// Starts serving once the broker is ready. A port that the system chose is not known earlier.
     pub(super) fn serve(mut self, ready: &Ready) {
         if let Some(Listener { name, host, port }) = self.advertised
             && let Some((_, addresses)) = ready.listening.iter().find(|(listener, _)| *listener == name)
@@ -88,7 +88,7 @@ impl OwnWeb {
             self.cluster.config.bootstrap = vec![address.clone()];
             self.cluster.shortcut = Some((address, connectable(*local)));
         }
-        // The broker serves whether or not anybody reads this.
+        // A closed output must not stop the broker.
         let _ = writeln!(std::io::stdout().lock(), "{}", self.web.locations());
         self.web.serve(self.cluster);
     }

@@ -1,14 +1,10 @@
-//! `corelane check` as a user and a script meet it. The machine is a folder of sample files, so that the result does not
-//! depend on the real one; what is measured and tried is left out, or is only read.
-
-#![allow(missing_docs)]
+//! The output and exit status of `corelane check`. A folder of sample files stands in for the machine, so that results
+//! do not depend on the real one. Real measurements are skipped, or are read without being judged.
 
 use std::path::Path;
 use std::process::Output;
 
-mod support;
-
-use support::run;
+use crate::support::run;
 
 /// A machine on which nothing costs latency.
 const QUIET: &[(&str, &str)] = &[
@@ -90,8 +86,8 @@ fn the_directories_come_from_the_settings_of_the_broker() {
         let (status, text) = result(check(root.path(), arguments));
         assert_eq!(status, Some(0), "{text}");
         assert!(text.contains(&format!("\n{}:\n", first.display())), "{text}");
-        let place = format!("\n{} (not there yet, so {}):\n", second.display(), root.path().display());
-        assert!(text.contains(&place), "{text}");
+        let heading = format!("\n{} (not there yet, so {}):\n", second.display(), root.path().display());
+        assert!(text.contains(&heading), "{text}");
     }
     assert!(!second.exists());
 }
@@ -124,7 +120,7 @@ fn a_data_directory_is_measured_and_left_as_it_was() {
     let directory = tempfile::tempdir().unwrap();
     let output = run(&["check", "--json", "--dir", directory.path().to_str().unwrap()], b"");
     let text = String::from_utf8(output.stdout).unwrap();
-    // Whether this machine costs latency is not for the test to say.
+    // The result depends on the real machine, so both statuses are accepted.
     assert!(matches!(output.status.code(), Some(0 | 1)), "{text}");
     let rows: Vec<serde_json::Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     let syncs = rows.iter().find(|row| row["check"] == "syncs").unwrap();

@@ -1,12 +1,8 @@
 //! `corelane log dump` on the files of a broker that was stopped, and on damaged ones.
 
-#![allow(missing_docs)]
-
-mod support;
-
 use std::path::Path;
 
-use support::{Broker, failure, run};
+use crate::support::{Broker, failure, run};
 
 fn dump(path: &Path, arguments: &[&str]) -> String {
     let output = run(&[&["log", "dump", path.to_str().unwrap()], arguments].concat(), b"");
@@ -77,10 +73,10 @@ fn every_file_of_a_directory_is_explained() {
     assert!(recovery.contains("topic: t partition: 0 offset: 30"), "{recovery}");
     assert!(dump(&directory.join(".kafka_cleanshutdown"), &[]).contains("brokerEpoch: "));
     assert!(dump(&directory.join("__cluster_metadata-0/quorum-state"), &[]).contains("leader"));
-    damaged_files_are_told_with_the_position(&directory);
+    damaged_files_are_reported_with_the_position(&directory);
 }
 
-fn damaged_files_are_told_with_the_position(directory: &Path) {
+fn damaged_files_are_reported_with_the_position(directory: &Path) {
     let copy = directory.join("../t-0");
     std::fs::create_dir_all(&copy).unwrap();
     let whole = std::fs::read(directory.join("t-0/00000000000000000000.log")).unwrap();

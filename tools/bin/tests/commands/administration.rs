@@ -1,14 +1,10 @@
-//! What the command says of a cluster and changes in it: topics, settings, offsets, records, groups.
-
-#![allow(missing_docs)]
-
-mod support;
+//! The admin commands: topics, settings, offsets, records, cluster, groups and transactions.
 
 use std::time::{Duration, Instant};
 
-use support::Broker;
+use crate::support::{self, Broker};
 
-/// The value of a field in a line of JSON, as it stands there.
+/// The raw value of a field in a line of JSON.
 fn field<'a>(line: &'a str, name: &str) -> &'a str {
     let (_, behind) = line.split_once(&format!("\"{name}\":")).unwrap_or_else(|| panic!("{line} has no {name}"));
     behind.split([',', '}']).next().unwrap().trim_matches('"')
@@ -24,7 +20,7 @@ fn filled(broker: &Broker, topic: &str) {
 }
 
 #[test]
-fn topics_are_told_as_json() {
+fn topics_are_printed_as_json() {
     let broker = Broker::start(&[]);
     let created = broker.ok("topics create", &["t", "--partitions", "2", "--config", "flush.ms=5", "--json"], b"");
     assert_eq!(created, "{\"topic\":\"t\",\"outcome\":\"created\"}\n");
@@ -146,7 +142,7 @@ fn a_group_reads_on_where_it_was() {
     let read = |more: &[&str]| broker.ok("consume", &[&how[..], more].concat(), b"");
     let first = read(&["--max-messages", "7"]);
     let rest = read(&["--exit"]);
-    let mut all: Vec<&str> = first.split(' ').chain(rest.split(' ')).filter(|place| !place.is_empty()).collect();
+    let mut all: Vec<&str> = first.split(' ').chain(rest.split(' ')).filter(|position| !position.is_empty()).collect();
     all.sort_unstable();
     let expected: Vec<String> = (0..2).flat_map(|p| (0..10).map(move |o| format!("{p}:{o}"))).collect();
     assert_eq!(all, expected);
@@ -314,7 +310,7 @@ fn completions_are_printed_for_every_shell() {
 }
 
 #[test]
-fn transactions_are_told_and_ended() {
+fn transactions_are_listed_and_ended() {
     let broker = Broker::start(&[]);
     broker.ok("topics create", &["ledger"], b"");
     let done = ["-t", "ledger", "--num-records", "20", "--record-size", "10", "--transactional-id", "done"];
@@ -346,7 +342,7 @@ fn transactions_are_told_and_ended() {
     assert_eq!(states, ["Ongoing", "CompleteCommit"]);
     assert!(described.contains("\"partitions\":[\"ledger-0\"]"), "{described}");
 
-    // Its coordinator knows of it, so it does not hang; it can be aborted in one partition all the same.
+    // The coordinator knows the transaction, so it is not hanging. It can still be aborted in one partition.
     assert_eq!(broker.ok("transactions hanging", &["ledger", "--minutes", "0", "--json"], b""), "");
     let open = broker.ok("transactions producers", &["ledger:0", "--json"], b"");
     let open = open.lines().find(|line| field(line, "transaction_start_offset") != "null").unwrap();
@@ -355,7 +351,7 @@ fn transactions_are_told_and_ended() {
     assert!(said.contains("is aborted"), "{said}");
     let said = broker.fails("transactions abort", &["ledger:0", "--start-offset", &start], b"");
     assert!(said.contains("no open transaction begins at offset"), "{said}");
-    // By its ids, as brokers before Kafka 3.0 need it; what is not open any more is ended all the same.
+    // Abort by ids, as brokers before Kafka 3.0 require. This succeeds even if the transaction is no longer open.
     let (id, epoch) = (field(open, "producer_id"), field(open, "producer_epoch"));
     let by_ids = ["ledger:0", "--producer-id", id, "--producer-epoch", epoch, "--coordinator-epoch", "0"];
     let said = broker.ok("transactions abort", &by_ids, b"");
@@ -367,8 +363,8 @@ fn transactions_are_told_and_ended() {
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(output.status.code() == Some(2) && said.contains(missing), "{command}: {said}");
     }
-    let asked = broker.ok("transactions producers", &["ledger:0", "--broker-id", "1", "--json"], b"");
-    assert!(asked.lines().any(|line| field(line, "producer_id") == id), "{asked}");
+    let of_broker = broker.ok("transactions producers", &["ledger:0", "--broker-id", "1", "--json"], b"");
+    assert!(of_broker.lines().any(|line| field(line, "producer_id") == id), "{of_broker}");
     assert_eq!(broker.ok("transactions hanging", &["--broker-id", "1", "--minutes", "0", "--json"], b""), "");
     let said = broker.ok("transactions terminate", &["open"], b"");
     assert!(said.contains("nothing is open"), "{said}");
