@@ -1,4 +1,4 @@
-"""Records come back the same whichever way they get from the page cache to the socket, and the way is the one asked for."""
+"""Records come back the same whichever way they get from the page cache to the socket, and the broker chooses the way."""
 
 from pathlib import Path
 
@@ -17,14 +17,13 @@ def writes_of(broker) -> int:
     raise AssertionError("the kernel does not count write calls")
 
 
-@pytest.mark.parametrize("path", ["copy", "sendfile"])
-def test_records_come_back_the_same(brokers, broker_kind, clients, path):
-    if broker_kind == "kafka":
-        pytest.skip("the setting is Corelane's own")
-    broker = brokers.create(broker_kind, **{"corelane.fetch.path": path}).start()
+# A fetch of less than 64 KiB is copied, and a larger one goes by sendfile(2).
+@pytest.mark.parametrize("size", ["small", "large"])
+def test_records_come_back_the_same(brokers, broker_kind, clients, size):
+    broker = brokers.create(broker_kind).start()
     client = clients["confluent-kafka"]
     create_topic(broker, "fetched", partitions=2, segment_bytes=1 << 20)
-    records = every_shape(2) + numbered(2_000, partitions=2)
+    records = numbered(100, partitions=2) if size == "small" else every_shape(2) + numbered(2_000, partitions=2)
     acknowledged = client.produce(broker.address, "fetched", records)
     for partition, expected in by_partition(records, acknowledged).items():
         assert_same(expected, client.consume(broker.address, "fetched", partition))
@@ -33,13 +32,20 @@ def test_records_come_back_the_same(brokers, broker_kind, clients, path):
         assert_same(expected[middle:], client.consume(broker.address, "fetched", partition, start=middle))
 
 
-def test_the_way_is_the_one_asked_for(brokers, broker_kind, clients):
+@pytest.mark.parametrize("path", ["copy", "sendfile"])
+def test_the_setting_of_the_way_is_accepted_with_a_notice(brokers, path):
+    broker = brokers.create("corelane-1", **{"corelane.fetch.path": path}).start()
+    broker.stop()
+    assert "corelane.fetch.path" in broker.log_path.read_text()
+
+
+@pytest.mark.parametrize("path", [None, "copy", "sendfile"])
+def test_the_size_alone_decides_the_way(brokers, broker_kind, clients, path):
     if broker_kind != "corelane-1":
         pytest.skip("told on one shard only: between shards, wake-ups count as writes too")
     calls = {}
-    # What is less than 64 KiB is copied unless it has to go the other way; what is more is not, unless it has to be.
-    for path, count in (("copy", 100), ("sendfile", 100), ("auto", 100), ("auto", 20_000), ("copy", 20_000)):
-        broker = brokers.create(broker_kind, **{"corelane.fetch.path": path}).start()
+    for count in (100, 20_000):
+        broker = brokers.create(broker_kind, **({"corelane.fetch.path": path} if path else {})).start()
         create_topic(broker, "fetched")
         clients["confluent-kafka"].produce(broker.address, "fetched", numbered(count, step_ms=1))
         with Connection(broker.address) as connection:
@@ -53,8 +59,5 @@ def test_the_way_is_the_one_asked_for(brokers, broker_kind, clients):
             before = writes_of(broker)
             for _ in range(100):
                 fetch()
-            calls[path, count] = writes_of(broker) - before
-    copied = calls["copy", 100]
-    assert calls["sendfile", 100] - copied >= 100, calls
-    assert calls["auto", 100] - copied < 50, calls
-    assert calls["auto", 20_000] - calls["copy", 20_000] >= 100, calls
+            calls[count] = writes_of(broker) - before
+    assert calls[100] < 50 and calls[20_000] >= 100, calls

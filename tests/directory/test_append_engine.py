@@ -38,6 +38,8 @@ def test_the_way_is_the_one_asked_for(brokers, broker_kind, clients, engine):
     assert (zeros_behind(broker, "strict") >= BLOCK_BYTES) == (engine in ("auto", "direct"))
     broker.stop()
     assert zeros_behind(broker, "strict") < BLOCK_BYTES, "a clean stop leaves none"
+    # `ring` acts as `inline`, and the start says so.
+    assert ("corelane.append.engine" in broker.log_path.read_text()) == (engine == "ring")
 
 
 def test_apache_kafka_cuts_off_the_zeros_that_a_kill_has_left(brokers, broker_kind, tmp_path, clients):
