@@ -6,7 +6,6 @@ import os
 import re
 import shutil
 import signal
-import zlib
 
 import pytest
 from xdist.scheduler import LoadScopeScheduling
@@ -17,9 +16,8 @@ from harness.java import QUICK_START
 from harness.machine import SmallDisk, without_io_uring
 from harness.paths import WORK
 from harness.secured import SECURED, WAYS
+from harness.tiers import CORELANE_KINDS, alternate_shards, default_cases
 from harness.toolbox import Toolbox
-
-CORELANE_KINDS = ["corelane-1", "corelane-2"]
 
 
 def pytest_addoption(parser):
@@ -85,31 +83,22 @@ def pytest_generate_tests(metafunc):
 def pytest_itemcollected(item):
     if item.nodeid.startswith("cluster/"):
         item.add_marker("cluster")
+    # Two shards do all that one does, and more.
+    if item.nodeid.startswith("protocol/"):
+        item.add_marker(pytest.mark.default_cases(broker_kind=["corelane-2"]))
 
 
 def pytest_collection_modifyitems(config, items):
-    """Without --full, each case of a test marked `in_turn` runs on one shard or on two, in turn, and not on both."""
-    if config.option.full or config.option.broker:
+    """Without --full, deselects the repetitions; see harness/tiers.py."""
+    option = config.option
+    if option.full or option.broker:
         return
-    cases: dict[object, list[str]] = {}
-    in_turn = []
-    for item in items:
-        params = dict(item.callspec.params) if hasattr(item, "callspec") else {}
-        kind = params.pop("broker_kind", None)
-        if item.get_closest_marker("in_turn") and kind in CORELANE_KINDS:
-            of_test, case = cases.setdefault(item.function, []), str(sorted(params.items()))
-            if case not in of_test:
-                of_test.append(case)
-            in_turn.append((item, kind, of_test, case))
-    left = set()
-    for item, kind, of_test, case in in_turn:
-        # Each test begins with another kind, so that no client meets the same number of shards in all of them.
-        turn = (zlib.crc32(item.originalname.encode()) + of_test.index(case)) % len(CORELANE_KINDS)
-        # Two shards do all that one does, and more.
-        if kind != (CORELANE_KINDS[turn] if len(of_test) > 1 else "corelane-2"):
-            left.add(item)
-    items[:] = [item for item in items if item not in left]
-    config.hook.pytest_deselected(items=list(left))
+    # Parts of `tests/run --full` use these options, and need every client.
+    needs_all = option.security or option.without_io_uring or option.reference
+    chosen = items if needs_all else default_cases(items)
+    kept = set(alternate_shards(chosen))
+    config.hook.pytest_deselected(items=[item for item in items if item not in kept])
+    items[:] = [item for item in items if item in kept]
 
 
 class ByBroker(LoadScopeScheduling):

@@ -46,8 +46,11 @@ MEMBER_IDS = [
 SHARED_SECONDS_MAX = 60
 
 SCENARIOS = {}
-# Scenarios about options and files, which the broker hears nothing of.
-OF_THE_PROGRAM = {"failures", "settings-of-clients", "internal-topics"}
+# The others repeat a command with further members or options, and are played with --full.
+DEFAULT_SCENARIOS = {
+    "topics", "configs", "console", "groups", "group-with-a-member", "offsets-and-records", "cluster", "dumped-files",
+    "settings-of-clients",
+}
 
 
 def scenario(play):
@@ -88,9 +91,8 @@ def played(name, who, program, broker) -> list[str]:
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_the_command_prints_what_the_tool_prints(name, broker, broker_kind, toolbox, tmp_path, full):
-    if name in OF_THE_PROGRAM and broker_kind == "corelane-2" and not full:
-        pytest.skip("the number of shards makes no difference; played with --full")
+@pytest.mark.default_cases(name=DEFAULT_SCENARIOS)
+def test_the_command_prints_what_the_tool_prints(name, broker, toolbox, tmp_path):
     theirs = played(name, "theirs", toolbox, broker)
     ours = played(name, "ours", Ours(tmp_path), broker)
     difference = "\n".join(difflib.unified_diff(theirs, ours, "Kafka's tool", "corelane", lineterm="", n=1))

@@ -154,6 +154,7 @@ def test_lines_go_from_a_file_through_a_topic_into_a_file(brokers, broker_kind, 
     while_alive(lambda: committed_values(broker, "lines") == lines * 2, "every line once more", worker)
 
 
+@pytest.mark.full_only
 def test_kills_with_a_source_that_writes_exactly_once(brokers, broker_kind, worker_on, tmp_path, full, capsys):
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)

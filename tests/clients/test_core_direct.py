@@ -145,10 +145,12 @@ def test_producers_and_consumers_reach_every_partition_at_its_shard(broker, clie
 
 
 @pytest.mark.parametrize("name", ["java", "confluent-kafka"])
+@pytest.mark.default_cases(name=["confluent-kafka"])
 def test_groups_of_three_with_one_leaving_and_one_crashing(broker, clients, topic, name):
     Stage(broker, clients, name, topic).play(one_leaves_and_one_crashes)
 
 
+@pytest.mark.full_only
 def test_kafkas_tools_see_the_shards(broker, topic):
     address = ("--bootstrap-server", broker.address)
     kafka_tool("kafka-topics", *address, "--create", "--topic", topic, "--partitions", 4)

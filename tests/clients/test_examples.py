@@ -4,6 +4,8 @@ import re
 import subprocess
 import sys
 
+import pytest
+
 from harness.paths import REPOSITORY
 
 
@@ -20,11 +22,13 @@ def run(program: str, *arguments: str) -> list[str]:
     return ran.stdout.splitlines()
 
 
+@pytest.mark.in_turn
 def test_readme(broker):
     [program] = programs("README.md", broker)
     assert run(program)[-1].endswith("b'who' b'hello from Python'")
 
 
+@pytest.mark.in_turn
 def test_streaming_this_machine(broker):
     produce, consume = programs("docs/start/streaming-this-machine.md", broker)
     sent = run(produce, "3")

@@ -19,6 +19,7 @@ def writes_of(broker) -> int:
 
 # A fetch of less than 64 KiB is copied, and a larger one goes by sendfile(2).
 @pytest.mark.parametrize("size", ["small", "large"])
+@pytest.mark.in_turn
 def test_records_come_back_the_same(brokers, broker_kind, clients, size):
     broker = brokers.create(broker_kind).start()
     client = clients["confluent-kafka"]

@@ -253,21 +253,25 @@ def test_one_leaves_and_one_crashes(play, name):
 
 
 @pytest.mark.parametrize("name", clients_with("cooperative-sticky"))
+@pytest.mark.default_cases(name=["confluent-kafka"])
 def test_cooperative_rebalance(play, name):
     play(cooperative_rebalance)
 
 
 @pytest.mark.parametrize("name", clients_with(static=True))
+@pytest.mark.default_cases(name=["confluent-kafka", "franz-go"])
 def test_a_static_member_comes_back(play, name):
     play(static_member_comes_back)
 
 
 @pytest.mark.parametrize("name", clients_with())
+@pytest.mark.default_cases(name=["confluent-kafka", "java"])
 def test_commit_and_resume(play, name):
     play(commit_and_resume)
 
 
 @pytest.mark.parametrize("name", clients_with())
+@pytest.mark.default_cases(name=["franz-go"])
 def test_start_at_the_end(play, name):
     play(start_at_the_end)
 
@@ -334,6 +338,7 @@ def group_changes_over_and_back(stage: Stage, **how) -> None:
 
 
 @pytest.mark.parametrize("name", [name for name, has in ABILITIES.items() if has.consumer_protocol])
+@pytest.mark.default_cases(name=["confluent-kafka"])
 def test_consumer_protocol(name, brokers, broker_kind, clients, topic):
     """KIP-848: the broker assigns, by each of its assignors, topics by name and by pattern. One story beside the other."""
     # Both members of a classic group are there at its first rebalance: from the second on, what librdkafka assigns with

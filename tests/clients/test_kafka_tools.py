@@ -90,6 +90,7 @@ def test_console_producer_and_consumer(tool, broker, topic):
 
 
 @pytest.mark.parametrize("acks", ["0", "1", "all"])
+@pytest.mark.default_cases(acks=["0"])
 def test_console_producer_acks(tool, broker, clients, topic, acks):
     create_topic(broker, topic)
     tool(

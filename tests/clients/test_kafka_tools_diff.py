@@ -25,6 +25,14 @@ NOT_YET = {
     "kafka-features": "share.version and streams.version are not finalized",
 }
 
+# Further scenarios of a tool, and the tools that only produce and consume.
+REPETITIONS = {
+    "kafka-configs-quotas", "kafka-console-consumer-group", "kafka-consumer-groups-of-the-consumer-protocol",
+    "kafka-consumer-groups-reset", "kafka-consumer-groups-delete", "kafka-cluster-unregister", "kafka-producer-perf-test",
+    "kafka-consumer-perf-test", "kafka-e2e-latency", "kafka-verifiable-producer", "kafka-verifiable-consumer",
+    "kafka-replica-verification",
+}
+
 
 @pytest.fixture(scope="module")
 def on_kafka(module_brokers, toolbox):
@@ -46,6 +54,7 @@ def play(name: str, toolbox: Toolbox, broker) -> list[str]:
 
 @pytest.mark.in_turn
 @pytest.mark.parametrize("name", tool_scenarios.SCENARIOS)
+@pytest.mark.default_cases(name=tool_scenarios.SCENARIOS.keys() - REPETITIONS)
 def test_tools_say_what_they_say_on_kafka(name, broker_kind, module_brokers, toolbox, on_kafka):
     if broker_kind == "kafka":
         # Nothing but chance may differ between two runs on Kafka itself.

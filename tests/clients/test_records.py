@@ -39,6 +39,7 @@ REFERENCE_WRITER, REFERENCE_READER = "java", "franz-go"
 
 
 @pytest.mark.parametrize("codec", CODECS)
+@pytest.mark.one_of("codec")
 def test_every_shape_is_written(client, broker, clients, topic, codec, full):
     create_topic(broker, topic, partitions=3)
     expected = written(client, broker, topic, every_shape(3), codec=codec)
@@ -64,12 +65,14 @@ def written_by_reference(clients):
 
 
 @pytest.mark.parametrize("codec", CODECS)
+@pytest.mark.one_of("codec")
 def test_every_shape_is_read(client, broker, written_by_reference, clients, codec):
     topic, expected = written_by_reference(broker, codec)
     check(clients[REFERENCE_WRITER], expected, client, broker, topic)
 
 
 @pytest.mark.parametrize("acks", [0, 1, -1])
+@pytest.mark.one_of("acks")
 def test_acks(client, broker, topic, acks):
     create_topic(broker, topic)
     records = numbered(200)
@@ -98,6 +101,7 @@ def await_end(client, broker, topic, end):
 
 
 @pytest.mark.parametrize("codec", ["none", "lz4"])
+@pytest.mark.one_of("codec")
 def test_idempotent_producer(client, broker, topic, codec):
     if "idempotence" in client.lacks:
         pytest.skip(client.lacks["idempotence"])
@@ -110,6 +114,8 @@ def test_idempotent_producer(client, broker, topic, codec):
 
 
 @pytest.mark.many_shards
+@pytest.mark.default_cases(broker_kind=["corelane-1", "corelane-2"])
+@pytest.mark.default_cases(client=["confluent-kafka"])
 def test_read_from_an_offset(client, broker, clients, topic):
     """Also in the middle of a batch: the broker answers with the whole batch and the client skips."""
     create_topic(broker, topic)
@@ -120,6 +126,8 @@ def test_read_from_an_offset(client, broker, clients, topic):
 
 
 @pytest.mark.many_shards
+@pytest.mark.default_cases(broker_kind=["corelane-1", "corelane-2"])
+@pytest.mark.default_cases(client=["confluent-kafka"])
 def test_read_committed(client, broker, clients, topic):
     """Nothing here is in a transaction, so everything is committed."""
     create_topic(broker, topic)

@@ -4,6 +4,8 @@ import time
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
+import pytest
+
 from harness.batch import small
 from harness.session import Session
 from harness.topics import create_topic
@@ -12,6 +14,7 @@ RECEIVE_BYTES_MAX = 500_000
 READ_SECONDS_MAX = 20
 
 
+@pytest.mark.in_turn
 def test_more_than_one_answer_holds_is_read(broker, topic):
     create_topic(broker, topic)
     with Session(broker.address) as session:

@@ -195,6 +195,8 @@ def test_commit_abort_commit(stage):
 
 
 @pytest.mark.many_shards
+@pytest.mark.default_cases(broker_kind=["corelane-1", "corelane-2"])
+@pytest.mark.default_cases(client=["confluent-kafka"])
 def test_transactions_of_others_are_read(client, broker, clients, topic):
     stage = Stage(broker, clients, clients[WRITER], topic)
     stage.write_plain(2)
@@ -226,6 +228,7 @@ def test_offsets_are_committed_with_the_transaction(stage):
     stage.check(stage.judge)
 
 
+@pytest.mark.default_cases(client=["confluent-kafka", "java"])
 def test_an_open_transaction_holds_readers_back(stage):
     stage.write_plain(2)
     stage.transact(Round(stage.records(10)), Round(stage.records(10), commit=False))
@@ -241,6 +244,7 @@ def test_an_open_transaction_holds_readers_back(stage):
     stage.check(stage.client)
 
 
+@pytest.mark.default_cases(client=["confluent-kafka", "java"])
 def test_an_open_transaction_times_out(stage):
     started = time.monotonic()
     stage.transact(Round(stage.records(10), commit=None), timeout_ms=TIMEOUT_MS)

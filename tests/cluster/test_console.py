@@ -1,10 +1,13 @@
 """Do the console and the registry reach every broker of a cluster, and go on when one is killed?"""
 
+import pytest
+
 from console.browser import Tab, chromium
 from console.site import PASSWORD
 from harness.web import Registry, avro, served
 
 
+@pytest.mark.full_only
 def test_the_console_and_the_registry_outlive_a_leader(cluster, topic):
     schemas = f"{topic}-schemas"
     cluster.create_topic(topic, [1, 2, 3], [2, 3, 1], [3, 1, 2])

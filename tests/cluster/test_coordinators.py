@@ -2,6 +2,8 @@
 
 from collections import Counter
 
+import pytest
+
 from crash.check import assert_copied_once, values_of
 from harness.copier import Copier
 from harness.drivers import Confluent
@@ -33,6 +35,7 @@ def lead_by_the_next(cluster, turn):
     cluster.elect_preferred_leaders()
 
 
+@pytest.mark.default_cases(cluster_kind=["corelane"])
 def test_a_copy_job_goes_on_while_coordinators_move(cluster, tmp_path):
     cluster.create_topic("source", [1, 2, 3])
     cluster.create_topic("target", [1, 2, 3], [2, 3, 1], [3, 1, 2])

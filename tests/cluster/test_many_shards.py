@@ -32,6 +32,7 @@ def produce_to_each(cluster, *leaders):
             until("the record is acknowledged", lambda produce=produce: produce().error == 0)
 
 
+@pytest.mark.full_only
 def test_all_replicas_end_up_equal(wide_cluster):
     cluster = wide_cluster
     cluster.create_topic(TOPIC, *([1 + (index + nth) % 3 for nth in range(3)] for index in PARTITIONS))

@@ -95,6 +95,7 @@ def test_replicas_in_sync_are_not_held_back(cluster):
             alter_configs(cluster, (BROKER, number, f"{side}.replication.throttled.rate", None))
 
 
+@pytest.mark.full_only
 def test_kafkas_tool_moves_with_a_throttle_and_takes_it_away(cluster, tmp_path):
     cluster.create_topic("moved", [1, 2], max_message_bytes=2 * BATCH_BYTES)
     fill(cluster, "moved")

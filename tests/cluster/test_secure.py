@@ -51,6 +51,7 @@ def consume(cluster, topic, count):
 
 # Each leads once: Apache Kafka's broker, and one of ours.
 @pytest.mark.parametrize("leader, others", [(1, (2, 3)), (2, (3, 1))])
+@pytest.mark.default_cases(leader=[2])
 def test_acknowledged_records_survive_their_leader(secure_cluster, leader, others):
     cluster, topic = secure_cluster, f"orders-of-{leader}"
     cluster.create_topic(topic, [leader, *others], min_insync_replicas=2)
@@ -142,6 +143,7 @@ class OtherProtocols(Security):
         }
 
 
+@pytest.mark.full_only
 def test_nodes_are_reached_by_every_protocol(cluster_toolbox, tmp_path):
     cluster = SecureCluster(tmp_path, ["corelane", "corelane"], cluster_toolbox, OtherProtocols)
     try:

@@ -120,6 +120,7 @@ def test_lag_and_offset_reset(site, tab, topic):
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
+@pytest.mark.default_cases(protocol=["consumer"])
 def test_an_active_group_shows_its_members_and_is_not_changed(site, tab, topic, protocol):
     with site.consumer(topic, **{"group.protocol": protocol, "client.id": "<b>worker</b>"}) as consumer:
         consumer.subscribe([topic])

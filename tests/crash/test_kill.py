@@ -20,7 +20,8 @@ from harness.topics import create_topic
 
 pytestmark = pytest.mark.in_turn
 
-CYCLES_DEFAULT = 5
+CYCLES_DEFAULT = 3
+CYCLES_OF_REFERENCE = 5
 CYCLES_FULL = 30
 RECORDS_PER_SECOND = 4_000
 # Less than the time after which a client takes a request for lost, and sends it again: nothing may hang that long.
@@ -99,6 +100,7 @@ def create_topics(broker, **configs) -> dict[str, int]:
 
 
 @pytest.mark.parametrize("way", ["default", "strict", "strict inline"])
+@pytest.mark.default_cases(way=["default", "strict"])
 def test_kills_under_load(brokers, broker_kind, loads, tmp_path, full, way, capsys):
     settings = {"corelane.append.engine": "inline"} if "inline" in way else {}
     seed = random.randrange(1 << 32)
@@ -114,7 +116,7 @@ def test_kills_under_load(brokers, broker_kind, loads, tmp_path, full, way, caps
     load.acknowledged_after(0)
 
     # The reference needs some ten seconds for each start after a kill.
-    cycles = CYCLES_FULL if full and not broker.is_reference else CYCLES_DEFAULT
+    cycles = CYCLES_OF_REFERENCE if broker.is_reference else CYCLES_FULL if full else CYCLES_DEFAULT
     restart_to_ack_ms = []
     for _ in range(cycles):
         time.sleep(chance.uniform(0.2, 2.0))

@@ -13,7 +13,8 @@ from harness.session import NOT_READY
 
 pytestmark = pytest.mark.in_turn
 
-CYCLES_DEFAULT = 3
+CYCLES_DEFAULT = 2
+CYCLES_OF_REFERENCE = 3
 CYCLES_FULL = 20
 RECORDS_PER_SECOND = 400
 SESSION_MS = 6_000
@@ -82,7 +83,7 @@ def test_kills_with_groups(brokers, broker_kind, tmp_path, groups, full, capsys,
         load.acknowledged_after(0)
 
         # The reference needs some ten seconds for each start after a kill.
-        cycles = CYCLES_FULL if full and not broker.is_reference else CYCLES_DEFAULT
+        cycles = CYCLES_OF_REFERENCE if broker.is_reference else CYCLES_FULL if full else CYCLES_DEFAULT
         for _ in range(cycles):
             time.sleep(chance.uniform(0.2, 2.0))
             broker.kill()

@@ -16,7 +16,8 @@ from harness.topics import create_topic
 
 pytestmark = pytest.mark.in_turn
 
-CYCLES_DEFAULT = 3
+CYCLES_DEFAULT = 1
+CYCLES_OF_REFERENCE = 3
 CYCLES_FULL = 10
 WAYS = ("broker", "application", "both")
 PARTITIONS = 3
@@ -238,9 +239,9 @@ def test_kills_with_streams(brokers, broker_kind, application, full, capsys):
         create_topic(broker, topic, partitions=PARTITIONS)
     streams, clicks, output = application(broker), Clicks(broker), Output(broker)
     # The reference needs some ten seconds for each start after a kill.
-    cycles = CYCLES_FULL if full and not broker.is_reference else CYCLES_DEFAULT
+    cycles = CYCLES_OF_REFERENCE if broker.is_reference else CYCLES_FULL if full else CYCLES_DEFAULT
     # In each order, but each way as often as the others.
-    ways = [way for _ in range(0, cycles, len(WAYS)) for way in chance.sample(WAYS, len(WAYS))][:cycles]
+    ways = [way for _ in range(0, cycles, len(WAYS)) for way in chance.sample(WAYS, len(WAYS))][:cycles] if cycles > 1 else ["both"]
     try:
         streams.start()
         for cycle, way in enumerate(ways):

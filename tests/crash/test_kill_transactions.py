@@ -15,7 +15,8 @@ from harness.topics import create_topic
 
 pytestmark = pytest.mark.in_turn
 
-CYCLES_DEFAULT = 6
+CYCLES_DEFAULT = 3
+CYCLES_OF_REFERENCE = 6
 CYCLES_FULL = 20
 PARTITIONS = 3
 RECORDS_PER_SECOND = 300
@@ -122,7 +123,7 @@ def test_kills_with_transactions(brokers, broker_kind, copying, full, capsys):
     try:
         copier.start()
         # The reference needs some ten seconds for each start after a kill.
-        cycles = CYCLES_FULL if full and not broker.is_reference else CYCLES_DEFAULT
+        cycles = CYCLES_OF_REFERENCE if broker.is_reference else CYCLES_FULL if full else CYCLES_DEFAULT
         for cycle in range(cycles):
             before, begun = reader.count(), time.monotonic()
             deadline = begun + DELIVERY_SECONDS_MAX

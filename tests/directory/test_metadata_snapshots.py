@@ -63,6 +63,7 @@ def test_metadata_shell_reads_the_snapshot(stopped):
     assert {f"topic-{number}" for number in range(TOPICS - 5) if number != 7} <= set(shown)
 
 
+@pytest.mark.full_only
 def test_apache_kafka_starts_on_a_copy(stopped, tmp_path, clients):
     broker, _, records = stopped
     copy = tmp_path / "copy"

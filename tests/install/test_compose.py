@@ -40,6 +40,7 @@ def check_build(service: dict, image) -> None:
     assert list(mounts(service).values()) == list(image.run["Volumes"])
 
 
+@pytest.mark.full_only
 def test_one_broker(containers, image):
     (name, service), = services_of("one.yml").items()
     check_build(service, image)

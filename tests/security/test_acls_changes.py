@@ -94,6 +94,7 @@ def test_a_change_acts_at_once_on_every_connection(brokers, broker_kind):
         session.socket.close()
 
 
+@pytest.mark.full_only
 def test_acls_are_in_the_directory_and_kafka_reads_them(brokers, broker_kind, tmp_path):
     if broker_kind == "kafka":
         pytest.skip("its own directory")

@@ -25,6 +25,8 @@ def secured_broker(request, module_brokers, broker_kind):
 
 
 @pytest.mark.in_turn
+@pytest.mark.default_cases(secured_broker=["scram"])
+@pytest.mark.default_cases(client=["confluent-kafka", "java"])
 def test_records_and_transactions(secured_broker, client: Client, request):
     if secured_broker.is_reference and client.name == "kcat" and "scram" in request.node.callspec.id:
         pytest.skip("Kafka 4 refuses the SCRAM of librdkafka before 2.6.1, which Debian's kcat has")

@@ -35,6 +35,7 @@ def large(count: int) -> list:
     return [replace(record, value=VALUE) for record in numbered(count)]
 
 
+@pytest.mark.default_cases(client=["confluent-kafka", "java"])
 def test_a_consumer_reads_everything_at_its_rate(client, broker):
     begun = time.monotonic()
     received = client.consume(broker.address, "written", 0)
@@ -43,6 +44,7 @@ def test_a_consumer_reads_everything_at_its_rate(client, broker):
     assert time.monotonic() - begun > 1.5
 
 
+@pytest.mark.default_cases(client=["confluent-kafka", "java"])
 def test_a_producer_over_its_rate_writes_everything(client, broker, topic):
     create_topic(broker, topic)
     # kcat is started for each record.

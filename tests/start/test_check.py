@@ -1,4 +1,4 @@
-"""`corelane check` on machines that lack something for real. tools/bin/tests/check.rs has its output and exit status."""
+"""`corelane check` on machines that really lack something. tools/bin/tests/check.rs tests its output and status."""
 
 import errno
 import json

@@ -11,7 +11,7 @@ from harness.errors import KAFKA_STORAGE_ERROR
 from harness.session import Session, until_ready
 from harness.topics import create_topic
 
-pytestmark = pytest.mark.in_turn
+pytestmark = pytest.mark.one_of("kind")
 
 DISK_BYTES = 48 << 20
 RECORD_BYTES = 60_000

@@ -110,6 +110,7 @@ def test_a_copy_of_a_directory_is_refused(broker, disks):
 
 
 @pytest.mark.cluster
+@pytest.mark.full_only
 def test_a_broker_of_a_cluster_has_them_too(tmp_path, broker_kind, disks):
     if broker_kind != "corelane-2":
         pytest.skip("one cluster is enough")

@@ -2,7 +2,7 @@
 //!
 //! | variable | runs |
 //! | --- | --- |
-//! | `CORELANE_SIMULATION_SEEDS=n` | n seeds wherever runs are drawn from seeds, and crashes at every point instead of every fifth |
+//! | `CORELANE_SIMULATION_SEEDS=n` | n seeds wherever runs are drawn from seeds, and crashes at every point instead of a sample |
 //! | `CORELANE_SIMULATION_SEED=s` | only the seed that a failure named |
 //! | `CORELANE_SIMULATION_POINT=n` | only the crashes at the point of the disk that a failure named |
 //! | `CORELANE_SIMULATION_TRACE=file` | The whole course of the last run is written to that file. |
@@ -22,11 +22,26 @@ pub(crate) fn seeds(by_default: u64) -> Range<u64> {
     number("CORELANE_SIMULATION_SEED").map_or(0..count, |seed| seed..seed + 1)
 }
 
-/// The same life, cut at each of its points; at every fifth by default, since neighbours are nearly alike.
+fn is_exhaustive() -> bool {
+    number("CORELANE_SIMULATION_SEEDS").is_some()
+}
+
+/// The default tier crashes at every eleventh point, since neighbouring points are nearly alike.
+const DEFAULT_STEP: u64 = 11;
+
+/// One case for each crash point of the disk that this tier uses.
 pub(crate) fn cut_at_every_point(life: &Case, crash: Crash) -> Vec<Case> {
+    crash_at_every_nth_point(life, crash, if is_exhaustive() { 1 } else { DEFAULT_STEP })
+}
+
+pub(crate) fn crash_at_every_nth_point(life: &Case, crash: Crash, step: u64) -> Vec<Case> {
     let only = number("CORELANE_SIMULATION_POINT");
-    let step = if number("CORELANE_SIMULATION_SEEDS").is_some() { 1 } else { 5 };
     let is_chosen = |point: &u64| only.map_or(point.is_multiple_of(step), |only| only == *point);
     let points = (0..life.run().points).filter(is_chosen);
     points.map(|point| Case { crashes: vec![CrashAt { point, crash }], ..life.clone() }).collect()
+}
+
+/// The step between crash points: `by_default` in the default tier, and `exhaustive` in the full one.
+pub(crate) fn step(by_default: usize, exhaustive: usize) -> usize {
+    if is_exhaustive() { exhaustive } else { by_default }
 }

@@ -6,9 +6,9 @@ use corelane_simulation::toy::Mistake;
 use crate::chosen::seeds;
 
 /// Seeds of the default tier.
-const SEEDS: u64 = 6;
+const SEEDS: u64 = 2;
 /// Those of busy clusters.
-const BUSY_SEEDS: u64 = 3;
+const BUSY_SEEDS: u64 = 1;
 
 pub(crate) fn assert_good(outcome: &Outcome) {
     let told: Vec<&str> = outcome.failures.values().flat_map(|failure| failure.lines().take(2)).collect();

@@ -8,7 +8,7 @@ use corelane_simulation::plans::{
     changing_life, compacted_life, life_in_blocks, short_life, through_the_cache, wide_life,
 };
 
-use crate::chosen::cut_at_every_point;
+use crate::chosen::{crash_at_every_nth_point, cut_at_every_point};
 
 const SEED: u64 = 1;
 /// Seeds among which one is looked for that has a rare event.
@@ -131,7 +131,7 @@ fn is_found(planted: Planted, crash: Crash) {
     // From the end, where most has been acknowledged. Several lives, because in most of them the metadata log is damaged
     // so that there is no broker to be asked for its records.
     let mut cases =
-        (SEED..SEED + 8).flat_map(|seed| cut_at_every_point(&short_life(seed), crash).into_iter().rev().step_by(3));
+        (SEED..SEED + 8).flat_map(|seed| crash_at_every_nth_point(&short_life(seed), crash, 5).into_iter().rev().step_by(3));
     assert!(cases.any(accused), "an early acknowledgement was not found");
 }
 

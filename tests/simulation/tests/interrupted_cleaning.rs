@@ -9,6 +9,8 @@ use corelane_simulation::plans::short_life;
 use corelane_simulation::promises::Durability;
 use corelane_simulation::workload::{Plan, TopicPlan, Way};
 
+use crate::chosen;
+
 const FOLDER: &str = "/data/corelane/rolling-0";
 
 /// A topic of several segments.
@@ -111,16 +113,16 @@ fn check(tamper: fn(&Machine), step: usize) {
 
 #[test]
 fn a_copy_takes_the_place_of_all_segments_that_it_was_made_of() {
-    check(all_is_there, 1);
+    check(all_is_there, chosen::step(5, 1));
 }
 
 #[test]
 fn an_exchange_that_was_half_done_is_finished() {
-    check(some_are_deleted, 3);
-    check(the_log_is_renamed, 3);
+    check(some_are_deleted, chosen::step(7, 3));
+    check(the_log_is_renamed, chosen::step(7, 3));
 }
 
 #[test]
 fn copies_that_are_not_all_there_are_not_used() {
-    check(copies_are_incomplete, 3);
+    check(copies_are_incomplete, chosen::step(7, 3));
 }
