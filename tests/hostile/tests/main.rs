@@ -1,0 +1,14 @@
+//! All hostile tests in one program, because linking the broker takes longer than most of them run. They can share the
+//! process: memory and CPU time are counted for each thread.
+//!
+//! `cargo test -p corelane-hostile FILE::` runs the tests of one file.
+
+mod allocations;
+mod clients;
+mod cost_of_a_record;
+mod crowded_requests;
+mod fuzz;
+mod logins;
+mod long_names;
+mod metadata_changes;
+mod patterns;
