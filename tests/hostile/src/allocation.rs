@@ -1,6 +1,6 @@
-//! Counts what a thread has allocated, so that a test can say how much memory a few bytes from outside may cost.
+//! Counts the allocations of each thread, so that a test can bound the memory that an input costs.
 //!
-//! Memory of C libraries is not seen; of the codecs only zstd is one, and its window has a bound of its own.
+//! Memory of C libraries is not counted. Of the codecs only zstd is one, and its window has its own bound.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -12,7 +12,7 @@ thread_local! {
     static TAKEN: Cell<usize> = const { Cell::new(0) };
 }
 
-/// The system's allocator, which counts for each thread what is live and what was the most.
+/// The system's allocator, with counts of live and peak bytes for each thread.
 struct Counting;
 
 // SAFETY: (1) every call is passed on to the system's allocator unchanged, so its promises hold. (2) Counting touches
@@ -51,7 +51,7 @@ static ALLOCATOR: Counting = Counting;
 fn count(more: usize, less: usize) {
     CALLS.set(CALLS.get() + usize::from(more > 0));
     TAKEN.set(TAKEN.get().wrapping_add(more));
-    // Memory of other threads may be freed here, so the count can go below where it was.
+    // Memory of other threads may be freed here, so the count can fall below its initial value.
     let live = LIVE.get().wrapping_add(more).wrapping_sub(less);
     LIVE.set(live);
     if live.cast_signed() > PEAK.get().cast_signed() {
@@ -59,7 +59,7 @@ fn count(more: usize, less: usize) {
     }
 }
 
-/// A moment from which on this thread's allocations are looked at.
+/// The starting point of a measurement of this thread's allocations.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     live_bytes: usize,
@@ -68,7 +68,7 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Begins here. There is one peak a thread: an earlier mark then says no more than what came after this one.
+    /// Starts a measurement. A thread has only one peak, so this also resets the peak of earlier marks.
     #[must_use]
     pub fn here() -> Self {
         let live_bytes = LIVE.get();
@@ -76,25 +76,25 @@ impl Mark {
         Self { live_bytes, calls: CALLS.get(), taken_bytes: TAKEN.get() }
     }
 
-    /// The most bytes that were live at once since, beyond those of the beginning.
+    /// The peak of live bytes since the mark, above the level at the mark.
     #[must_use]
     pub fn peak_bytes(self) -> usize {
         PEAK.get().wrapping_sub(self.live_bytes)
     }
 
-    /// Bytes that are live now beyond those of the beginning; 0 if there are fewer.
+    /// Live bytes above the level at the mark, or 0.
     #[must_use]
     pub fn kept_bytes(self) -> usize {
         usize::try_from(LIVE.get().wrapping_sub(self.live_bytes).cast_signed()).unwrap_or(0)
     }
 
-    /// How often memory was allocated, or moved, since.
+    /// The number of allocations and reallocations since the mark.
     #[must_use]
     pub fn allocations(self) -> usize {
         CALLS.get() - self.calls
     }
 
-    /// Bytes that were allocated since, whether they are live or not.
+    /// Bytes allocated since the mark, including those freed again.
     #[must_use]
     pub fn allocated_bytes(self) -> usize {
         TAKEN.get().wrapping_sub(self.taken_bytes)

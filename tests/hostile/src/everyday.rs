@@ -1,4 +1,4 @@
-//! What clients ask every day, of one topic.
+//! Ordinary requests for one topic.
 
 use bytes::Bytes;
 use corelane_core::protocol::ErrorCode;
@@ -8,16 +8,13 @@ use corelane_core::protocol::messages::{
 
 use crate::world::Clients;
 
-/// The topic.
 pub const TOPIC: &str = "everyday";
-/// About when the simulation's wall clock begins.
+/// The approximate start of the simulation's wall clock.
 pub const WALL_MS: i64 = 1_750_000_000_000;
-/// Version of Produce that they speak.
 pub const PRODUCE_VERSION: i16 = 9;
-/// Version of Fetch that they speak.
 pub const FETCH_VERSION: i16 = 12;
 
-/// Makes the topic, with two partitions.
+/// Creates the topic with two partitions.
 ///
 /// # Panics
 /// If the broker refuses.
@@ -33,7 +30,7 @@ pub async fn create(clients: &Clients) {
     assert_eq!(answer.topics[0].error_code, ErrorCode::NONE);
 }
 
-/// Records for one of its partitions.
+/// A Produce request for one partition.
 #[must_use]
 pub fn produce(partition: i32, records: Bytes, acks: i16) -> ProduceRequest {
     let partition_data = vec![produce_request::PartitionProduceData { index: partition, records: Some(records) }];
@@ -49,7 +46,7 @@ pub fn produce(partition: i32, records: Bytes, acks: i16) -> ProduceRequest {
     }
 }
 
-/// What one of its partitions has from an offset on, at most a mebibyte of it.
+/// A Fetch request for at most 1 MiB of one partition.
 #[must_use]
 pub fn fetch(partition: i32, offset: i64) -> FetchRequest {
     let partition = fetch_request::FetchPartition {

@@ -1,6 +1,6 @@
-//! Runs a target on samples, on mutations of them and on noise, all from seeds: the same inputs on every machine.
+//! Runs a target on samples, mutations and noise. All come from seeds, so every machine gets the same inputs.
 //!
-//! A failure names its seed and shows its bytes, from which it becomes a test of its own.
+//! A failure names its seed and shows its bytes, which can be pasted into a regression test.
 
 use std::fmt::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -9,27 +9,25 @@ use corelane_core::test_support::Random;
 
 use crate::allocation::Mark;
 
-/// Runs as many times more cases as this says; for long runs by hand.
+/// Multiplies the number of cases, for long manual runs.
 pub const FACTOR_VARIABLE: &str = "CORELANE_FUZZ_FACTOR";
 
-/// Something that is called with bytes.
 pub type Call = Box<dyn Fn(&[u8])>;
-/// Something that draws an input.
+/// Generates an input.
 pub type Sample = Box<dyn Fn(&mut Random) -> Vec<u8>>;
 
-/// A function over bytes that must bear whatever they are.
+/// A function that must cope with any bytes.
 pub struct Target {
-    /// What the report calls it.
     pub name: String,
     /// Panics only on a defect.
     pub call: Call,
-    /// A well-formed input.
+    /// Generates a well-formed input.
     pub sample: Sample,
-    /// Inputs that are tried.
+    /// The number of inputs to try.
     pub cases: u64,
-    /// Bytes of memory that a call may hold at once for each byte of its input,
+    /// Peak memory that a call may use for each byte of its input.
     pub memory_per_byte_max: usize,
-    /// and whatever the input: an error's text, the first elements of a list.
+    /// Peak memory that it may use in addition: an error's text, the first elements of a list.
     pub memory_bytes_max: usize,
 }
 
@@ -37,7 +35,7 @@ impl Target {
     /// Tries all cases.
     ///
     /// # Panics
-    /// On the first that fails.
+    /// At the first case that fails.
     pub fn run(&self) {
         let factor = std::env::var(FACTOR_VARIABLE).ok().and_then(|text| text.parse().ok()).unwrap_or(1);
         for seed in 0..self.cases * factor {
@@ -47,10 +45,10 @@ impl Target {
         }
     }
 
-    /// Tries one input, as a test of a failure that was found once does.
+    /// Tries one input, for example that of a regression test.
     ///
     /// # Errors
-    /// What is wrong, with the bytes.
+    /// Describes the failure and shows the bytes.
     pub fn check(&self, input: &[u8]) -> Result<(), String> {
         let mark = Mark::here();
         let outcome = catch_unwind(AssertUnwindSafe(|| (self.call)(input)));
@@ -90,8 +88,8 @@ impl Target {
     }
 }
 
-/// Values that a length may have to do harm: the ends of each width, lengths just beyond what is there, and variable
-/// length numbers as large as they get and too long.
+/// Harmful values for a length: the limits of each width, lengths just beyond the input, and varints that are maximal
+/// or too long.
 const EXTREMES: &[&[u8]] = &[
     &[0x7f, 0xff, 0xff, 0xff],
     &[0x80, 0x00, 0x00, 0x00],
@@ -135,10 +133,10 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// The bytes that a report shows.
+/// Parses the bytes that a report shows.
 ///
 /// # Panics
-/// If it is no such text.
+/// If the text is not hexadecimal.
 #[must_use]
 pub fn from_hex(text: &str) -> Vec<u8> {
     let digit = |digit: u8| char::from(digit).to_digit(16).expect("a hexadecimal digit");

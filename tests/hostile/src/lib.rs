@@ -1,8 +1,8 @@
-//! What the broker has to bear: bytes that no honest client sends, and clients that do not behave.
+//! Tools that test the broker with malformed bytes and misbehaving clients.
 //!
-//! [`fuzz`] runs the [`targets`], plain functions over bytes, on samples and seeded mutations of them, and watches
-//! what they allocate. [`everyday`] has what an honest client asks. [`world`] starts the broker, unchanged, in the simulation, where hostile clients are as
-//! deterministic as honest ones.
+//! [`fuzz`] runs the [`targets`], plain functions over bytes, on samples and seeded mutations, and watches their
+//! allocations. [`everyday`] has the requests of an honest client. [`world`] starts the unchanged broker in the
+//! simulation, where hostile clients are deterministic.
 
 pub mod allocation;
 pub mod everyday;

@@ -7,11 +7,11 @@ use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-/// Runs a simulated broker on this thread, and gives the reasons in the order of the log.
+/// Runs a simulated broker on this thread, and returns the reasons in log order.
 pub fn of_closes(run: impl FnOnce()) -> Vec<String> {
     let (sender, reasons) = channel();
-    // With a single subscriber in the process, tracing lets the thread that reaches a line first decide for all threads
-    // whether it is logged. With two it asks each of them.
+    // With a single subscriber in the process, the first thread to reach an event decides for all threads whether it is
+    // logged. With two, tracing checks the subscriber of each thread.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     tracing::subscriber::with_default(tracing_subscriber::registry().with(Reasons(sender)), run);
     reasons.try_iter().collect()

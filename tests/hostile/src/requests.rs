@@ -1,4 +1,4 @@
-//! A well-formed request of each version that the broker serves, with values that a seed draws.
+//! Well-formed requests of each served version, with values drawn from a seed.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -21,7 +21,7 @@ pub fn parsed() -> impl Iterator<Item = (ApiKey, i16)> {
     SERVED.iter().flat_map(|(key, versions)| versions.clone().map(|version| (*key, version)))
 }
 
-/// What can be done with the requests of an API, whatever they are.
+/// The type-erased operations on the requests of an API.
 fn codec(key: ApiKey) -> &'static Codec {
     static CODECS: LazyLock<BTreeMap<&str, Codec>> =
         LazyLock::new(|| codecs().into_iter().map(|codec| (codec.name, codec)).collect());
@@ -31,7 +31,7 @@ fn codec(key: ApiKey) -> &'static Codec {
 /// Decodes the body of a request.
 ///
 /// # Errors
-/// It is malformed.
+/// If the body is malformed.
 pub fn decode(key: ApiKey, version: i16, body: Bytes) -> Result<(), DecodeError> {
     (codec(key).decode)(body, version)
 }
@@ -43,7 +43,7 @@ pub fn served_bytes(key: ApiKey, version: i16, body: &Bytes) -> usize {
     (codec(key).decoded_bytes)(&reader, version).expect("is well-formed")
 }
 
-/// The body of a well-formed request: for the APIs that handle records or wait, one that means something now and then.
+/// The body of a well-formed request. For APIs that handle records or wait, some samples are also meaningful.
 pub fn sample(key: ApiKey, version: i16, random: &mut Random) -> Bytes {
     match key {
         ApiKey::Produce => encode(version, &produce(version, random)),
@@ -58,8 +58,8 @@ pub fn sample(key: ApiKey, version: i16, random: &mut Random) -> Bytes {
     }
 }
 
-/// The body of a request whose list `number` is as long as the bytes allow, its elements being the least that there are; none
-/// if it has no such list.
+/// The body of a request whose list `number` has as many minimal elements as fit the bytes. `None` if there is no such
+/// list.
 #[must_use]
 pub fn crowded(key: ApiKey, version: i16, number: usize, bytes_max: usize) -> Option<Bytes> {
     let body = |length| {
@@ -72,8 +72,8 @@ pub fn crowded(key: ApiKey, version: i16, number: usize, bytes_max: usize) -> Op
     body((bytes_max - short) / element_bytes)
 }
 
-/// The body of a request whose list `number` has `length` elements, and how many texts it has outside of that list; none if
-/// it has no such list.
+/// The body of a request whose list `number` has `length` elements, and the number of strings outside that list. `None`
+/// if there is no such list.
 #[must_use]
 pub fn named_crowd(key: ApiKey, version: i16, number: usize, length: usize, names: Names) -> Option<(Bytes, usize)> {
     let mut source = Source::of_named_crowd(number, length, names);
@@ -81,7 +81,7 @@ pub fn named_crowd(key: ApiKey, version: i16, number: usize, length: usize, name
     source.was_crowded().then(|| (body, source.texts()))
 }
 
-/// The body of a request whose lists are all there and empty; none if it has no list.
+/// The body of a request whose lists are all present and empty. `None` if it has no list.
 #[must_use]
 pub fn with_empty_lists(key: ApiKey, version: i16) -> Option<Bytes> {
     let mut source = Source::of_crowd(0, 0);

@@ -19,7 +19,7 @@ use corelane_core::test_support::{random_batch, random_message_set, random_optio
 use crate::fuzz::Target;
 use crate::requests;
 
-/// Frames off a stream that comes in pieces of the size of the first byte.
+/// Framing of a stream that arrives in pieces. The first byte gives their size.
 #[must_use]
 pub fn framing() -> Target {
     Target {
@@ -115,7 +115,7 @@ pub fn request(key: ApiKey, version: i16) -> Target {
     }
 }
 
-/// What one partition is sent by a producer.
+/// The records that a producer sends to one partition.
 #[must_use]
 pub fn batch_validation() -> Target {
     Target {
@@ -124,26 +124,26 @@ pub fn batch_validation() -> Target {
         sample: Box::new(|random| {
             let options = random_options(random, Offset(0));
             let batch = random_batch(random, options, 5, Timestamp(1_700_000_000_000));
-            // The upper bit has the target put the checksum right, so that what lies behind it is reached.
+            // The top bit makes the target correct the checksum, so that the code behind that check is reached.
             let mut data = vec![random.next_u64().to_le_bytes()[0] | if random.once_in(4) { 0 } else { 0x80 }];
             data.extend_from_slice(batch.bytes());
             data
         }),
         cases: 4_000,
         memory_per_byte_max: 64,
-        // Compressed data opens to as much as the target allows, and codecs have tables of a fixed size.
+        // Decompressed data may reach the target's limit, and codecs have tables of a fixed size.
         memory_bytes_max: 6 * 1024 * 1024,
     }
 }
 
-/// What one partition is sent by a producer from before Kafka 0.11.
+/// The message set that a producer from before Kafka 0.11 sends to one partition.
 #[must_use]
 pub fn legacy_produce() -> Target {
     Target {
         name: "legacy produce".into(),
         call: Box::new(fuzz_legacy_produce),
         sample: Box::new(|random| {
-            // The upper bit has the target put the checksums right.
+            // The top bit makes the target correct the checksums.
             let mut data = vec![random.next_u64().to_le_bytes()[0] | if random.once_in(4) { 0 } else { 0x80 }];
             data.extend_from_slice(&random_message_set(random));
             data
@@ -201,11 +201,11 @@ pub fn segment_recovery() -> Target {
     }
 }
 
-/// Name of a metadata snapshot, as the target is told it.
+/// The file name under which the target reads a metadata snapshot.
 const SNAPSHOT: &str = "00000000000000000005-0000000001.checkpoint";
 
-/// The metadata log, or a snapshot of it, after a crash. The first byte says which, and whether the checksums are made
-/// right first, so that what lies behind them is reached.
+/// The metadata log or its snapshot after a crash. The first byte selects one, and whether the checksums are corrected
+/// first, so that the code behind those checks is reached.
 #[must_use]
 pub fn metadata_replay() -> Target {
     let snapshot = metadata().1;
@@ -243,7 +243,7 @@ fn replay_metadata(data: &[u8]) {
         assert!(end.good_end.0 <= bytes.len() as u64);
         let _ = replay.finish();
     }
-    // One record by itself, and the text beside the log.
+    // A single record, and the text file beside the log.
     if let Ok(record) = decode_record(bytes.clone()) {
         let _ = encode_record(&record);
     }
@@ -298,7 +298,7 @@ fn metadata() -> (Vec<u8>, Vec<u8>) {
     (bytes, snapshot.concat())
 }
 
-/// A `server.properties`, and what it asks for.
+/// A `server.properties` file and the configuration that it describes.
 #[must_use]
 pub fn properties() -> Target {
     Target {
@@ -322,7 +322,7 @@ pub fn properties() -> Target {
             text.into_bytes()
         }),
         cases: 500,
-        // A one-letter name is a setting with its place, and where it is unknown an error with its text.
+        // A one-letter name yields a setting with its location, and an error text if the name is unknown.
         memory_per_byte_max: 500,
         memory_bytes_max: 64 * 1024,
     }
@@ -345,7 +345,6 @@ const PROPERTIES: &[&str] = &[
     "name\\=with\\ escapes = \\t value \\\n   goes on\n",
 ];
 
-/// All targets.
 #[must_use]
 pub fn all() -> Vec<Target> {
     let mut targets = vec![framing(), request_header(), batch_validation(), legacy_produce(), down_conversion()];

@@ -1,4 +1,4 @@
-//! The broker, unchanged, in the simulation, and the connections of clients that do what they like.
+//! The unchanged broker in the simulation, and connections for misbehaving clients.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -26,14 +26,13 @@ use corelane_simulation::client::Link;
 use corelane_simulation::machine::{Ended, Machine, Simulation};
 use corelane_simulation::network::{End, Network};
 
-/// Virtual time that a story may take.
+/// Virtual time that a test may take.
 const LIMIT_MS: u64 = 600 * 1000;
-/// How often the broker looks whether it is to stop.
+/// How often the broker checks whether it must stop.
 const LOOK_MS: u64 = 5;
-/// Of the broker in the simulated network.
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
 
-/// Runs a broker for the time of a story and stops it cleanly behind it.
+/// Runs a broker during `story`, and then stops it cleanly.
 ///
 /// # Panics
 /// If a task of the broker or the story panics, if the broker does not stop, or if either gets stuck.
@@ -41,7 +40,7 @@ pub fn with_broker<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, sto
     with_broker_of(seed, shards, ANSWER_MEMORY_BYTES_MAX, story);
 }
 
-/// The same, with so much memory for what answers to fetches hold.
+/// The same, with this memory budget for Fetch responses.
 ///
 /// # Panics
 /// As [`with_broker`].
@@ -54,7 +53,7 @@ pub fn with_broker_of<F: Future<Output = ()> + 'static>(
     run(seed, shards, Settings { answer_memory_bytes_max, ..settings(&[]) }, story);
 }
 
-/// The same, with these settings beside the defaults. Its one listener is called `PLAINTEXT`, whatever its protocol.
+/// The same, with additional settings. The only listener is called `PLAINTEXT`, whatever its protocol.
 ///
 /// # Panics
 /// As [`with_broker`].
@@ -118,7 +117,7 @@ fn settings(configured: &[(&str, &str)]) -> Settings {
     }
 }
 
-/// Where clients come from.
+/// Opens connections to the broker.
 #[derive(Clone)]
 pub struct Clients {
     network: Network,
@@ -138,7 +137,7 @@ impl Clients {
         Link::connect(&self.network, self.address).await
     }
 
-    /// A connection for any bytes.
+    /// Opens a connection for arbitrary bytes.
     pub async fn raw(&self) -> Raw {
         loop {
             match self.network.connect(self.address) {
@@ -153,7 +152,7 @@ impl Clients {
         self.network.executor().sleep_ms(ms).await;
     }
 
-    /// What `future` comes to if it does so in time.
+    /// The output of `future`, if it completes in time.
     pub async fn within_ms<T>(&self, ms: u64, future: impl Future<Output = T>) -> Option<T> {
         let mut future = pin!(future);
         let mut late = pin!(self.network.executor().sleep_ms(ms));
@@ -172,14 +171,14 @@ impl Clients {
     }
 }
 
-/// A connection for any bytes; closed when it is dropped.
+/// A connection for arbitrary bytes. Dropping it closes it.
 pub struct Raw {
     clients: Clients,
     end: End,
 }
 
 impl Raw {
-    /// Sends bytes as they are; waits for room in the socket buffers. False if the connection is gone.
+    /// Sends the bytes unchanged, and waits while the socket buffers are full. Returns false if the connection is gone.
     pub async fn send(&self, bytes: impl Into<Bytes>) -> bool {
         self.clients.network.send(self.end.clone(), vec![bytes.into()]).await.is_ok()
     }
@@ -187,7 +186,7 @@ impl Raw {
     /// Receives until the broker closes the connection.
     ///
     /// # Panics
-    /// If it has not within `ms`.
+    /// If it does not close it within `ms`.
     pub async fn received_until_closed(&self, ms: u64) -> Vec<u8> {
         let mut all = Vec::new();
         let closed = self.clients.within_ms(ms, async {
@@ -200,27 +199,27 @@ impl Raw {
         all
     }
 
-    /// Some bytes, at least one; `None` when the connection has ended.
+    /// Receives at least one byte, or `None` if the connection has ended.
     pub async fn receive(&self) -> Option<Bytes> {
         let (received, bytes) = self.clients.network.receive(self.end.clone(), BytesMut::new(), 0).await;
         received.is_ok_and(|count| count > 0).then(|| bytes.freeze())
     }
 
-    /// Ends the connection without a word.
+    /// Resets the connection.
     pub fn reset(&self) {
         self.clients.network.reset(&self.end);
     }
 
-    /// Sends no more, but receives on.
+    /// Shuts down the sending half only.
     pub fn finish_sending(&self) {
         self.clients.network.finish_sending(&self.end);
     }
 }
 
-/// A whole request, length in front, for a raw connection.
+/// Encodes a request with its size prefix, for a raw connection.
 ///
 /// # Panics
-/// If the version cannot carry it.
+/// If the version cannot encode the request.
 pub fn frame<R: Request>(version: i16, correlation_id: i32, request: &R) -> Vec<u8> {
     let mut body = Writer::new();
     request.encode(&mut body, version).expect("the version carries the request");

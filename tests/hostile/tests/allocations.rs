@@ -1,4 +1,4 @@
-//! What a batch costs the broker in allocations, on its way in and out: as much whether it has one record or thousands.
+//! Producing and fetching a batch takes as many allocations for thousands of records as for one.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,14 +12,13 @@ use corelane_hostile::world::{Raw, frame, with_broker};
 
 const ROUNDS: usize = 51;
 
-/// A batch of these values.
 fn batch(values: impl Iterator<Item = usize>) -> Bytes {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     values.for_each(|bytes| builder.append(Timestamp(WALL_MS), None, Some(&vec![7; bytes]), &[]));
     builder.build().expect("can be built").bytes().clone()
 }
 
-/// Two batches of the same length, of many records and of one.
+/// Two batches of the same length: one with many records, and one with a single record.
 fn of_many_and_of_one(records: usize) -> (Bytes, Bytes) {
     let many = batch((0..records).map(|_| 20));
     let one = (1..=many.len()).rev().map(|bytes| batch(std::iter::once(bytes))).find(|one| one.len() <= many.len());
@@ -28,7 +27,7 @@ fn of_many_and_of_one(records: usize) -> (Bytes, Bytes) {
     (many, one)
 }
 
-/// Sends a request and takes its answer, whose length it gives.
+/// Sends a request and returns the length of its response.
 async fn exchange(raw: &Raw, request: Vec<u8>) -> usize {
     assert!(raw.send(request).await);
     let (mut came, mut size) = (Vec::new(), None);
@@ -39,8 +38,8 @@ async fn exchange(raw: &Raw, request: Vec<u8>) -> usize {
     came.len()
 }
 
-/// What one exchange took of this thread: the broker, the simulated network and disk, and the client, which is the same
-/// for all.
+/// The allocations of exchanges on this thread: those of the broker, the simulated network and disk, and the client.
+/// The client's are the same for all batches.
 #[derive(Clone, Debug, Default)]
 struct Costs {
     allocations: Vec<usize>,
@@ -53,7 +52,7 @@ impl Costs {
         self.bytes.push(mark.allocated_bytes());
     }
 
-    /// Of allocations and of bytes: what grows now and then is in no median.
+    /// Medians of allocations and of bytes. They ignore buffers that grow now and then.
     fn medians(&self) -> [usize; 2] {
         [&self.allocations, &self.bytes].map(|values| {
             let mut values = values.clone();
@@ -63,7 +62,7 @@ impl Costs {
     }
 }
 
-/// Medians of what each of these batches takes to be produced, and to be fetched, in turns.
+/// The median costs of producing and of fetching each of these batches.
 fn medians(batches: &[(Bytes, usize)]) -> Vec<[[usize; 2]; 2]> {
     let told = Rc::new(RefCell::new(vec![[Costs::default(), Costs::default()]; batches.len()]));
     let (costs, batches) = (Rc::clone(&told), batches.to_vec());
@@ -93,7 +92,7 @@ fn medians(batches: &[(Bytes, usize)]) -> Vec<[[usize; 2]; 2]> {
 fn as_much_for_one_record_as_for_thousands() {
     for records in [40, 3_000, 20_000] {
         let (many, one) = of_many_and_of_one(records);
-        // Each in a world of its own, where the network delivers the same pieces.
+        // Each batch gets its own simulation, so that the network delivers the same pieces.
         let taken = [medians(&[(many, records)])[0], medians(&[(one, 1)])[0]];
         for (way, (of_many, of_one)) in ["in", "out"].iter().zip(std::iter::zip(taken[0], taken[1])) {
             let [allocations, bytes] = of_many;
@@ -103,7 +102,7 @@ fn as_much_for_one_record_as_for_thousands() {
     }
 }
 
-/// One place to be received into, and one on the simulated disk.
+/// One copy is the receive buffer, and the other is on the simulated disk.
 #[test]
 fn no_more_for_a_large_batch_than_two_places_for_its_bytes() {
     let sizes = [100_000, 800_000];

@@ -1,5 +1,5 @@
-//! Clients that do not behave, against the whole broker: each gets what Apache Kafka gives it, costs no memory beyond
-//! what it really sent, and takes nothing from the others.
+//! Misbehaving clients against the whole broker. Each is treated as by Apache Kafka, costs no more memory than it
+//! really sent, and does not disturb other clients.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -20,11 +20,11 @@ use corelane_server::SERVED;
 
 /// Time in which the broker closes a connection that it will not serve.
 const CLOSE_MS: u64 = 1_000;
-/// Memory that a hostile client's visit may leave behind: what it had stored on the simulated disk.
+/// Memory that a hostile client's visit may leave behind: its data on the simulated disk.
 const LEFT_BYTES_MAX: usize = 1024 * 1024;
 
-/// A hostile client visits a broker of one shard and of two. Before and after, an honest one is served; what the visit
-/// costs in memory at its height is at most `memory_bytes_max`, and next to nothing of it is left.
+/// A hostile client visits a broker with one shard and with two. An honest client is served before and after. The
+/// visit's peak memory is at most `memory_bytes_max`, and almost all of it is freed.
 fn visit<F: Future<Output = ()> + 'static>(memory_bytes_max: usize, hostile: impl Fn(Clients) -> F) {
     for shards in [1, 2] {
         let (_, stored_bytes) = cost_of_visit(shards, |_| async {});
@@ -35,8 +35,8 @@ fn visit<F: Future<Output = ()> + 'static>(memory_bytes_max: usize, hostile: imp
     }
 }
 
-/// Memory at the height of a visit, and what another one left together with what honest clients have stored since. The
-/// first visit pays for tables that grow once, most of them the simulated network's.
+/// Returns the peak memory of a first visit, and the memory kept after a second one, which includes the records of
+/// honest clients. The first visit pays for tables that grow once, mostly those of the simulated network.
 fn cost_of_visit<F: Future<Output = ()> + 'static>(shards: u16, hostile: impl Fn(Clients) -> F) -> (usize, usize) {
     let cost = Rc::new(Cell::new((0, 0)));
     with_broker(u64::from(shards), shards, |clients| {
@@ -70,7 +70,7 @@ fn batch(value: &[u8]) -> Bytes {
     builder.build().expect("can be built").bytes().clone()
 }
 
-/// A small record and one that is large enough for a buffer of its own, to each partition and back, soon.
+/// Produces and fetches promptly on each partition: a small record, and one that needs its own buffer.
 async fn honest_work(clients: &Clients, number: u8) {
     honest_work_within(clients, number, 5_000).await;
 }
@@ -98,7 +98,7 @@ async fn honest_work_within(clients: &Clients, number: u8, ms: u64) {
     assert!(clients.within_ms(ms, work).await.is_some(), "an honest client is not served in time");
 }
 
-/// The connection is closed without a byte.
+/// Asserts that the connection is closed without a response.
 async fn refused(raw: &Raw) {
     assert_eq!(raw.received_until_closed(CLOSE_MS).await, b"", "nothing is answered");
 }
@@ -142,7 +142,7 @@ fn an_announced_size_reserves_no_memory() {
         clients.sleep_ms(1_000).await;
         raw.send(vec![0; 1000]).await;
         clients.sleep_ms(1_000).await;
-        // It stays open: the rest may come yet.
+        // The connection stays open, because the rest may still come.
         assert!(clients.within_ms(1_000, raw.receive()).await.is_none());
     });
 }
@@ -157,7 +157,7 @@ fn who_announces_much_and_sends_nothing_does_not_hold_up_others() {
             idle.push(raw);
         }
         clients.sleep_ms(1_000).await;
-        // One of them drips: not standing still is not enough.
+        // One of them trickles bytes, which must not be enough to keep its memory.
         let dripping = Rc::new(idle.pop().expect("there are four"));
         let (pause, drip) = (clients.clone(), Rc::clone(&dripping));
         clients.spawn("dripping", async move {
@@ -172,7 +172,7 @@ fn who_announces_much_and_sends_nothing_does_not_hold_up_others() {
     });
 }
 
-/// What waits for the rest of a request holds up nothing before it: appends that are gathered for one write too.
+/// An incomplete request does not delay earlier ones, including appends that are gathered for one write.
 #[test]
 fn half_a_request_does_not_hold_up_those_before_it() {
     for seed in 0..8 {
@@ -196,8 +196,8 @@ fn half_a_request_does_not_hold_up_those_before_it() {
     }
 }
 
-/// A connection keeps nothing of a large request that was answered: not when nothing follows it, and not when its end has brought
-/// the size of the next, behind which the client stops.
+/// A connection frees a large request once it is answered. That holds if nothing follows, and if the client stops after
+/// the size of the next request.
 #[test]
 fn what_follows_a_large_request_does_not_keep_its_memory() {
     for begun_bytes in [0, 4] {
@@ -215,7 +215,7 @@ fn what_follows_a_large_request_does_not_keep_its_memory() {
                 assert_eq!(correlation_ids(&raw, 1).await, [1]);
                 open.push(raw);
             }
-            // The simulated network keeps room for what it had to hold at once, which is less than half of it.
+            // The simulated network keeps its peak buffer capacity, which is less than half of this.
             let kept_bytes = mark.kept_bytes();
             assert!(kept_bytes < open.len() * large.len() / 2, "{kept_bytes} bytes are kept for ten connections");
             for raw in open {
@@ -226,7 +226,7 @@ fn what_follows_a_large_request_does_not_keep_its_memory() {
     }
 }
 
-/// More requests at once than may be in line, all answered when they are looked at: nobody but the reader makes room.
+/// The client exceeds the pipeline limit with requests that are answered at once, so only the reader frees slots.
 #[test]
 fn many_requests_that_are_refused_at_once_are_answered() {
     with_broker(0, 1, |clients| async move {
@@ -261,7 +261,7 @@ fn a_fetch_that_waits_goes_with_its_connection() {
         let kept_bytes = mark.kept_bytes();
         // The simulated clock keeps their timers, and they held two million bytes.
         assert!(kept_bytes < 300 * 1024, "two hundred connections that are gone hold {kept_bytes} bytes");
-        // Who has said all and listens gets the answer at once.
+        // A client that has shut down its sending half gets the response at once.
         let raw = clients.raw().await;
         raw.send(long(3)).await;
         raw.finish_sending();
@@ -311,7 +311,7 @@ fn an_unsupported_version_closes_the_connection() {
 #[test]
 fn api_versions_in_an_unsupported_version_is_answered_in_version_0() {
     visit(1024 * 1024, |clients| async move {
-        // What follows the header is of a format that nobody here knows.
+        // The body after the header has an unknown format.
         for (version, body) in [(5, &b""[..]), (99, b"\xff\xff\xff\xff"), (i16::MAX, b"\0\0"), (-1, b"")] {
             let raw = clients.raw().await;
             raw.send(frame_of(ApiKey::ApiVersions as i16, version, 77, if version < 0 { 1 } else { 2 }, body)).await;
@@ -328,7 +328,7 @@ fn api_versions_in_an_unsupported_version_is_answered_in_version_0() {
     });
 }
 
-/// Values that no honest client sends, in the form of honest requests: each is answered, save a Produce with acks=0.
+/// Well-formed requests with absurd values. Each is answered, except a Produce with acks=0.
 #[test]
 fn every_well_formed_request_is_answered() {
     for seed in 0..12 {
@@ -350,8 +350,7 @@ fn every_well_formed_request_is_answered() {
     }
 }
 
-/// The next answer on a raw connection, with a header of version 0.
-/// What the next answers answer.
+/// The correlation ids of the next responses.
 async fn correlation_ids(raw: &Raw, count: usize) -> Vec<i32> {
     let (mut bytes, mut ids) = (BytesMut::new(), Vec::new());
     while ids.len() < count {
@@ -463,7 +462,7 @@ fn batches_of_garbage_are_refused_and_the_connection_stays() {
             let answer = link.call(PRODUCE_VERSION, &produce(0, records, -1)).await.expect("is answered");
             assert_eq!(answer.responses[0].partition_responses[0].error_code, code);
         }
-        // With acks=0 a closed connection is the only way to tell.
+        // With acks=0, closing the connection is the only way to report an error.
         let raw = clients.raw().await;
         raw.send(frame(PRODUCE_VERSION, 1, &produce(99, whole, 0))).await;
         refused(&raw).await;
@@ -490,7 +489,7 @@ fn who_has_said_all_gets_the_answers() {
         raw.finish_sending();
         let answer = raw.received_until_closed(CLOSE_MS).await;
         assert!(answer.len() > 8, "the answer came before the end");
-        // In the middle of a frame too the connection ends.
+        // The connection also ends in the middle of a frame.
         let raw = clients.raw().await;
         raw.send(vec![0, 0, 1, 0, 7]).await;
         raw.finish_sending();
@@ -532,7 +531,7 @@ fn requests_without_end_and_no_answer_read() {
 
 #[test]
 fn waiting_fetches_without_end() {
-    // When their time is up, each of those in progress reads the quarter of a megabyte that is there.
+    // When its wait ends, each fetch in progress reads the 256 KiB that are there.
     visit(PIPELINE_REQUESTS_MAX * 512 * 1024, |clients| async move {
         let raw = Rc::new(clients.raw().await);
         let sent = Rc::new(Cell::new(0));
@@ -552,14 +551,14 @@ fn waiting_fetches_without_end() {
     });
 }
 
-/// Records of that size on partition 0, then clients that ask for all of them as often as they may and read nothing; what
-/// that costs in memory at its height, and what is kept when they have gone.
+/// Writes records of this size to partition 0. Clients then pipeline as many fetches as they may, and read nothing.
+/// Returns the peak memory, and the memory kept after they have gone.
 fn cost_of_unread_fetches(shards: u16, answer_memory_bytes_max: usize, record_bytes: usize) -> (usize, usize) {
     let cost = Rc::new(Cell::new((0, 0)));
     let told = Rc::clone(&cost);
     with_broker_of(u64::from(shards), shards, answer_memory_bytes_max, |clients| async move {
         create(&clients).await;
-        // Before memory is looked at: the simulated disk is memory too.
+        // This precedes the measurement, because the simulated disk is memory too.
         let mut link = clients.honest().await;
         for number in 0..8 {
             let answer = link.call(PRODUCE_VERSION, &produce(0, batch(&vec![number; record_bytes]), -1)).await;
@@ -587,9 +586,9 @@ fn cost_of_unread_fetches(shards: u16, answer_memory_bytes_max: usize, record_by
 }
 
 const DEAF_CLIENTS: usize = 8;
-/// What the simulated socket buffers of a connection hold while they grow, and its own small things.
+/// The memory of a connection: its growing simulated socket buffers, and its own state.
 const CONNECTION_BYTES_MAX: usize = 640 * 1024;
-/// What a request that waits for its answer to be taken holds beside the records.
+/// The memory of a request whose response is unread, without the records.
 const REQUEST_BYTES_MAX: usize = 2 * 1024;
 
 /// A fetch of about two records from the beginning.
@@ -602,7 +601,7 @@ fn fetch_limited(record_bytes: usize) -> FetchRequest {
 
 #[test]
 fn fetched_data_that_nobody_reads() {
-    // 8 clients × 64 requests × 0.9 MB that wait for their readers, in their files.
+    // 8 clients × 64 requests × 0.9 MB, which stay in their files until they are read.
     for shards in [1, 2] {
         let (peak_bytes, kept_bytes) = cost_of_unread_fetches(shards, ANSWER_MEMORY_BYTES_MAX, 900_000);
         assert!(peak_bytes <= DEAF_CLIENTS * CONNECTION_BYTES_MAX, "unread answers hold {peak_bytes} bytes");

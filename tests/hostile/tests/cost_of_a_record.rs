@@ -97,7 +97,7 @@ fn a_consumer_costs_the_same_on_many_shards_and_with_many_partitions() {
     }
 }
 
-/// Allocations in a cluster for a record with acks=all, beside so many idle partitions of the same leader.
+/// Allocations in a cluster for a record with acks=all, while its leader also has `idle_partitions`.
 fn allocations_with_replicas(idle_partitions: usize) -> usize {
     let case = ClusterCase { shards: 2, topics: Vec::new(), rest_ms: 0, ..ClusterCase::quiet(1, Software::Corelane) };
     let allocations = Rc::new(Cell::new(0));

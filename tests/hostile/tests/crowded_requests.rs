@@ -1,5 +1,5 @@
-//! Requests of many tiny parts, which take far more memory than they have bytes. The broker takes no more for them than
-//! its memory budget knows of, or refuses them (CVE-2026-111108).
+//! Requests of many tiny parts take far more memory than they have bytes. The broker charges that memory to its budget,
+//! or refuses them (CVE-2026-111108).
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -25,10 +25,10 @@ const REQUEST_BYTES: usize = 60_000;
 const REQUEST_BYTES_MAX: usize = 100 * 1024 * 1024;
 /// The simulated network keeps what was sent, and so does the connection that receives it.
 const COPIES: usize = 4;
-/// What any request and its answer take.
+/// Memory that any request and its response take.
 const USUAL_BYTES: usize = 512 * 1024;
 
-/// Memory that the broker, and the network between, take at the height of one request.
+/// The peak memory of the broker and the network during one request.
 fn cost(key: ApiKey, version: i16, body: Bytes) -> usize {
     let cost = Rc::new(Cell::new(0));
     let told = Rc::clone(&cost);
@@ -67,11 +67,11 @@ fn tiny_parts_take_no_memory_beside_the_budget() {
     assert!(faults.is_empty(), "memory that the budget does not know of:\n{}", faults.join("\n"));
 }
 
-/// A request that is too large when it is decoded is refused where its API can say so, and the connection stays.
+/// A request that is too large once decoded gets an error code if its API has one, and the connection stays open.
 #[test]
 fn what_does_not_fit_is_told() {
     with_broker(0, 1, |clients| async move {
-        // An empty group id, and members of which nothing is said.
+        // An empty group id, and empty members.
         let count = 2_600_000;
         let mut body = Writer::new();
         body.unsigned_varint(1);
@@ -95,7 +95,7 @@ fn what_does_not_fit_is_told() {
     });
 }
 
-/// What large clusters ask is served.
+/// Requests of the size that large clusters send are served.
 #[test]
 fn large_requests_that_mean_something_are_served() {
     with_broker(0, 1, |clients| async move {
@@ -151,7 +151,7 @@ fn unknown_tagged_fields_cost_nothing() {
     });
 }
 
-/// CVE-2026-83525: lists without an element stop nothing.
+/// CVE-2026-83525: empty lists do not stop the broker.
 #[test]
 fn empty_lists_are_answered() {
     with_broker(0, 1, |clients| async move {

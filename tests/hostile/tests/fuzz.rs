@@ -1,4 +1,4 @@
-//! Whatever the bytes: no panic, no wrong conclusion, and no memory in proportion to a number that somebody made up.
+//! No input causes a panic, a wrong result, or an allocation in proportion to an announced number.
 
 use corelane_hostile::fuzz::{Target, from_hex};
 use corelane_hostile::{requests, targets};
@@ -50,7 +50,7 @@ fn properties() {
     targets::properties().run();
 }
 
-/// A sample that is refused would mutate into nothing but other refusals.
+/// Mutations of an invalid sample would only exercise the error paths.
 #[test]
 fn samples_are_requests() {
     let mut random = corelane_core::test_support::Random::new(1);
@@ -62,7 +62,7 @@ fn samples_are_requests() {
     }
 }
 
-/// A target with a defect, which is a length of two bytes in front of as many bytes.
+/// A target whose input is a two-byte length and as many bytes. `call` supplies the defect.
 fn defective(call: impl Fn(&[u8], usize) + 'static) -> Target {
     Target {
         name: "defective".into(),

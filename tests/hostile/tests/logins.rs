@@ -1,4 +1,4 @@
-//! Clients that have not logged in take a bounded amount of memory, and none of what users need.
+//! Clients that have not logged in take a bounded amount of memory, and none of the budget of users.
 
 use bytes::Bytes;
 use corelane_core::limits::{EXACT_RECEIVE_BYTES_MIN, LOGIN_MEMORY_BYTES_MAX, LOGIN_MS_MAX};
@@ -10,7 +10,7 @@ use corelane_hostile::world::{Clients, frame_of, with_configured_broker};
 const STRANGERS: usize = 40;
 /// Far more than the buffers of the simulated network take, which count as memory too.
 const FRAME_BYTES: usize = 8 * 1024 * 1024;
-/// What a connection holds beside the budget, nearly all of it in these buffers.
+/// Memory that a connection holds outside the budget, nearly all of it in these buffers.
 const CONNECTION_BYTES: usize = 1024 * 1024;
 
 fn with_logins<F: Future<Output = ()> + 'static>(story: impl FnOnce(Clients) -> F) {
@@ -27,7 +27,7 @@ fn with_logins<F: Future<Output = ()> + 'static>(story: impl FnOnce(Clients) -> 
     with_configured_broker(1, &settings, story);
 }
 
-/// Makes a large frame of a login, as a large bearer token does.
+/// Makes the login frame large, as a large bearer token does.
 fn long_password() -> String {
     "p".repeat(8 * EXACT_RECEIVE_BYTES_MIN)
 }

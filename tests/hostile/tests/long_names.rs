@@ -1,7 +1,8 @@
-//! Requests that have a long name and many parts. A broker that copies or scans the name for each part takes their product in
-//! memory or in time, from a client that may have no rights at all. So does one that compares each part with all others.
+//! Requests with a long name and many parts. If a broker copies or scans the name for each part, a client without any
+//! rights can make it spend their product in memory or time. The same holds if it compares each part with all others.
 //!
-//! The cases come from the table of served APIs: each list of a request is made long, and beside it each text in turn.
+//! The cases come from the table of served APIs: each list of a request is made long, together with each string in
+//! turn.
 
 use std::fs;
 
@@ -19,17 +20,17 @@ use corelane_server::SERVED;
 /// Nearly the longest text that a request can carry.
 const NAME_BYTES: usize = 32_000;
 const PARTS: usize = 500;
-/// How many times as many parts show whether the time grows faster than their number.
+/// The factor by which the parts are multiplied, to show whether time grows faster than their number.
 const GROWTH: usize = 16;
 /// The simulated network keeps what was sent, and so does the connection that receives it.
 const COPIES: usize = 4;
-/// What any request and its answer take, with a few copies of the name.
+/// Memory that any request and its response take, with a few copies of the name.
 const USUAL_BYTES: usize = 512 * 1024;
-/// How many times as much memory as a request may hold it may allocate in all.
+/// A request's total allocations may be this multiple of its allowed peak.
 const TURNOVER: usize = 4;
-/// A request may take so many times the CPU time that a smaller one leads to expect,
+/// A request may take this multiple of the CPU time that is extrapolated from a smaller one.
 const CPU_FACTOR: u64 = 4;
-/// and so much more. One pass over the name for each part takes a multiple of it in a debug build.
+/// Additional CPU time. One pass over the name for each part takes a multiple of it in a debug build.
 const CPU_SLACK_NS: u64 = 50_000_000;
 
 /// Small coordinators, and no topics from one case that would change the next.
@@ -46,7 +47,7 @@ fn long_name() -> KafkaString {
 
 /// Time that this thread has run. The simulation runs the whole broker on it, and other processes do not count.
 fn cpu_ns() -> u64 {
-    // This has the kernel bring the counter up to date.
+    // This makes the kernel update the counter.
     std::thread::yield_now();
     let counters = fs::read_to_string("/proc/thread-self/schedstat").expect("Linux has it");
     counters.split(' ').next().and_then(|ns| ns.parse().ok()).expect("begins with a number")
@@ -61,11 +62,10 @@ struct Case {
     is_varied: bool,
 }
 
-/// What one request has cost.
 struct Cost {
     peak_bytes: usize,
     allocated_bytes: usize,
-    /// What the budget knows of.
+    /// The bytes that are charged to the memory budget.
     known_bytes: usize,
     cpu_ns: u64,
 }
@@ -88,7 +88,7 @@ impl Case {
         cases
     }
 
-    /// With a long text of this number, or with none.
+    /// `long` is the index of the string that is made long, if any.
     fn names(self, long: Option<usize>) -> Names {
         Names { number: long.unwrap_or(usize::MAX), long: long_name(), short: TOPIC.into(), is_varied: self.is_varied }
     }
@@ -116,7 +116,7 @@ impl Case {
         }
     }
 
-    /// What is wrong with its costs.
+    /// Describes each cost that exceeds its bound.
     async fn faults(self, clients: &Clients) -> Vec<String> {
         let mut faults = Vec::new();
         let texts = self.texts().expect("has the list");

@@ -1,9 +1,9 @@
-//! What a change of the metadata costs the whole broker: as much whether there are a few topics or thousands.
+//! A metadata change costs the broker as much with thousands of topics as with a few.
 //!
-//! Counted are allocations, and bytes of them, by the broker, its clients and the simulated machine on one thread. So the
-//! figures do not depend on what else the machine does. `tests/start/test_metadata_changes.py` has the same in CPU time.
+//! The test counts the allocations and bytes of the broker, its clients and the simulated machine on one thread, so
+//! other load does not affect it. `tests/start/test_metadata_changes.py` measures CPU time instead.
 //!
-//! `CORELANE_TOPICS=n` compares with n topics instead of 2,000. `tests/run --full` asks for 20,000.
+//! `CORELANE_TOPICS=n` compares with n topics instead of 2,000. `tests/run --full` uses 20,000.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -20,7 +20,7 @@ use corelane_simulation::client::Link;
 
 const FEW: usize = 20;
 const MANY: usize = 2_000;
-/// Topics that one request makes.
+/// Topics that one request creates.
 const AT_ONCE: usize = 500;
 const ROUNDS: usize = 15;
 const GROUP: &str = "followers";
@@ -69,7 +69,7 @@ async fn delete(link: &mut Link, topic: &str) {
     assert_eq!(answer.responses[0].error_code, ErrorCode::NONE);
 }
 
-/// One heartbeat of a member that reads what matches a pattern; gives its epoch.
+/// Sends a heartbeat of a member with a pattern subscription, and returns its epoch.
 async fn beat(link: &mut Link, epoch: i32) -> i32 {
     let joins = epoch == 0;
     let request = ConsumerGroupHeartbeatRequest {
@@ -90,7 +90,7 @@ async fn beat(link: &mut Link, epoch: i32) -> i32 {
     }
 }
 
-/// Medians of what each kind of change takes, in allocations and in bytes, beside so many topics.
+/// The median allocations and bytes of each kind of change, on a broker with `topics` topics.
 fn costs(shards: u16, topics: usize) -> [[usize; 2]; KINDS.len()] {
     let told = Rc::new(RefCell::new(vec![Vec::new(); KINDS.len()]));
     let taken = Rc::clone(&told);
@@ -99,7 +99,7 @@ fn costs(shards: u16, topics: usize) -> [[usize; 2]; KINDS.len()] {
         for first in (0..topics).step_by(AT_ONCE) {
             create(&mut link, (first..topics.min(first + AT_ONCE)).map(|topic| format!("other-{topic}"))).await;
         }
-        // So that there is a coordinator.
+        // This creates the coordinator.
         let asked = FindCoordinatorRequest { coordinator_keys: vec![GROUP.into()], ..Default::default() };
         link.call(4, &asked).await.expect("is answered");
         let mut epoch = beat(&mut link, 0).await;

@@ -1,11 +1,11 @@
-//! Which runs a test makes, unless the environment wants others.
+//! Selects the runs of a test. Environment variables override the defaults.
 //!
 //! | variable | runs |
 //! | --- | --- |
-//! | `CORELANE_SIMULATION_SEEDS=n` | n seeds wherever runs are drawn from seeds, and crashes at every point instead of a sample |
+//! | `CORELANE_SIMULATION_SEEDS=n` | n seeds wherever runs are drawn from seeds, and all crash points instead of a sample |
 //! | `CORELANE_SIMULATION_SEED=s` | only the seed that a failure named |
-//! | `CORELANE_SIMULATION_POINT=n` | only the crashes at the point of the disk that a failure named |
-//! | `CORELANE_SIMULATION_TRACE=file` | The whole course of the last run is written to that file. |
+//! | `CORELANE_SIMULATION_POINT=n` | only the crash point that a failure named |
+//! | `CORELANE_SIMULATION_TRACE=file` | The trace of the last run is written to that file. |
 
 use std::ops::Range;
 
@@ -16,7 +16,7 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{variable} is not a number")))
 }
 
-/// Seeds to draw runs from, so many by default.
+/// The seeds to draw runs from.
 pub(crate) fn seeds(by_default: u64) -> Range<u64> {
     let count = number("CORELANE_SIMULATION_SEEDS").unwrap_or(by_default);
     number("CORELANE_SIMULATION_SEED").map_or(0..count, |seed| seed..seed + 1)

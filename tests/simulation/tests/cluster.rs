@@ -7,7 +7,7 @@ use crate::chosen::seeds;
 
 /// Seeds of the default tier.
 const SEEDS: u64 = 2;
-/// Those of busy clusters.
+/// Seeds of the default tier for busy clusters.
 const BUSY_SEEDS: u64 = 1;
 
 pub(crate) fn assert_good(outcome: &Outcome) {
@@ -50,8 +50,8 @@ fn busy_brokers_with_faults_drawn_from_seeds() {
     assert!(outcome.committed > 0 && outcome.deletions > 0, "the clients got nothing done: {outcome:?}");
 }
 
-/// The followers of a leader are gone, so that its last batches are not acknowledged, and it is restarted. Their producer
-/// repeats all of them.
+/// A leader is restarted while its followers are gone, so its last batches are not acknowledged. Their producer repeats
+/// all of them.
 #[test]
 fn batches_that_are_repeated_after_a_clean_stop_are_known() {
     assert_good(&run_all(&[ClusterCase::drawn(9, Software::Corelane)]));

@@ -1,6 +1,6 @@
-//! The checks of cluster cases find the costliest mistakes of replication, as the toy broker makes them.
+//! The checks of cluster cases find the costliest mistakes of replication when the toy broker makes them.
 //!
-//! Each mistake needs its own faults to do harm. `core/src/replication/tests` finds others, with the state machines alone.
+//! Each mistake needs its own faults to do harm. `core/src/replication/tests` finds others in the state machines alone.
 
 use corelane_simulation::cluster::faults::{Fault, Planned};
 use corelane_simulation::cluster::{ClusterCase, Software, run_all};
@@ -12,7 +12,7 @@ const SEEDS: u64 = 2;
 /// Faults among which a mistake does harm. Each broker leads one of the partitions.
 fn provoke(mistake: Mistake) -> Vec<Planned> {
     match mistake {
-        // What was sent does not arrive, and the leader is gone before it could be asked for again.
+        // The fetch response is lost, and the leader dies before the follower can fetch again.
         Mistake::CountsWhatWasSent => (0..3)
             .flat_map(|broker| {
                 let cut = Fault::CutFromBrokers { broker, ms: 20_000 };
@@ -20,7 +20,7 @@ fn provoke(mistake: Mistake) -> Vec<Planned> {
             })
             .collect(),
         Mistake::ClaimsCleanStop => vec![(5000, Fault::LosePower { broker: 0, down_ms: 100 })],
-        // Somebody copies everything in a later epoch.
+        // A follower copies the whole log in a later epoch.
         Mistake::StampsFetchedBatches => vec![
             (5000, Fault::Restart { broker: 0, down_ms: 100 }),
             (5000, Fault::LoseDisk { broker: 1, down_ms: 100 }),
@@ -34,7 +34,7 @@ fn provoke(mistake: Mistake) -> Vec<Planned> {
     }
 }
 
-/// What is wrong with a cluster of toys among the faults that provoke a mistake.
+/// The violations in a cluster of toy brokers, under the faults that provoke a mistake.
 fn accusations(provoked: Mistake, made: Mistake) -> Vec<String> {
     let case = |seed| {
         let mut case = ClusterCase::quiet(seed, Software::Toy(made));
@@ -44,7 +44,7 @@ fn accusations(provoked: Mistake, made: Mistake) -> Vec<String> {
     run_all(&(0..SEEDS).map(case).collect::<Vec<_>>()).failures.into_values().collect()
 }
 
-/// A test for each mistake: it is found, and nothing is where it was not made.
+/// Defines a test for each mistake: the checks find it, and find nothing without it.
 macro_rules! found {
     ($($test:ident: $mistake:ident;)*) => {
         $(#[test]

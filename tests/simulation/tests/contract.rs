@@ -1,4 +1,4 @@
-//! The simulated world keeps the contract of `Sys`, which the real one keeps too: each test is a sentence of it.
+//! The simulation keeps the same contract of `Sys` as the real system. Each test checks one rule.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -34,7 +34,7 @@ fn on_shards<F: Future<Output = ()> + 'static>(shards: u16, shard: impl Fn(Simul
     }
 }
 
-/// A shard that accepts one connection, and a client that opened it, until both have ended.
+/// Runs a shard that accepts one connection, and the client that opens it, until both have ended.
 fn on_connection<S, C>(shard: impl Fn(SimulatedSys, End) -> S + Clone + 'static, client: impl Fn(Simulated, End) -> C)
 where
     S: Future<Output = ()> + 'static,

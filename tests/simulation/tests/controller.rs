@@ -1,4 +1,4 @@
-//! The model of the controller does to brokers what Kafka's does, as the toy broker sees it.
+//! The model of the controller treats brokers as Kafka's controller does. The toy broker observes it.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ struct World {
 }
 
 impl World {
-    /// So many brokers, formatted and not started.
+    /// The brokers are formatted but not started.
     fn new(seed: u64, brokers: i32) -> Self {
         let simulation = Simulation::new(seed);
         let controller = Controller::start(&simulation, CLUSTER_ID, 2);
@@ -59,7 +59,7 @@ impl World {
         (process, stop)
     }
 
-    /// Waits until the committed metadata is so, and returns how many milliseconds that took.
+    /// Waits until the committed metadata meets the condition, and returns the milliseconds that this took.
     fn until(&self, is_so: impl FnMut(&MetadataImage) -> bool + 'static) -> u64 {
         let (controller, begun) = (self.controller.clone(), self.simulation.executor.now());
         let waiting = async move { controller.until(is_so).await };

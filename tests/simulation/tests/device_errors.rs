@@ -1,4 +1,4 @@
-//! A device that fails for a moment when it is read, or when a directory is synced; crashes before and after.
+//! A device fails briefly during a read or a directory sync, with crashes before and after.
 
 use corelane_simulation::case::{Case, CrashAt, run_all};
 use corelane_simulation::disk::{Crash, Faults};
@@ -13,8 +13,8 @@ fn check(cases: &[Case]) {
     assert!(outcome.crashes as usize >= cases.len() / 2, "{} of {} cases crash", outcome.crashes, cases.len());
 }
 
-/// Reads of the process that starts after a crash are made to fail, a few at a time. A log that cannot be read is not one
-/// that has ended, neither for this process nor, if it stops before it could read it, for the next.
+/// A few reads fail in the process that starts after a crash. It must not take an unreadable log for one that has
+/// ended. Neither must the next process, if this one stops before it could read the log.
 #[test]
 fn a_start_that_cannot_read_a_log_loses_nothing_of_it() {
     let mut cases = Vec::new();
@@ -36,11 +36,11 @@ fn a_start_that_cannot_read_a_log_loses_nothing_of_it() {
     check(&cases);
 }
 
-/// Reads with which a start brings the logs of its few partitions into order, about.
+/// The approximate number of reads with which a start recovers its few partitions.
 const READS: u64 = 36;
 
-/// A write of a strict topic fails while a sync of what was written before it is in flight. The log that is opened again then
-/// knew less to be on the device than readers had been shown.
+/// A write to a strict topic fails while a sync of earlier writes is in flight. The reopened log must not report a
+/// lower end than readers have already seen.
 #[test]
 fn what_readers_see_of_a_log_does_not_shrink_when_it_is_opened_again() {
     let mut cases = Vec::new();
@@ -60,12 +60,12 @@ fn what_readers_see_of_a_log_does_not_shrink_when_it_is_opened_again() {
     assert!(outcome.failures.is_empty(), "{}", outcome.told());
 }
 
-/// Writes of a life before its producers begin, about, and how many of those that follow are made to fail, one in each case.
+/// The approximate number of writes before the producers begin. Each case fails one of the next `WRITES`.
 const WRITES_BEFORE: u64 = 34;
 const WRITES: u64 = 6;
 
-/// What is in a directory whose sync failed may be gone after a loss of power, so nothing that depends on it may have been
-/// promised: a new topic's folder, a deleted one's, the segments of a log.
+/// If the sync of a directory fails, a loss of power may remove its entries. Nothing that depends on them may be
+/// acknowledged: the folder of a new or deleted topic, or the segments of a log.
 #[test]
 fn what_a_failed_sync_of_a_directory_left_open_is_not_promised() {
     let mut cases = Vec::new();
@@ -85,6 +85,6 @@ fn what_a_failed_sync_of_a_directory_left_open_is_not_promised() {
     check(&cases);
 }
 
-/// Points of the disk behind the failure among which power is lost, and how many lie between two of them.
+/// Power is lost within this many disk points after the failure, at every `POWER_STEP`th.
 const POWER_POINTS: u64 = 180;
 const POWER_STEP: usize = 29;

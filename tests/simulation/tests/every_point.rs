@@ -1,4 +1,4 @@
-//! A short life of the broker, cut at every point of its disk by a kill and by a loss of power.
+//! A short run of the broker, interrupted at every disk point by a kill and by a loss of power.
 //! `chosen` has the variables that select one of them.
 
 use corelane_simulation::case::{Case, CrashAt, run_all};
@@ -11,7 +11,7 @@ use corelane_simulation::plans::{
 use crate::chosen::{crash_at_every_nth_point, cut_at_every_point};
 
 const SEED: u64 = 1;
-/// Seeds among which one is looked for that has a rare event.
+/// The number of seeds that are searched for a rare event.
 const SEEDS_TRIED: u64 = 10;
 
 fn check(life: &Case, crash: Crash) {
@@ -38,7 +38,7 @@ fn a_loss_of_power_at_every_point() {
     check(&short_life(SEED), Crash::PowerLoss);
 }
 
-/// In the other lives what strict topics append goes past it.
+/// In the other runs, appends to strict topics bypass the page cache.
 #[test]
 fn appends_into_the_page_cache_with_a_kill_at_every_point() {
     let life = through_the_cache(short_life(SEED));
@@ -62,7 +62,7 @@ fn segments_of(machine: &Machine, folder: &str) -> usize {
     machine.names(format!("/data/corelane/{folder}")).iter().filter(|name| name.ends_with(".log")).count()
 }
 
-/// Of each topic four batches, each of which began a segment.
+/// Each topic got four batches, and each batch began a segment.
 fn has_put_segments_together(machine: &Machine) {
     for folder in ["compacted-0", "compacted-strict-0"] {
         let segments = segments_of(machine, folder);
@@ -72,7 +72,7 @@ fn has_put_segments_together(machine: &Machine) {
 
 #[test]
 fn logs_that_are_cleaned_with_a_kill_at_every_point() {
-    // Whether the cleaner gets to both topics before the stop depends on how long the disk takes, which the seed decides.
+    // The seed sets the disk's speed, and so whether the cleaner reaches both topics before the stop.
     let is_cleaned = |seed: &u64| {
         let life = Case { tamper: Some(has_put_segments_together), ..compacted_life(*seed) };
         life.run().violations.is_empty()
@@ -81,7 +81,7 @@ fn logs_that_are_cleaned_with_a_kill_at_every_point() {
     check(&compacted_life(seed), Crash::Kill);
 }
 
-/// Of a topic that is not strict and compacted, a loss of power may leave a gap that looks like compaction's, as with Kafka.
+/// In a compacted topic that is not strict, a loss of power may leave a gap that looks like compaction, as in Kafka.
 #[test]
 fn logs_that_are_cleaned_with_a_loss_of_power_at_every_point() {
     let mut life = compacted_life(SEED);
@@ -90,18 +90,18 @@ fn logs_that_are_cleaned_with_a_loss_of_power_at_every_point() {
     check(&life, Crash::PowerLoss);
 }
 
-/// Folders that are made together share the sync of the directory that has their names.
+/// Folders that are created together share one sync of their parent directory.
 #[test]
 fn partitions_that_are_made_together_with_a_loss_of_power_at_every_point() {
     check(&wide_life(SEED), Crash::PowerLoss);
 }
 
-/// A topic that is made, grown, deleted and made anew; records without acknowledgement; readers with sessions.
+/// A topic is created, grown, deleted and created again, with acks=0 records and fetch sessions.
 #[test]
 fn changes_of_topics_with_a_kill_at_every_point() {
     let report = changing_life(SEED).run();
     assert!(report.violations.is_empty(), "{report}");
-    // Nobody is told of records without acknowledgement, so nobody misses them; but no crash has taken them.
+    // The checks do not miss records with acks=0. Without a crash, they must be there all the same.
     let unanswered = report.records_of.get("strict").copied().unwrap_or_default();
     assert!(unanswered >= changing_life(SEED).plan.batches, "{unanswered} records without acknowledgement");
     check(&changing_life(SEED), Crash::Kill);
@@ -122,14 +122,14 @@ fn one_seed_is_one_course() {
     assert_ne!(trace(5).0, trace(6).0);
 }
 
-/// Runs a broken broker; it must be found out at some point.
+/// Runs a broken broker. The checks must catch it at some crash point.
 fn is_found(planted: Planted, crash: Crash) {
     let accused = |case: Case| {
         let report = Case { planted, ..case }.run();
         report.violations.iter().any(|violation| violation.contains("was Acknowledged"))
     };
-    // From the end, where most has been acknowledged. Several lives, because in most of them the metadata log is damaged
-    // so that there is no broker to be asked for its records.
+    // Begin at the end, where most records are acknowledged. Several seeds are needed, because most runs damage the
+    // metadata log, and then no broker starts that could serve the records.
     let mut cases =
         (SEED..SEED + 8).flat_map(|seed| crash_at_every_nth_point(&short_life(seed), crash, 5).into_iter().rev().step_by(3));
     assert!(cases.any(accused), "an early acknowledgement was not found");

@@ -1,7 +1,7 @@
 //! A sync fails, the broker is killed and started again on the same boot, and then the machine loses power.
 //!
-//! After the failure the page cache shows bytes that the device never got and that count as clean: the next sync succeeds
-//! without them. What the second process shows of a strict topic, or of the metadata, must be on the device all the same.
+//! After the failure, the page cache holds bytes that never reached the device but count as clean, so the next sync
+//! skips them. Metadata and strict records that the second process serves must be on the device all the same.
 
 use corelane_simulation::case::{Case, CrashAt, run_all};
 use corelane_simulation::disk::{Crash, Faults};
@@ -9,15 +9,15 @@ use corelane_simulation::plans::short_life;
 use corelane_simulation::promises::Durability;
 
 const SEED: u64 = 1;
-/// The syncs that are made to fail, one in each case.
+/// Each case fails one of this many syncs.
 const SYNCS: u64 = 48;
-/// When the broker is killed, in parts of its life with the failure, so that some of it is behind.
+/// When the broker is killed, in percent of its run, so that the failure tends to come first.
 const KILLS: [u64; 2] = [80, 99];
-/// Points of the disk between two places at which power is lost in the second process.
+/// Disk points between two losses of power in the second process.
 const POWER_STEP: usize = 47;
 const POWER_POINTS_MAX: u64 = 300;
 
-/// A short life with strict topics only: of others nothing is promised after a failed sync.
+/// A short run with strict topics only. Other topics have no guarantee after a failed sync.
 fn life(sync: u64) -> Case {
     let mut case = short_life(SEED);
     case.plan.topics.retain(|topic| topic.durability == Durability::Strict);

@@ -21,7 +21,7 @@ use corelane_simulation::signal::Signal;
 
 const TOPIC: &str = "topic";
 const FLUSH_MS: u64 = 700;
-/// What a sync may take on this disk.
+/// The longest time that a sync takes on this disk.
 const SYNC_MS_MAX: u64 = 100;
 const SEEDS: u64 = 60;
 const LIMIT_MS: u64 = 60_000;
@@ -66,7 +66,7 @@ async fn produce(link: &mut Link) {
     assert!(produced.responses[0].partition_responses[0].error_code.is_none());
 }
 
-/// The offset behind the last record that readers see.
+/// The end offset that readers see.
 async fn visible_end(link: &mut Link) -> i64 {
     let partition =
         list_offsets_request::ListOffsetsPartition { partition_index: 0, timestamp: -1, ..Default::default() };
@@ -75,7 +75,7 @@ async fn visible_end(link: &mut Link) -> i64 {
     link.call(7, &request).await.expect("the broker is there").topics[0].partitions[0].offset.0
 }
 
-/// How many records are left when power is lost so long after the acknowledgement.
+/// The number of records that survive a loss of power `waited_ms` after the acknowledgement.
 fn left_after(seed: u64, waited_ms: u64) -> i64 {
     let simulation = Simulation::new(seed);
     let machine = simulation.machine("node");

@@ -1,6 +1,6 @@
-//! What seeds have found, each as a test of its own that tries the neighbourhood too.
+//! Regression tests for faults that seeds have found. Each also tries similar cases.
 //!
-//! A seed stops meaning what it meant as soon as the plans are drawn otherwise; these do not.
+//! A seed changes its meaning whenever the generator of plans changes, and these tests do not.
 
 use corelane_simulation::case::{Case, CrashAt, run_all};
 use corelane_simulation::disk::Crash;
@@ -14,8 +14,8 @@ fn all_go_well(cases: &[Case]) {
     assert!(outcome.crashes as usize >= cases.len() / 2, "{} of {} cases crash", outcome.crashes, cases.len());
 }
 
-/// One idempotent producer with five batches in flight, on a topic whose segments hold one batch or two. The producer
-/// snapshot that a start begins with then knows one batch of five that may come again; the others were out of order.
+/// An idempotent producer has five batches in flight, and each segment holds one or two. The producer snapshot then
+/// knows only one of the five that may be repeated. The fault: the others were rejected as out of order.
 #[test]
 fn a_batch_that_is_repeated_after_a_kill_is_known_however_often_its_log_has_rolled() {
     for (durability, name) in [(Durability::Plain, "rolling"), (Durability::Strict, "rolling-strict")] {
@@ -35,8 +35,8 @@ fn a_batch_that_is_repeated_after_a_kill_is_known_however_often_its_log_has_roll
     }
 }
 
-/// The run file named this boot from the beginning of the start on, so that the next start believed everything that lay
-/// in the page cache, also what this one had not come to check.
+/// The fault: the run file named this boot before recovery had ended. The next start then trusted the whole page cache,
+/// including data that had not been checked.
 #[test]
 fn a_kill_while_a_start_recovers_from_a_loss_of_power() {
     let mut cases = Vec::new();
@@ -54,8 +54,8 @@ fn a_kill_while_a_start_recovers_from_a_loss_of_power() {
     all_go_well(&cases);
 }
 
-/// A first start fails at a sync, and what it could not sync stays in the page cache, where the next one finds it whole. That
-/// one's syncs succeed and the device still does not have it.
+/// A first start fails at a sync, and the data stays in the page cache, where the next start finds it intact. The syncs
+/// of that start succeed, but the device still lacks the data.
 #[test]
 fn a_loss_of_power_after_a_start_that_follows_a_failed_sync() {
     let mut cases = Vec::new();

@@ -1,5 +1,5 @@
-//! A disk that runs full while topics are made and deleted, and then has room again, with a crash at every point from there on: no
-//! topic appears that was refused, none vanishes that was acknowledged, and metadata change again without a restart.
+//! The disk fills up while topics are created and deleted, and is then freed, with a crash at every point from there
+//! on. No refused topic appears, no acknowledged topic vanishes, and metadata can change again without a restart.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -27,21 +27,21 @@ const SEED: u64 = 1;
 const SHARDS: u16 = 2;
 const LIMIT_MS: u64 = 120_000;
 const RETRY_MS: u64 = 50;
-/// Tries after which something that must come about does not.
+/// The number of attempts before the test gives up.
 const TRIES_MAX: usize = 200;
 const KEPT: &str = "kept";
 const DOOMED: &str = "doomed";
 const LATER: &str = "later";
 const REFUSED: [&str; 3] = ["refused-0", "refused-1", "refused-2"];
 
-/// What the clients were told.
+/// The outcomes that the clients have seen.
 #[derive(Default)]
 struct Told {
     there: BTreeSet<&'static str>,
     not_there: BTreeSet<&'static str>,
     wrong: Vec<String>,
     crashes: usize,
-    /// Points of the disk between which it was full, or a topic was made for the first time after that.
+    /// The disk points from the filling of the disk to the first topic that is created afterwards.
     points: Range<u64>,
 }
 
@@ -53,7 +53,7 @@ struct World {
     told: Rc<RefCell<Told>>,
 }
 
-/// What came of a request; `None` if the connection broke, so that nobody knows.
+/// The result of a request, or `None` if the connection broke and the result is unknown.
 type Answer = Option<ErrorCode>;
 
 impl World {
@@ -115,7 +115,7 @@ impl World {
         self.told.borrow_mut().points.end = self.machine.points();
     }
 
-    /// Runs the node, again after each crash, until it stops cleanly because it is told to.
+    /// Runs the node, and restarts it after each crash, until `stop` ends it cleanly.
     async fn serve(&self, stop: &Signal) {
         loop {
             let settings = Arc::new(settings(&self.machine, self.address, &[]));
@@ -126,7 +126,7 @@ impl World {
                     let leads = sys.shard() == ShardId(0);
                     let ended = broker::run(sys, settings, stop, Signal::default()).await;
                     if ended.is_err() && leads {
-                        // It says that it needs room, and gets it.
+                        // The node reports that it needs free space, and gets it.
                         world.machine.free_disk();
                     }
                 }
@@ -141,7 +141,7 @@ impl World {
     }
 }
 
-/// What is wrong with a life that is cut at a point, and the points that matter.
+/// Runs with a crash at one point, if any. Returns the violations, and the points that are worth a crash.
 fn live(seed: u64, crash: Option<(u64, Crash)>) -> (Vec<String>, Range<u64>) {
     let simulation = Simulation::new(seed);
     let machine = simulation.machine("node");

@@ -1,4 +1,4 @@
-//! Folders as Kafka's log cleaner leaves them when it is killed: a start finishes the exchange of segments, and a crash at
+//! Folders as Kafka's log cleaner leaves them when it is killed. A start finishes the swap of segments, and a crash at
 //! any point of that start loses nothing.
 
 use bytes::Bytes;
@@ -50,7 +50,7 @@ fn remove(machine: &Machine, name: &str) {
     machine.put(format!("{FOLDER}/{name}"), None);
 }
 
-/// Kafka was killed, so it left no word of a clean stop.
+/// Kafka was killed, so it left no marker of a clean shutdown.
 fn killed(machine: &Machine) {
     machine.put("/data/corelane/.kafka_cleanshutdown", None);
 }
@@ -63,7 +63,7 @@ fn all_is_there(machine: &Machine) {
     killed(machine);
 }
 
-/// As before, but two of the three are out of the log already.
+/// The same, but two of the three are already removed from the log.
 fn some_are_deleted(machine: &Machine) {
     all_is_there(machine);
     for name in &logs(machine)[..2] {
@@ -73,7 +73,7 @@ fn some_are_deleted(machine: &Machine) {
     }
 }
 
-/// The copy of the log has its name, but its indexes do not have theirs.
+/// The copy of the log is already renamed, but its indexes are not.
 fn the_log_is_renamed(machine: &Machine) {
     let logs = logs(machine);
     let copy: Vec<u8> = logs[..3].iter().flat_map(|name| read(machine, name).to_vec()).collect();
@@ -88,7 +88,7 @@ fn the_log_is_renamed(machine: &Machine) {
     killed(machine);
 }
 
-/// Of two copies only the second has got as far as `.swap`; neither may be used.
+/// Only the second of two copies has reached `.swap`, so neither may be used.
 fn copies_are_incomplete(machine: &Machine) {
     let logs = logs(machine);
     put(machine, &format!("{}.cleaned", logs[0]), &b"half a copy"[..]);
@@ -96,7 +96,7 @@ fn copies_are_incomplete(machine: &Machine) {
     killed(machine);
 }
 
-/// Crashes at each point, or every so many points, of the start.
+/// Crashes at every `step`th point of the start.
 fn check(tamper: fn(&Machine), step: usize) {
     let undisturbed = life(tamper).run();
     assert!(undisturbed.violations.is_empty(), "{undisturbed}");

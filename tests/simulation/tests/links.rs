@@ -51,7 +51,7 @@ impl Client {
         self.sys.send(connection, vec![Bytes::from_static(text.as_bytes())]).await
     }
 
-    /// What comes back within a time; as much as `len`, if that comes.
+    /// Receives up to `len` bytes within `ms`.
     async fn receive(&self, connection: &End, len: usize, ms: u64) -> Result<String, io::ErrorKind> {
         let mut buffer = BytesMut::new();
         let deadline = self.sys.now().plus_ms(ms);

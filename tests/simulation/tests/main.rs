@@ -1,5 +1,5 @@
-//! The tests of whole brokers in the simulated world, and of that world: one program, since linking the broker takes longer
-//! than most of them run.
+//! Tests of whole brokers in the simulation, and of the simulation itself. They are one program, because linking the
+//! broker takes longer than most of them run.
 //!
 //! `cargo test -p corelane-simulation FILE::` runs the tests of one file.
 

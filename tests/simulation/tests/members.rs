@@ -1,4 +1,4 @@
-//! A group of the consumer protocol on a broker that is killed: who was told that it is a member is one, and no partition
+//! A group of the consumer protocol on a broker that is killed. Acknowledged members remain members, and no partition
 //! is read by two.
 //! `chosen` has the variables that select runs.
 

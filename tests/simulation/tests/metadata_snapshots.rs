@@ -1,6 +1,6 @@
-//! Lives in which the metadata log is cut short again and again: a snapshot every few changes, which lets go of several
-//! segments, as each has one change or two; nothing is kept beside the newest snapshot. Each point of the disk is one at which
-//! the machine is crashed; longer lives of that kind are among the seeds'.
+//! The metadata log is truncated again and again, with a crash at each disk point. A segment holds one or two changes,
+//! so the snapshot after every few changes deletes several. Only the newest snapshot is kept. `seeds.rs` has longer
+//! runs of this kind.
 
 use corelane_simulation::case::{Case, run_all};
 use corelane_simulation::disk::Crash;
@@ -14,7 +14,7 @@ const SEED: u64 = 1;
 
 const TOPICS: [&str; 5] = ["a", "b", "c", "d", "e"];
 
-/// A life that is mostly the making of topics.
+/// A run that mostly creates topics.
 fn life() -> Case {
     let topic = |name| TopicPlan { name, partitions: 2, durability: Durability::Strict, configs: Vec::new() };
     let case = short_life(SEED);

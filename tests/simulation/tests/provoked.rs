@@ -1,7 +1,7 @@
-//! Faults among which the costliest mistakes of replication do harm. The broker makes none of them, so it withstands all.
+//! Faults under which the costliest mistakes of replication do harm. The broker must withstand all of them.
 //!
-//! `plant.py` makes the mistakes that it lists, and shows which of these tests find them. In each plan the brokers are numbered
-//! so that one partition has the replicas 0, 1 and 2, in this order: when 0 is gone, 1 leads.
+//! `plant.py` makes the mistakes that it lists, and shows which of these tests find them. In each plan, one partition
+//! has the replicas 0, 1 and 2, in this order: when 0 is gone, 1 leads.
 
 use corelane_simulation::cluster::faults::{Fault, Planned};
 use corelane_simulation::cluster::{ClusterCase, Outcome, Software, run_all};
@@ -25,7 +25,7 @@ fn withstands(settings: &[(&'static str, &'static str)], faults: &[Planned]) {
     assert_good(&run_all(&(0..SEEDS).map(case).collect::<Vec<_>>()));
 }
 
-/// The leader wants a follower to leave the ISR, and the controllers do not hear of it: they elect that follower.
+/// The leader's request to shrink the ISR does not reach the controllers, and they elect the lagging follower.
 #[test]
 fn a_smaller_isr_that_was_only_asked_for() {
     withstands(
@@ -37,7 +37,7 @@ fn a_smaller_isr_that_was_only_asked_for() {
     );
 }
 
-/// What a leader has sent does not arrive, and it is gone before it could be asked again.
+/// A leader's fetch response is lost, and the leader dies before the follower can fetch again.
 #[test]
 fn records_that_were_sent_and_did_not_arrive() {
     let faults = (0..3).flat_map(|broker| {
@@ -47,7 +47,7 @@ fn records_that_were_sent_and_did_not_arrive() {
     withstands(&[], &faults.collect::<Vec<_>>());
 }
 
-/// A broker that has lost what was not synced must not say that it had stopped cleanly.
+/// A broker that has lost unsynced data must not report a clean shutdown.
 #[test]
 fn a_loss_of_power_is_no_clean_stop() {
     withstands(&[], &[(10_000, Fault::LosePower { broker: 0, down_ms: 100 })]);
@@ -65,7 +65,7 @@ fn a_leader_that_is_alone_shows_nothing_new() {
     );
 }
 
-/// A broker is elected while it hears no other. All that it takes as the leader has to go, and with it the leader epoch.
+/// A broker is elected while it reaches no other. Its records as the leader must be removed, and so must the epoch.
 #[test]
 fn a_leader_epoch_that_is_forgotten() {
     withstands(
@@ -78,7 +78,7 @@ fn a_leader_epoch_that_is_forgotten() {
     );
 }
 
-/// A broker copies in a later leader epoch what was written in earlier ones.
+/// A broker copies records of earlier leader epochs during a later one.
 #[test]
 fn records_of_earlier_leader_epochs() {
     withstands(
@@ -109,15 +109,15 @@ fn metadata_that_are_committed_late() {
     withstands(&[], &[(5000, slow)]);
 }
 
-/// A follower cannot store what it was sent, and goes on where its log ends once there is room.
+/// A follower cannot store the fetched records. It resumes at the end of its log once the disk has space.
 #[test]
 fn a_follower_whose_disk_was_full() {
     let fill = |broker| (8000, Fault::FillDisk { broker, ms: 6000 });
     withstands(&[], &[fill(1), fill(2), fill(1), fill(0)]);
 }
 
-/// The last replica in sync is elected while it cannot write the new leader epoch. It has to lead once there is room, though
-/// the metadata does not change again.
+/// The last replica in sync is elected while it cannot write the new leader epoch. It must lead once the disk has
+/// space, although the metadata does not change again.
 #[test]
 fn a_leader_that_is_elected_on_a_full_disk() {
     let restart = |broker| (2000, Fault::Restart { broker, down_ms: 100 });
@@ -133,11 +133,11 @@ fn removed_batches_are_gone_from_the_device() {
     );
 }
 
-/// The same, and `fault` strikes in the middle of the cut. Then `later` happens.
+/// The same, and `fault` strikes in the middle of the truncation. Then `later` happens.
 fn run_with_fault_in_cut(fault: AfterCut, later: &[Planned]) -> Outcome {
     let case = |seed| {
         let mut case = ClusterCase::quiet(seed, Software::Corelane);
-        // A strict topic also cuts the zeros that it has written ahead, and the fault would come then.
+        // A strict topic also truncates its preallocated zeros, which would trigger the fault too early.
         case.topics.retain(|topic| topic.name == "plain");
         case.faults = vec![
             (2000, Fault::CutFromBrokers { broker: 0, ms: 5000 }),
@@ -154,7 +154,7 @@ fn withstands_after_cut(fault: AfterCut, later: &[Planned]) {
     assert_good(&run_with_fault_in_cut(fault, later));
 }
 
-/// The next start finds a log that needs no cut.
+/// The next start finds a log that needs no truncation.
 #[test]
 fn a_kill_between_a_cut_and_its_sync() {
     withstands_after_cut(AfterCut::Kill, &[]);
@@ -169,19 +169,19 @@ fn a_cut_whose_sync_fails() {
     withstands_after_cut(AfterCut::FailSync, &[(20_000, Fault::LosePower { broker: 0, down_ms: 100 })]);
 }
 
-/// The recovery point of the clean stop lies beyond the cut, so the follower must not append.
+/// The recovery point of the clean stop lies beyond the truncation, so the follower must not append.
 #[test]
 fn a_cut_whose_checkpoints_cannot_be_lowered() {
     withstands_after_cut(AfterCut::RefuseCheckpoints, &[(20_000, Fault::MendDisk { broker: 0 })]);
 }
 
-/// The indexes cannot be written again. The follower catches up once there is room.
+/// The indexes cannot be written again. The follower catches up once the disk has space.
 #[test]
 fn a_cut_on_a_full_disk() {
     withstands_after_cut(AfterCut::FillDisk, &[(20_000, Fault::MendDisk { broker: 0 })]);
 }
 
-/// The others restart meanwhile. The replica must not lead or fetch from the end that its log had before the cut.
+/// The others restart meanwhile. The replica must not lead or fetch from the log end before the truncation.
 #[test]
 fn leaders_change_while_a_cut_is_unfinished() {
     let restart = |broker| (1000, Fault::Restart { broker, down_ms: 100 });

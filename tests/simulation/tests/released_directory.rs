@@ -1,5 +1,5 @@
-//! The first start on a directory of the first data format moves groups and transactional ids to the partitions that Kafka
-//! keeps them in. The machine is crashed on the way, by a kill or a loss of power; in the end every record is there once.
+//! The first start on a directory of the first data format moves groups and transactional ids to the partitions where
+//! Kafka keeps them. A kill or a loss of power interrupts it. In the end, every record is there once.
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -57,7 +57,7 @@ fn machine(simulation: &Simulation) -> Machine {
     machine
 }
 
-/// Starts the broker, with crashes at these points in turn, until it has started and stopped. Gives the points it took.
+/// Starts the broker, with a crash at each of these points, until it has started and stopped. Returns its disk points.
 fn open(simulation: &Simulation, machine: &Machine, crashes: Vec<(u64, Crash)>) -> u64 {
     let begun = machine.points();
     let (of_main, executor) = (machine.clone(), simulation.executor.clone());

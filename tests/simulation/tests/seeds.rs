@@ -1,4 +1,4 @@
-//! Longer lives of the broker, each drawn from a seed: several crashes, a failing or full disk, quiet minutes.
+//! Longer runs of the broker, each drawn from a seed: several crashes, a failing or full disk, quiet minutes.
 //! `chosen` has the variables that select them.
 
 use corelane_simulation::case::{Case, run_all};

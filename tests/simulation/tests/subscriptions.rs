@@ -1,4 +1,5 @@
-//! A subscription is only a cache: a reader that keeps one gets the same responses as a reader that loses it before each request.
+//! A subscription is only a cache. A reader that keeps one gets the same responses as a reader that loses it before
+//! each request.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -22,7 +23,7 @@ use corelane_simulation::signal::Signal;
 use crate::chosen::seeds;
 
 const TOPICS: [&str; 2] = ["plain", "strict"];
-/// Readers also ask for the one behind them.
+/// Readers also fetch the next partition, which does not exist.
 const PARTITIONS: i32 = 5;
 const STEPS: usize = 150;
 const FETCH_VERSION: i16 = 12;
@@ -30,7 +31,7 @@ const FETCH_VERSION: i16 = 12;
 const FOR_EVER_MS: i32 = 10_000_000;
 const LIMIT_MS: u64 = 600_000;
 
-/// A topic by its place, and a partition.
+/// An index into `TOPICS`, and a partition.
 type Place = (usize, i32);
 
 /// Changes the logs.
@@ -92,8 +93,8 @@ impl Writer {
     }
 }
 
-/// Two connections that send the same requests. The second one varies the limit on the response, which no response reaches,
-/// and so gets a new subscription each time.
+/// Two connections that send the same requests. The second varies the response limit, which no response reaches, and so
+/// gets a new subscription each time.
 struct Twins {
     links: [Link; 2],
     /// Their ids, and the next epoch; `None` without sessions.
@@ -153,7 +154,7 @@ impl Twins {
         self.sent = self.wanted.clone();
     }
 
-    /// Compares the responses, and mostly goes on behind their records. True if they have neither records nor an error.
+    /// Compares the responses, and usually advances past their records. True if they have neither records nor an error.
     async fn receive(&mut self, random: &mut Random, context: &str) -> bool {
         let mut responses: Vec<FetchResponse> = Vec::new();
         for link in &mut self.links {
@@ -182,7 +183,7 @@ impl Twins {
     }
 }
 
-/// Gives the number of long polls that a record has ended.
+/// Returns the number of long polls that a record has ended.
 async fn compare(mut writer: Writer, mut twins: Twins, executor: Executor, mut random: Random, seed: u64) -> usize {
     writer.create(0).await;
     writer.create(1).await;

@@ -1,5 +1,5 @@
-//! A broker of thirty lines on the simulated world: append a line, sync, acknowledge. It shows that the crash model
-//! forgives no early acknowledgement, that it accuses no honest one, and that one seed is one run.
+//! A simulated broker of thirty lines: append a line, sync, acknowledge. It shows that the crash model catches an early
+//! acknowledgement, accepts a correct one, and is determined by the seed.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -127,7 +127,7 @@ fn run(seed: u64, ack: Ack, planted: Planted, crash: Option<(u64, Crash)>) -> Re
     Ok(Outcome { points: machine.points(), hash: simulation.executor.trace_hash().0, lost })
 }
 
-/// Crashes at each point; says at how many of them something acknowledged was lost.
+/// Crashes at each point, and counts the runs that lost an acknowledged line.
 fn runs_with_loss(ack: Ack, planted: Planted, crash: Crash) -> usize {
     let points = run(7, ack, Planted::Nothing, None).expect("ends").points;
     assert!(points > u64::from(RECORDS) * 2, "{points} points are too few to be the whole run");

@@ -1,4 +1,4 @@
-//! Transactions of a broker that is killed: what was committed is read once, what was not is not, and nothing stays open.
+//! Transactions of a broker that is killed. Committed records are read once, others never, and nothing stays open.
 //! `chosen` has the variables that select runs.
 
 use corelane_simulation::case::{Case, run_all};

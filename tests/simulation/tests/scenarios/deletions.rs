@@ -71,7 +71,7 @@ fn is_cleaning(cluster: &Script, broker: usize) -> bool {
     cluster.machine(broker).names(cluster.path("compacted-0")).iter().any(|name| name.ends_with(".cleaned"))
 }
 
-/// Makes both topics on the brokers 0 and 1, and waits until both brokers are in the middle of a cleaning.
+/// Creates both topics on the brokers 0 and 1, and waits until both brokers are in the middle of a cleaning.
 async fn begin_cleaning(cluster: &Script) {
     let configs = [("cleanup.policy", "compact,delete"), ("internal.segment.bytes", "20000")];
     cluster.create(COMPACTED.0, &[&[0, 1]], &configs).await;

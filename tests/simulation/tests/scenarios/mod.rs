@@ -1,7 +1,7 @@
-//! Scripts that lead a cluster into one situation each. A script asserts that its situation has occurred, and the run ends with
-//! the checks of all cluster cases. Times are virtual, so a bound on them holds on any machine.
+//! Each script leads a cluster into one situation, and asserts that it has occurred. The run ends with the checks of
+//! all cluster cases. Times are virtual, so a bound on them holds on any machine.
 //!
-//! Scripts name brokers by their place, from 0. Reports name them by their node id, from 1.
+//! Scripts name brokers by their index, from 0. Reports name them by their node id, from 1.
 
 mod deletions;
 mod idle_followers;

@@ -60,8 +60,8 @@ fn a_second_process_has_the_id_of_a_follower() {
     });
 }
 
-/// The metadata still name the broker as the leader, in the epoch of its last run. The session of a group's member ends before
-/// the broker's own, and a coordinator would write that down at an offset where the follower has another record.
+/// The metadata still names the broker as the leader, in the epoch of its last run. A group member's session ends
+/// before the broker's own. A coordinator would record that at an offset where the follower has another record.
 #[test]
 fn a_coordinator_loses_its_last_records_and_is_back_within_its_session() {
     let settings = [("group.min.session.timeout.ms", "1000"), ("group.initial.rebalance.delay.ms", "0")];
