@@ -45,7 +45,7 @@ pub const CONTROLLER_BACKOFF_MS_MIN: u64 = 20;
 pub const CONTROLLER_BACKOFF_MS_MAX: u64 = 500;
 
 /// Timeout of a request to a controller, after which it is sent again.
-pub const CONTROLLER_ANSWER_MS_MAX: u64 = 30_000;
+pub const CONTROLLER_TIMEOUT_MS: u64 = 30_000;
 
 /// Minimum time for TLS and SASL with a controller, however short the request's timeout is. Otherwise a heartbeat would
 /// never reach a busy controller. Two attempts fit into a broker's session (9 s).
@@ -58,14 +58,14 @@ pub const ASSIGNMENTS_AT_ONCE_MAX: usize = 2_250;
 pub const ASSIGNMENT_RETRY_MS: u64 = 1_000;
 
 /// Milliseconds for which a request to a coordinator waits for replicas (`offsets.commit.timeout.ms` in Kafka).
-pub const COORDINATOR_ANSWER_MS_MAX: u64 = 5_000;
+pub const COORDINATOR_TIMEOUT_MS: u64 = 5_000;
 
 /// Timeout of a coordinator's request to another broker.
-pub const PEER_ANSWER_MS_MAX: u64 = 10_000;
+pub const PEER_TIMEOUT_MS: u64 = 10_000;
 
 /// Milliseconds for which WriteTxnMarkers waits for replicas.
 pub const MARKER_WAIT_MS_MAX: u64 = 8_000;
-const _: () = assert!(MARKER_WAIT_MS_MAX < PEER_ANSWER_MS_MAX && COORDINATOR_ANSWER_MS_MAX < PEER_ANSWER_MS_MAX);
+const _: () = assert!(MARKER_WAIT_MS_MAX < PEER_TIMEOUT_MS && COORDINATOR_TIMEOUT_MS < PEER_TIMEOUT_MS);
 
 /// The same wait if a coordinator sent the request. A slow partition delays the request's other markers this long.
 pub const COORDINATOR_MARKER_WAIT_MS: u64 = 200;
@@ -115,13 +115,13 @@ pub const NAME_LOOKUPS_MAX: usize = 16;
 pub const HEARTBEAT_URGENT_MS: u64 = 20;
 
 /// Interval at which a new coordinator checks whether its partition has a high watermark.
-pub const COORDINATOR_LOOK_MS: u64 = 5;
+pub const COORDINATOR_CHECK_INTERVAL_MS: u64 = 5;
 
 /// Interval of the check for followers that have lagged for too long.
-pub const ISR_LOOK_MS: u64 = 500;
+pub const ISR_CHECK_INTERVAL_MS: u64 = 500;
 
 /// Timeout of a fetch from another broker (`replica.socket.timeout.ms` in Kafka).
-pub const REPLICA_ANSWER_MS_MAX: u64 = 30_000;
+pub const REPLICA_TIMEOUT_MS: u64 = 30_000;
 
 /// Time that a follower waits for the steps of one response, such as syncs and truncations, before it fetches the other
 /// partitions without them. It also caps the fetch's long poll while a step runs.
@@ -247,7 +247,7 @@ pub const KEY_DOCUMENT_BYTES_MAX: u64 = 1024 * 1024;
 pub const KEY_DOWNLOAD_MS_MAX: u64 = 5_000;
 
 /// Time after which it is read again if it is a file.
-pub const KEY_FILE_LOOK_MS: u64 = 5_000;
+pub const KEY_FILE_CHECK_INTERVAL_MS: u64 = 5_000;
 
 /// Minimum time between two reloads for an unknown key id. Anybody can send a token with such an id.
 pub const KEY_RENEWAL_MS_MIN: u64 = 5_000;
@@ -307,7 +307,7 @@ pub const QUICK_PROOF_MS: u64 = 100;
 pub const QUICK_BYTES_PER_MS_MIN: u64 = QUICK_PROOF_BYTES as u64 / QUICK_PROOF_MS;
 
 /// Interval at which a shard with waiting requests checks whether other shards have freed memory.
-pub const MEMORY_LOOK_MS: u64 = 10;
+pub const MEMORY_CHECK_INTERVAL_MS: u64 = 10;
 
 /// Memory for fetch responses that clients have not read yet. Beyond it, each fetch gets only a small response.
 pub const ANSWER_MEMORY_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -359,7 +359,7 @@ pub const FRAME_WAIT_MS: u64 = 5_000;
 pub const FRAME_BYTES_PER_MS_MIN: u64 = 16;
 
 /// Interval of the check for requests below that rate.
-pub const FRAME_LOOK_MS: u64 = 500;
+pub const FRAME_CHECK_INTERVAL_MS: u64 = 500;
 
 /// Batches that one write to a partition takes together.
 pub const APPEND_GROUP_BATCHES_MAX: usize = 256;
@@ -474,7 +474,7 @@ pub const SOFTWARE_NAME_BYTES_MAX: usize = 255;
 pub const HEALTH_INTERVAL_MS: u64 = 250;
 
 /// Time after which an unresponsive shard counts as stuck, and the process as in need of a restart.
-pub const SHARD_ANSWER_MS_MAX: u64 = 10_000;
+pub const SHARD_TIMEOUT_MS: u64 = 10_000;
 
 /// Connections to the admin plane; one more waits until another has ended.
 pub const ADMIN_CONNECTIONS_MAX: usize = 64;
@@ -670,7 +670,7 @@ pub const DELETE_RECORDS_RETRY_MS: u64 = 100;
 pub const METADATA_RESERVE_BYTES: u64 = 256 * 1024;
 
 /// Interval of the check whether coordinator records have been relocated, during the one start that moves them.
-pub const RELOCATION_LOOK_MS: u64 = 1;
+pub const RELOCATION_CHECK_INTERVAL_MS: u64 = 1;
 
 /// Rolled segments that are not synced yet, over all shards.
 pub const ENDED_LOGS_MAX: usize = 2048;
@@ -695,7 +695,7 @@ pub const OPEN_WAIT_MS_MAX: u64 = 5_000;
 
 /// Authorization denials that a shard logs per second. A client that is denied repeatedly must not fill the log or
 /// block the shard on it.
-pub const LOGGED_REFUSALS_MAX: u32 = 100;
+pub const LOGGED_DENIALS_MAX: u32 = 100;
 
 /// Bytes of a client's or a resource's name in a line of the log: any topic's name fits.
 pub const LOGGED_NAME_BYTES_MAX: usize = 256;

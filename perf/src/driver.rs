@@ -159,7 +159,7 @@ impl Driver {
     }
 
     /// Writes pending bytes, then waits for input, at most until `until`.
-    pub fn turn(&mut self, until: Option<Monotonic>) {
+    pub fn poll_io(&mut self, until: Option<Monotonic>) {
         let due = self.advance();
         Self::wait_for_any(&mut [self], [due, until].into_iter().flatten().min());
         self.advance();
@@ -378,7 +378,7 @@ impl Driver {
                     return result.and_then(|answer| answer.decode::<R>().map_err(RequestError::Malformed));
                 }
             }
-            self.turn(None);
+            self.poll_io(None);
         }
     }
 
@@ -392,7 +392,7 @@ impl Driver {
                     return end;
                 }
             }
-            self.turn(call.poll_timeout());
+            self.poll_io(call.poll_timeout());
         }
     }
 

@@ -190,7 +190,7 @@ fn read(
         consumer.advance(driver.now(), &mut driver.client);
         let now = driver.now();
         let due = [consumer.poll_timeout(now), Some(now.plus_ms(CHECK_INTERVAL_MS))];
-        driver.turn(due.into_iter().flatten().min());
+        driver.poll_io(due.into_iter().flatten().min());
     }
     Ok(())
 }
@@ -335,7 +335,7 @@ fn write(
             });
             // With a rate, arrivals do not wake the writer, so it polls for the last ones.
             let look = now.plus_ms(if sent < all { CHECK_INTERVAL_MS } else { 1 });
-            driver.turn([producer.poll_timeout(now), paced, Some(look)].into_iter().flatten().min());
+            driver.poll_io([producer.poll_timeout(now), paced, Some(look)].into_iter().flatten().min());
         }
     }
     let Arrivals { window, mut steady, span, .. } = come;

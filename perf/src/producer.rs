@@ -348,7 +348,7 @@ fn wait_until_initialized(driver: &mut Driver, producer: &mut Producer) -> Resul
     while !producer.is_initialized() {
         producer.advance(driver.now(), &mut driver.client);
         let now = driver.now();
-        driver.turn(Some(
+        driver.poll_io(Some(
             producer
                 .poll_timeout(now)
                 .map_or(now.plus_ms(CHECK_INTERVAL_MS), |at| at.min(now.plus_ms(CHECK_INTERVAL_MS))),
@@ -405,7 +405,7 @@ fn wait_for_topic(driver: &mut Driver, topic: &str) -> Result<(), LoadError> {
     driver.client.want_topic(topic);
     let deadline = driver.now().plus_ms(TOPIC_APPEARS_MS);
     loop {
-        driver.turn(Some(deadline));
+        driver.poll_io(Some(deadline));
         while driver.poll_answer().is_some() {}
         if let Some(error) = driver.client.metadata_failure() {
             return Err(LoadError::Cluster(error.clone()));

@@ -20,7 +20,7 @@ pub enum ReadError {
     Partition(String, i32, #[source] ConsumerError),
     /// Leaving the group timed out. The last offsets may not be committed.
     #[error("the coordinator does not answer")]
-    NoGoodbye,
+    LeaveTimedOut,
 }
 
 /// A group member with its consumer.
@@ -70,7 +70,7 @@ impl GroupReader {
         self.advance(driver);
         let now = driver.now();
         let due = [self.consumer.poll_timeout(now), self.member.poll_timeout(now), until];
-        driver.turn(due.into_iter().flatten().min());
+        driver.poll_io(due.into_iter().flatten().min());
     }
 
     fn advance(&mut self, driver: &mut Driver) {
@@ -154,7 +154,7 @@ impl GroupReader {
         }
         match self.member.error() {
             Some(error) => Err(ReadError::Member(error.clone())),
-            None if !self.member.is_ended() => Err(ReadError::NoGoodbye),
+            None if !self.member.is_ended() => Err(ReadError::LeaveTimedOut),
             None => Ok(()),
         }
     }

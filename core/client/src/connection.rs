@@ -286,7 +286,7 @@ impl Connection {
         } else {
             login.step(answer.decode::<SaslAuthenticateRequest>().map_err(ConnectionError::Decode)?)
         };
-        match step.map_err(ConnectionError::Refused)? {
+        match step.map_err(|error| ConnectionError::Refused(error.to_string()))? {
             LoginStep::Next(request) => {
                 let version = self.version_for(&request, i16::MAX).unwrap_or_default();
                 let written = self.write(&request, None, version, true, sent.deadline);

@@ -143,7 +143,7 @@ impl Consumer {
             session.set(key, None);
         }
         // If the partition is assigned again, a session that still includes it would not report its end offset.
-        self.sessions.values_mut().for_each(|session| session.requester.truncate_fully_and_start_at());
+        self.sessions.values_mut().for_each(|session| session.requester.reset());
         true
     }
 
@@ -443,7 +443,7 @@ impl Consumer {
         failure: Result<ErrorCode, RequestError>,
     ) {
         let session = self.sessions.entry(node).or_default();
-        session.requester.truncate_fully_and_start_at();
+        session.requester.reset();
         // The broker may evict a session at any time.
         if !session.requester.is_opening() && failure.as_ref().is_ok_and(|code| SESSION_ERRORS.contains(code)) {
             return;

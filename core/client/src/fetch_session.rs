@@ -72,7 +72,7 @@ impl FetchSession {
         let position = |wanted: &Wanted| (wanted.topic_id, wanted.offset);
         let accepts = self.sent.get(key).is_some_and(|sent| self.wanted.get(key).map(position) == Some(position(sent)));
         if !accepts {
-            self.requester.truncate_fully_and_start_at();
+            self.requester.reset();
         }
         accepts
     }
@@ -92,7 +92,7 @@ impl FetchSession {
             })
         };
         if self.requester.is_next_full() || self.changed.iter().any(needs_another) {
-            self.requester.truncate_fully_and_start_at();
+            self.requester.reset();
             self.changed = self.wanted.keys().cloned().collect();
             self.sent.clear();
             self.names.clear();

@@ -146,7 +146,7 @@ fn facts(out: &mut String, message: &Message, all: &[Message]) {
         const API: ApiKey = ApiKey::{api};
 
         #[allow(unused_variables, clippy::needless_update)]
-        fn refusal(error_code: ErrorCode) -> Option<Self::Response> {{
+        fn error_response(error_code: ErrorCode) -> Option<Self::Response> {{
             {refusal}
         }}
     }}"

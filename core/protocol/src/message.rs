@@ -67,7 +67,7 @@ pub trait Request: Message {
     const API: ApiKey;
 
     /// The response that refuses the whole request; none if the API has an error code only for each part.
-    fn refusal(error_code: ErrorCode) -> Option<Self::Response>;
+    fn error_response(error_code: ErrorCode) -> Option<Self::Response>;
 }
 
 /// A message that is stored in an internal log under a number.

@@ -117,11 +117,11 @@ impl<T: Send> Producer<T> {
 
     /// Whether the queue is full. This reads the consumer's index only when the cached one says so.
     pub fn is_full(&mut self) -> bool {
-        self.tail.wrapping_sub(self.head_seen) == self.shared.slots.len() && self.room() == 0
+        self.tail.wrapping_sub(self.head_seen) == self.shared.slots.len() && self.free_slots() == 0
     }
 
     /// The number of free slots. The consumer can only increase it.
-    pub fn room(&mut self) -> usize {
+    pub fn free_slots(&mut self) -> usize {
         self.head_seen = self.shared.head.0.load(Ordering::Acquire);
         self.shared.slots.len() - self.tail.wrapping_sub(self.head_seen)
     }
@@ -253,11 +253,11 @@ mod tests {
     fn messages_come_out_in_order_and_a_full_ring_gives_them_back() {
         let (mut producer, mut consumer) = ring(4);
         for lap in 0..5u32 {
-            assert_eq!(producer.room(), 4);
+            assert_eq!(producer.free_slots(), 4);
             for i in 0..4 {
                 assert_eq!(producer.push(lap * 4 + i), Ok(()));
             }
-            assert_eq!(producer.room(), 0);
+            assert_eq!(producer.free_slots(), 0);
             assert_eq!(producer.push(99), Err(99));
             for i in 0..4 {
                 assert_eq!(consumer.pop(), Some(lap * 4 + i));
@@ -472,7 +472,7 @@ mod loom_tests {
             for i in 0..2u32 {
                 while producer.push(i).is_err() {
                     bell.arm();
-                    if producer.room() == 0 {
+                    if producer.free_slots() == 0 {
                         eventfd.wait();
                     }
                     bell.disarm();

@@ -44,7 +44,7 @@ impl Requester {
     }
 
     /// The next request opens a new session, and closes this one if the broker still has it.
-    pub fn truncate_fully_and_start_at(&mut self) {
+    pub fn reset(&mut self) {
         self.is_over = true;
     }
 

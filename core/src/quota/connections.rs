@@ -98,7 +98,13 @@ fn rate(name: String, per_second: f64) -> ClientLimit {
 
 impl ConnectionCounts {
     /// Counts a new connection. Returns the milliseconds for which its listener must stop accepting.
-    pub fn come(&mut self, limits: &ConnectionLimits, window: Window, listener: usize, now: Monotonic) -> u64 {
+    pub fn record_arrival(
+        &mut self,
+        limits: &ConnectionLimits,
+        window: Window,
+        listener: usize,
+        now: Monotonic,
+    ) -> u64 {
         self.count_rates(limits, window, listener, 1.0, now)
     }
 
@@ -230,7 +236,7 @@ mod tests {
         let (mut counts, mut limits, now) = (ConnectionCounts::default(), limits(), Monotonic(0));
         limits.node.per_second = 3.0;
         let mut admit = |address| {
-            assert_eq!(counts.come(&limits, WINDOW, 0, now), 0);
+            assert_eq!(counts.record_arrival(&limits, WINDOW, 0, now), 0);
             counts.admit(&limits, WINDOW, 0, address, AddressLimit { count: usize::MAX, per_second: Some(2.0) }, now)
         };
         for _ in 0..20 {
@@ -248,9 +254,9 @@ mod tests {
         limits.node.per_second = 1.0;
         limits.spared = Some(1);
         for _ in 0..10 {
-            assert_eq!(counts.come(&limits, WINDOW, 0, now), 0);
+            assert_eq!(counts.record_arrival(&limits, WINDOW, 0, now), 0);
         }
-        assert_eq!(counts.come(&limits, WINDOW, 0, now), 1_000);
-        assert_eq!(counts.come(&limits, WINDOW, 1, now), 0, "other brokers are let in");
+        assert_eq!(counts.record_arrival(&limits, WINDOW, 0, now), 1_000);
+        assert_eq!(counts.record_arrival(&limits, WINDOW, 1, now), 0, "other brokers are let in");
     }
 }

@@ -63,7 +63,7 @@ pub struct IsrRequests {
 
 impl IsrRequests {
     /// Puts a change into the next request, in place of an older one of the partition.
-    pub fn ask(&mut self, partition: PartitionKey, change: IsrChange) {
+    pub fn enqueue(&mut self, partition: PartitionKey, change: IsrChange) {
         self.waiting.insert(partition, change);
     }
 

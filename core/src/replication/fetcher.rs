@@ -182,7 +182,7 @@ impl Fetcher {
         }
         // A session reports a high watermark only once. The step that applies it may have missed the old epoch.
         if self.session.wanted(partition).is_some() {
-            self.session.requester.truncate_fully_and_start_at();
+            self.session.requester.reset();
         }
         self.enter(partition, Phase::Fetching);
         self.partitions.insert(
@@ -355,7 +355,7 @@ impl Fetcher {
     /// The caller has given up the connection and any request on it. The next request may leave at once, on a new one.
     pub fn disconnected(&mut self) {
         self.in_flight = None;
-        self.session.requester.truncate_fully_and_start_at();
+        self.session.requester.reset();
         self.retry_at = None;
     }
 
@@ -370,7 +370,7 @@ impl Fetcher {
         if !error.is_none() {
             match error {
                 ErrorCode::FETCH_SESSION_ID_NOT_FOUND => self.session.requester.evicted(),
-                _ => self.session.requester.truncate_fully_and_start_at(),
+                _ => self.session.requester.reset(),
             }
             // An immediate retry helps only if the session was evicted.
             let is_evicted =
@@ -395,7 +395,7 @@ impl Fetcher {
             }
         }
         if was_full && answered != self.session.len() {
-            self.session.requester.truncate_fully_and_start_at();
+            self.session.requester.reset();
         }
         tasks
     }
@@ -421,7 +421,7 @@ impl Fetcher {
                 }
                 // The high watermark in this response is ignored, and Kafka's leaders do not repeat it within a
                 // session.
-                self.session.requester.truncate_fully_and_start_at();
+                self.session.requester.reset();
                 self.enter(key, Phase::Performing);
                 Some(FollowerStep::Truncate(diverging))
             }

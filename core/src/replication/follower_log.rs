@@ -44,7 +44,7 @@ impl LeaderOffsets {
 #[derive(Clone, Debug)]
 pub struct ReplicatedRecords {
     /// The log is dropped first, and begins at this offset.
-    pub truncate_fully_and_start_at: Option<Offset>,
+    pub restart_at: Option<Offset>,
     /// The batches, to be stored as they are. Messages of formats 0 and 1 are among them.
     pub batches: Vec<Batch>,
 }
@@ -79,7 +79,7 @@ pub fn split_records(
     log: FollowerLog,
     leader_epoch: LeaderEpoch,
 ) -> Result<ReplicatedRecords, RecordsFault> {
-    let mut replicated = ReplicatedRecords { truncate_fully_and_start_at: None, batches: Vec::new() };
+    let mut replicated = ReplicatedRecords { restart_at: None, batches: Vec::new() };
     let mut next = log.end;
     for batch in Batches::stored(records) {
         let batch = match batch {
@@ -99,7 +99,7 @@ pub fn split_records(
         // needed.
         let is_obsolete = log.start == log.end || offsets.log_start >= log.end;
         if replicated.batches.is_empty() && is_obsolete && (Offset(0)..log.end).contains(&base) {
-            replicated.truncate_fully_and_start_at = Some(base);
+            replicated.restart_at = Some(base);
             next = base;
         }
         // Compaction leaves gaps, so a batch may begin further on.

@@ -48,7 +48,12 @@ impl TelemetryClients {
     /// # Errors
     /// THROTTLING_QUOTA_EXCEEDED before its interval is over, unless its last push was refused for an outdated
     /// subscription or an unsupported compression type.
-    pub fn asked(&mut self, instance: Uuid, wanted: &WantedMetrics, now: Monotonic) -> Result<(), ErrorCode> {
+    pub fn on_subscription_request(
+        &mut self,
+        instance: Uuid,
+        wanted: &WantedMetrics,
+        now: Monotonic,
+    ) -> Result<(), ErrorCode> {
         let known = self.known(instance, wanted, now);
         let is_due = known.is_due(wanted.interval_ms, now);
         let follows_rejected_push =
@@ -67,7 +72,7 @@ impl TelemetryClients {
     ///
     /// # Errors
     /// The same codes as in Kafka, checked in the same order.
-    pub fn pushed(
+    pub fn on_push(
         &mut self,
         push: &PushTelemetryRequest,
         wanted: &WantedMetrics,
@@ -158,10 +163,13 @@ mod tests {
     #[test]
     fn clients_ask_once_and_send_at_the_interval() {
         let (mut clients, first) = (TelemetryClients::default(), wanted(1));
-        assert_eq!(clients.asked(CLIENT, &first, at_ms(0)), Ok(()));
-        assert_eq!(clients.asked(CLIENT, &first, at_ms(999)), Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED));
+        assert_eq!(clients.on_subscription_request(CLIENT, &first, at_ms(0)), Ok(()));
+        assert_eq!(
+            clients.on_subscription_request(CLIENT, &first, at_ms(999)),
+            Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED)
+        );
         let mut send =
-            |push: &PushTelemetryRequest, wanted: &WantedMetrics, ms| clients.pushed(push, wanted, 100, at_ms(ms));
+            |push: &PushTelemetryRequest, wanted: &WantedMetrics, ms| clients.on_push(push, wanted, 100, at_ms(ms));
         assert_eq!(send(&push(1), &first, 500), Ok(Codec::None));
         assert_eq!(send(&push(1), &first, 1000), Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED));
         assert_eq!(send(&push(1), &first, 1500), Ok(Codec::None));
@@ -171,16 +179,16 @@ mod tests {
         assert_eq!(send(&unknown, &first, 3500), Err(ErrorCode::UNSUPPORTED_COMPRESSION_TYPE));
         // The subscription has changed. The client learns that at its next push, and may request the new one at once.
         assert_eq!(send(&push(1), &wanted(2), 3600), Err(ErrorCode::UNKNOWN_SUBSCRIPTION_ID));
-        assert_eq!(clients.asked(CLIENT, &wanted(2), at_ms(3601)), Ok(()));
+        assert_eq!(clients.on_subscription_request(CLIENT, &wanted(2), at_ms(3601)), Ok(()));
     }
 
     #[test]
     fn the_last_push_may_come_early_and_is_the_last() {
         let (mut clients, wanted) = (TelemetryClients::default(), wanted(1));
-        assert!(clients.pushed(&push(1), &wanted, 100, at_ms(0)).is_ok());
+        assert!(clients.on_push(&push(1), &wanted, 100, at_ms(0)).is_ok());
         let last = PushTelemetryRequest { terminating: true, ..push(1) };
-        assert!(clients.pushed(&last, &wanted, 100, at_ms(1)).is_ok());
-        assert_eq!(clients.pushed(&push(1), &wanted, 100, at_ms(5000)), Err(ErrorCode::INVALID_REQUEST));
+        assert!(clients.on_push(&last, &wanted, 100, at_ms(1)).is_ok());
+        assert_eq!(clients.on_push(&push(1), &wanted, 100, at_ms(5000)), Err(ErrorCode::INVALID_REQUEST));
     }
 
     #[test]
@@ -188,11 +196,11 @@ mod tests {
         let (mut clients, wanted) = (TelemetryClients::default(), wanted(1));
         let client = |number: usize| Uuid((number as u128 + 1).to_be_bytes());
         for number in 0..TELEMETRY_CLIENTS_MAX + 10 {
-            clients.asked(client(number), &wanted, at_ms(number as u64)).unwrap();
+            clients.on_subscription_request(client(number), &wanted, at_ms(number as u64)).unwrap();
         }
         assert_eq!((clients.clients.len(), clients.by_expiry.len()), (TELEMETRY_CLIENTS_MAX, TELEMETRY_CLIENTS_MAX));
         assert!(!clients.clients.contains_key(&client(0)));
-        clients.asked(client(0), &wanted, at_ms(10 * TELEMETRY_MEMORY_MS_MIN)).unwrap();
+        clients.on_subscription_request(client(0), &wanted, at_ms(10 * TELEMETRY_MEMORY_MS_MIN)).unwrap();
         assert_eq!(clients.clients.len(), 1);
     }
 }

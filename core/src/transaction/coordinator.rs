@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::log_record;
 use super::message::{
-    Answer, Effect, EndTxn, FreshIds, InitProducerId, ListFilter, Mark, Marked, ProducerIdAndEpoch, Request,
-    TopicPartition, TransactionVersion,
+    Answer, Effect, EndTxn, FreshIds, InitProducerId, ListFilter, MarkerRequest, MarkerResult, ProducerIdAndEpoch,
+    Request, TopicPartition, TransactionVersion,
 };
 use super::settings::TransactionSettings;
 #[cfg(test)]
@@ -181,9 +181,9 @@ impl TransactionCoordinator {
                 let requester = Requester { transactional_id, producer: *producer };
                 self.add_partitions(now, id, requester, partitions, *version);
             }
-            Request::AddPartitionImplicitly { transactional_id, producer, partition, patience_ms } => {
+            Request::AddPartitionImplicitly { transactional_id, producer, partition, wait_ms_max } => {
                 let partition = TopicPartition { topic: KafkaString::copied(&partition.topic), ..*partition };
-                let deadline = now.monotonic.plus_ms(*patience_ms);
+                let deadline = now.monotonic.plus_ms(*wait_ms_max);
                 self.queue_verification(
                     now,
                     transactional_id,
@@ -218,27 +218,27 @@ impl TransactionCoordinator {
         std::mem::take(&mut self.effects)
     }
 
-    /// Reports the result of one marker of an [`Effect::Mark`].
+    /// Reports the result of one marker of an [`Effect::MarkerRequest`].
     pub fn on_marked(
         &mut self,
         now: Now,
         transactional_id: &KafkaString,
         partition: &TopicPartition,
-        marked: Marked,
+        marked: MarkerResult,
     ) -> Vec<Effect> {
         if let Some(entry) = self.entries.get_mut(transactional_id).filter(|entry| entry.unmarked.contains(partition)) {
             match marked {
-                Marked::Written | Marked::Gone => {
+                MarkerResult::Written | MarkerResult::Gone => {
                     entry.unmarked.remove(partition);
                     entry.to_retry.remove(partition);
                     self.complete_if_marked(now, transactional_id);
                 }
-                Marked::NotYet => {
+                MarkerResult::NotYet => {
                     entry.to_retry.insert(partition.clone());
                     self.retry_later(now);
                 }
                 // Another broker coordinates this id now, and this coordinator is about to resign.
-                Marked::Fenced => {}
+                MarkerResult::Fenced => {}
             }
         }
         std::mem::take(&mut self.effects)
@@ -622,7 +622,7 @@ impl TransactionCoordinator {
         let epoch = self.epoch;
         let Some((_, settled)) = self.settled(id) else { return };
         let Some(committed) = settled.state.decided() else { return };
-        let mark = Mark {
+        let mark = MarkerRequest {
             transactional_id: id.clone(),
             producer: settled.identity(),
             committed,
@@ -630,7 +630,7 @@ impl TransactionCoordinator {
             version: settled.version,
             partitions,
         };
-        self.effects.push(Effect::Mark(mark));
+        self.effects.push(Effect::MarkerRequest(mark));
     }
 
     fn complete_if_marked(&mut self, now: Now, id: &KafkaString) {

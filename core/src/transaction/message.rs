@@ -117,7 +117,7 @@ pub enum Request {
         producer: ProducerIdAndEpoch,
         partition: TopicPartition,
         /// The longest time that the request may wait.
-        patience_ms: u64,
+        wait_ms_max: u64,
     },
     /// Key 24, sent by a partition's leader to check that the partition is in the transaction.
     VerifyPartition { transactional_id: KafkaString, producer: ProducerIdAndEpoch, partition: TopicPartition },
@@ -135,7 +135,7 @@ pub enum Answer {
     /// The producer id and epoch to use from now on.
     InitProducerId(Result<ProducerIdAndEpoch, ErrorCode>),
     AddPartitions(Result<(), ErrorCode>),
-    /// CONCURRENT_TRANSACTIONS if the request waited for longer than `patience_ms`.
+    /// CONCURRENT_TRANSACTIONS if the request waited for longer than `wait_ms_max`.
     AddPartitionImplicitly(Result<(), ErrorCode>),
     /// TRANSACTION_ABORTABLE if the partition is not in the transaction.
     VerifyPartition(Result<(), ErrorCode>),
@@ -193,7 +193,7 @@ impl Request {
 
 /// The end markers to write for a decided transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mark {
+pub struct MarkerRequest {
     pub transactional_id: KafkaString,
     /// The producer id and epoch that the markers carry.
     pub producer: ProducerIdAndEpoch,
@@ -207,7 +207,7 @@ pub struct Mark {
 
 /// The result of writing one marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Marked {
+pub enum MarkerResult {
     /// It is written, and the high watermark has passed it.
     Written,
     /// The partition no longer exists.
@@ -228,7 +228,7 @@ pub enum Effect {
     /// [`on_append`](super::TransactionCoordinator::on_append).
     Append(Append),
     /// Write these markers, and report each result to [`on_marked`](super::TransactionCoordinator::on_marked).
-    Mark(Mark),
+    MarkerRequest(MarkerRequest),
     /// Send this answer.
     Answer(RequestId, Answer),
 }

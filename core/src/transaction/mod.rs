@@ -44,8 +44,8 @@ mod verification;
 pub use coordinator::TransactionCoordinator;
 pub use load::{TransactionLoadError, TransactionLoadReport, TransactionLoader};
 pub use message::{
-    AddPartitions, Answer, DescribeTransaction, Effect, EndTxn, FreshIds, InitProducerId, ListFilter, Mark, Marked,
-    ProducerIdAndEpoch, Request, TopicPartition, TransactionVersion,
+    AddPartitions, Answer, DescribeTransaction, Effect, EndTxn, FreshIds, InitProducerId, ListFilter, MarkerRequest,
+    MarkerResult, ProducerIdAndEpoch, Request, TopicPartition, TransactionVersion,
 };
 pub use settings::TransactionSettings;
 pub use state::TransactionState;

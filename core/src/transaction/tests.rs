@@ -39,7 +39,7 @@ impl Partitions {
         true
     }
 
-    fn mark(&mut self, mark: &Mark, partition: &TopicPartition) {
+    fn mark(&mut self, mark: &MarkerRequest, partition: &TopicPartition) {
         let writer = self.writers.entry((partition.clone(), mark.producer.id)).or_default();
         let is_new = mark.producer.epoch.0 > writer.epoch || !mark.version.raises_epoch();
         assert!(mark.producer.epoch.0 >= writer.epoch, "a marker does not come after what its producer did next");
@@ -57,7 +57,7 @@ struct World {
     settings: TransactionSettings,
     log: Vec<LogRecord>,
     appends: VecDeque<Append>,
-    markers: Vec<(Mark, TopicPartition)>,
+    markers: Vec<(MarkerRequest, TopicPartition)>,
     partitions: Partitions,
     answers: BTreeMap<RequestId, Answer>,
     next_request: u64,
@@ -89,7 +89,7 @@ impl World {
         for effect in effects {
             match effect {
                 Effect::Append(append) => self.appends.push_back(append),
-                Effect::Mark(mark) => {
+                Effect::MarkerRequest(mark) => {
                     let partitions = mark.partitions.clone();
                     self.markers.extend(partitions.into_iter().map(|partition| (mark.clone(), partition)));
                 }
@@ -122,9 +122,9 @@ impl World {
         self.perform(effects);
     }
 
-    fn mark(&mut self, at: usize, marked: Marked) {
+    fn mark(&mut self, at: usize, marked: MarkerResult) {
         let (mark, partition) = self.markers.swap_remove(at);
-        if marked == Marked::Written {
+        if marked == MarkerResult::Written {
             self.partitions.mark(&mark, &partition);
         }
         let effects = self.coordinator.on_marked(self.now, &mark.transactional_id, &partition, marked);
@@ -149,7 +149,7 @@ impl World {
     fn drain(&mut self) {
         while !self.appends.is_empty() || !self.markers.is_empty() {
             if self.appends.is_empty() {
-                self.mark(0, Marked::Written);
+                self.mark(0, MarkerResult::Written);
             } else {
                 self.acknowledge(Ok(()));
             }
@@ -240,7 +240,7 @@ fn add_implicitly(id: &'static str, producer: ProducerIdAndEpoch, index: i32) ->
         transactional_id: id.into(),
         producer,
         partition: partition(index),
-        patience_ms: 100,
+        wait_ms_max: 100,
     }
 }
 
@@ -355,11 +355,11 @@ fn one_change_at_a_time() {
     assert_eq!(world.answer(&add("a", producer, &[1, 2], V0)), Answer::AddPartitions(Ok(())));
     let ending = world.send(&end("a", producer, false, V0));
     world.acknowledge(Ok(()));
-    world.mark(0, Marked::NotYet);
-    world.mark(0, Marked::Gone);
+    world.mark(0, MarkerResult::NotYet);
+    world.mark(0, MarkerResult::Gone);
     world.pass(100);
     assert_eq!(world.markers.len(), 1);
-    world.mark(0, Marked::Written);
+    world.mark(0, MarkerResult::Written);
     world.acknowledge(Err(ErrorCode::NOT_ENOUGH_REPLICAS));
     assert_eq!(world.coordinator.transaction("a").unwrap().state, TransactionState::PrepareAbort);
     world.pass(100);
@@ -397,8 +397,8 @@ fn implicit_adds_wait_for_the_previous_transaction_and_become_one_change() {
     let second = next_epoch(first);
     let waiting = [add_implicitly("a", second, 0), add_implicitly("a", second, 2), add_implicitly("a", first, 0)]
         .map(|request| world.send(&request));
-    world.mark(0, Marked::Written);
-    world.mark(0, Marked::Written);
+    world.mark(0, MarkerResult::Written);
+    world.mark(0, MarkerResult::Written);
     assert!(!world.answers.contains_key(&waiting[0]), "the end is not recorded as told yet");
     world.acknowledge(Ok(()));
     assert_eq!(implicit_results(&mut world, &waiting[2..]), [Err(ErrorCode::PRODUCER_FENCED)]);
@@ -630,7 +630,7 @@ fn every_transaction_ends_as_it_was_promised_and_everywhere_alike() {
                 }
                 8..10 if !world.markers.is_empty() => {
                     let at = random.below(world.markers.len());
-                    world.mark(at, if random.once_in(5) { Marked::NotYet } else { Marked::Written });
+                    world.mark(at, if random.once_in(5) { MarkerResult::NotYet } else { MarkerResult::Written });
                 }
                 10 => world.pass(u64::try_from(random.below(3_000)).unwrap()),
                 11 if random.once_in(10) => {

@@ -12,7 +12,7 @@ use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use corelane_core::limits::{HEALTH_INTERVAL_MS, SHARD_ANSWER_MS_MAX};
+use corelane_core::limits::{HEALTH_INTERVAL_MS, SHARD_TIMEOUT_MS};
 use corelane_server::metrics::queries::{Health, MetricsClient, MetricsQuery, Phase};
 use serde::Serialize;
 
@@ -62,7 +62,7 @@ impl Watch {
 
     /// A shard that has not answered for too long.
     fn stuck_shard(&self) -> Option<usize> {
-        let age_max = Duration::from_millis(SHARD_ANSWER_MS_MAX);
+        let age_max = Duration::from_millis(SHARD_TIMEOUT_MS);
         self.answers().iter().position(|answer| answer.at.elapsed() > age_max)
     }
 
@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_shard_that_stands_still_is_named() {
-        let old = SHARD_ANSWER_MS_MAX + 100_001;
+        let old = SHARD_TIMEOUT_MS + 100_001;
         assert_eq!(watch(&[(0, Health::default()), (99_000, Health::default())]).stuck_shard(), None);
         assert_eq!(watch(&[(0, Health::default()), (old, Health::default())]).stuck_shard(), Some(1));
     }

@@ -32,7 +32,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let (wanted, asked) = {
         let mut clients = services.metrics.telemetry_clients.borrow_mut();
         let wanted = clients.wanted(&client, &services.shard.catalog().image);
-        let asked = clients.asked(instance, &wanted, now);
+        let asked = clients.on_subscription_request(instance, &wanted, now);
         (wanted, asked)
     };
     if let Err(error_code) = asked {

@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, PartitionIndex, TopicId, Uuid};
-use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_ANSWER_MS_MAX};
+use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_TIMEOUT_MS};
 use corelane_core::metadata::{MetadataImage, Partition, directory};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::AssignReplicasToDirsRequest;
@@ -50,7 +50,7 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
             continue;
         }
         let request = request(&shard, &cluster, misplaced);
-        let asked = cluster.requests.ask(&request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code).await;
+        let asked = cluster.requests.ask(&request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
         match asked.map(|response| response.error_code) {
             Ok(ErrorCode::NONE) => {}
             Ok(error) => tracing::info!(%error, "the controllers do not take the data directories of partitions yet"),

@@ -15,7 +15,7 @@ use std::rc::Rc;
 
 use corelane_core::base::NodeId;
 use corelane_core::limits::{
-    CONTROLLER_ANSWER_MS_MAX, CONTROLLER_BACKOFF_MS_MAX, CONTROLLER_BACKOFF_MS_MIN, CONTROLLER_LOGIN_MS_MIN,
+    CONTROLLER_BACKOFF_MS_MAX, CONTROLLER_BACKOFF_MS_MIN, CONTROLLER_LOGIN_MS_MIN, CONTROLLER_TIMEOUT_MS,
 };
 use corelane_core::protocol::{ErrorCode, KafkaString, Request};
 
@@ -113,7 +113,7 @@ impl<S: Sys> ControllerChannel<S> {
             // A heartbeat has little patience, and to begin TLS and log in may take longer. It would never get in.
             let begins_session = self.access.borrow().is_secured() && self.open.borrow().is_none();
             let least_ms = if begins_session { CONTROLLER_LOGIN_MS_MIN } else { 1 };
-            let failure = match self.try_once(request, left_ms.clamp(least_ms, CONTROLLER_ANSWER_MS_MAX)).await {
+            let failure = match self.try_once(request, left_ms.clamp(least_ms, CONTROLLER_TIMEOUT_MS)).await {
                 Ok(response) if error_of(&response) == ErrorCode::NOT_CONTROLLER => {
                     io::Error::other("the controller no longer leads")
                 }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, NodeId, Offset, Uuid};
 use corelane_core::config::ClusterConfig;
-use corelane_core::limits::{CONTROLLER_ANSWER_MS_MAX, METADATA_WARNINGS_MAX};
+use corelane_core::limits::{CONTROLLER_TIMEOUT_MS, METADATA_WARNINGS_MAX};
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatResponse};
 
@@ -74,7 +74,7 @@ impl<S: Sys> Cluster<S> {
     /// Has the controllers change in-sync replicas.
     pub(crate) async fn alter_partition(&self, request: AlterPartitionRequest) -> Changed<AlterPartitionResponse> {
         let send = async |request: &AlterPartitionRequest| {
-            let answered = self.alter_partition.ask(request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code);
+            let answered = self.alter_partition.ask(request, CONTROLLER_TIMEOUT_MS, |response| response.error_code);
             answered.await.map_err(|error| ChangeError::Unanswered(error.into()))
         };
         self.isr_changes.ask(request, send).await

@@ -8,7 +8,7 @@
 use bytes::BytesMut;
 use corelane_core::base::Monotonic;
 use corelane_core::limits::{
-    EXACT_RECEIVE_BYTES_MIN, FRAME_PART_BYTES, MEMORY_LOOK_MS, QUICK_BYTES_PER_MS_MIN, QUICK_PROOF_BYTES,
+    EXACT_RECEIVE_BYTES_MIN, FRAME_PART_BYTES, MEMORY_CHECK_INTERVAL_MS, QUICK_BYTES_PER_MS_MIN, QUICK_PROOF_BYTES,
     QUICK_PROOF_MS,
 };
 
@@ -136,7 +136,7 @@ pub(super) async fn wait_for_memory<S: ShardSys>(
     bytes: usize,
 ) -> Option<RequestMemory> {
     responses.liveness.set_waits_for_memory(true);
-    let pause = || shard.sys.sleep_until(shard.sys.now().plus_ms(MEMORY_LOOK_MS));
+    let pause = || shard.sys.sleep_until(shard.sys.now().plus_ms(MEMORY_CHECK_INTERVAL_MS));
     let memory = first_of(budget.wait(bytes, pause), responses.until_closed()).await;
     responses.liveness.set_waits_for_memory(false);
     responses.liveness.active(shard.sys.now());

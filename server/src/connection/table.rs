@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use corelane_core::base::{Monotonic, ShardId};
-use corelane_core::limits::{FRAME_LOOK_MS, LOGIN_MEMORY_BYTES_MAX};
+use corelane_core::limits::{FRAME_CHECK_INTERVAL_MS, LOGIN_MEMORY_BYTES_MAX};
 
 use super::adopt;
 use super::placement::Placement;
@@ -180,7 +180,7 @@ impl<S: ShardSys> Connections<S> {
         if now < self.slow_look_at.get() {
             return;
         }
-        self.slow_look_at.set(now.plus_ms(FRAME_LOOK_MS));
+        self.slow_look_at.set(now.plus_ms(FRAME_CHECK_INTERVAL_MS));
         let is_slow = |responses: &&Rc<ResponseQueue<S>>| responses.liveness.is_too_slow(now);
         let slow: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().filter(is_slow).cloned().collect();
         for responses in slow {

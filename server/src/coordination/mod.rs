@@ -33,7 +33,8 @@ use corelane_core::coordinator::{Append, AppendId, Now, RequestId};
 use corelane_core::fetch_session::Wanted;
 use corelane_core::group::GroupCoordinator;
 use corelane_core::limits::{
-    COORDINATOR_ANSWER_MS_MAX, COORDINATOR_LOAD_BYTES, COORDINATOR_LOOK_MS, RELOCATION_LOOK_MS, TASK_BUDGET_US,
+    COORDINATOR_CHECK_INTERVAL_MS, COORDINATOR_LOAD_BYTES, COORDINATOR_TIMEOUT_MS, RELOCATION_CHECK_INTERVAL_MS,
+    TASK_BUDGET_US,
 };
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
@@ -239,10 +240,10 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     fn pause_before_load_ms(&self) -> Option<u64> {
         let coordination = self.coordination.upgrade()?;
         if !coordination.shard.catalog().start.is_in_place() {
-            return Some(RELOCATION_LOOK_MS);
+            return Some(RELOCATION_CHECK_INTERVAL_MS);
         }
         // It reads up to the high watermark, and must find all that the last coordinator has promised.
-        coordination.leading.awaits_followers(self.log.key).then_some(COORDINATOR_LOOK_MS)
+        coordination.leading.awaits_followers(self.log.key).then_some(COORDINATOR_CHECK_INTERVAL_MS)
     }
 
     /// Reads the log from its start to the high watermark, also what comes there meanwhile: markers do.
@@ -332,7 +333,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         };
         self.perform(effects);
         let Some(unanswered) = unanswered else { return slot.take().await };
-        let deadline = self.sys.now().plus_ms(COORDINATOR_ANSWER_MS_MAX);
+        let deadline = self.sys.now().plus_ms(COORDINATOR_TIMEOUT_MS);
         match first_of(slot.take(), self.sys.sleep_until(deadline)).await {
             Either::First(answer) => answer,
             Either::Second(()) => M::refuse(context, &unanswered, ErrorCode::COORDINATOR_NOT_AVAILABLE),

@@ -22,7 +22,7 @@ use corelane_core::protocol::messages::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
 use corelane_core::protocol::{ErrorCode, KafkaString};
-use corelane_core::transaction::{Mark, TRANSACTION_TOPIC_NAME, TopicPartition, TransactionCoordinator};
+use corelane_core::transaction::{MarkerRequest, TRANSACTION_TOPIC_NAME, TopicPartition, TransactionCoordinator};
 
 use super::transactions::marked;
 use super::{Coordination, Coordinator};
@@ -51,7 +51,7 @@ async fn ask_broker<S: ShardSys, R: Merge>(
 
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     /// Has another broker write the markers of partitions that it leads, and tells the machine of each.
-    pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: Mark) {
+    pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: MarkerRequest) {
         let Some(coordination) = self.coordination.upgrade() else { return };
         let answered =
             ask_broker(&coordination.shard, &coordination.marker_peers, leader, replicas, markers_request(&mark)).await;
@@ -74,7 +74,7 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     }
 }
 
-fn markers_request(mark: &Mark) -> WriteTxnMarkersRequest {
+fn markers_request(mark: &MarkerRequest) -> WriteTxnMarkersRequest {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in &mark.partitions {
         topics.entry(&partition.topic).or_default().push(partition.index.0);
@@ -144,8 +144,8 @@ impl<S: ShardSys> Coordination<S> {
     ) -> Result<(), ErrorCode> {
         // A verification is answered from memory. An addition is written to the coordinator's log first.
         let replicas = if verification.adds { replicas } else { Replicas::new() };
-        let patience_ms = if verification.adds { self.shard.catalog().broker.add_partition_timeout_ms() } else { 0 };
-        let give_up = self.shard.sys.now().plus_ms(patience_ms);
+        let wait_ms_max = if verification.adds { self.shard.catalog().broker.add_partition_timeout_ms() } else { 0 };
+        let give_up = self.shard.sys.now().plus_ms(wait_ms_max);
         loop {
             let answered = ask_broker(
                 &self.shard,

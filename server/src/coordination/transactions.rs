@@ -12,7 +12,7 @@ use corelane_core::metadata::TRANSACTION_VERSION;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::record::{Batch, EndMarker};
 use corelane_core::transaction::{
-    Answer, Effect, Mark, Marked, ProducerIdAndEpoch, Request, TRANSACTION_TOPIC_NAME, TopicPartition,
+    Answer, Effect, MarkerRequest, MarkerResult, ProducerIdAndEpoch, Request, TRANSACTION_TOPIC_NAME, TopicPartition,
     TransactionCoordinator, TransactionLoadReport, TransactionLoader, TransactionSettings, TransactionVersion,
 };
 
@@ -34,7 +34,7 @@ impl<S: ShardSys> Machine<S> for TransactionCoordinator {
     type Request = Request;
     type Answer = Answer;
     type Effect = Effect;
-    type Other = Mark;
+    type Other = MarkerRequest;
 
     fn settings(shard: &Shard<S>, topic: &Topic) -> TransactionSettings {
         let catalog = shard.catalog();
@@ -93,15 +93,15 @@ impl<S: ShardSys> Machine<S> for TransactionCoordinator {
         Self::resign(self)
     }
 
-    fn step(effect: Effect) -> Step<Answer, Mark> {
+    fn step(effect: Effect) -> Step<Answer, MarkerRequest> {
         match effect {
             Effect::Append(append) => Step::Append(append),
             Effect::Answer(id, answer) => Step::Answer(id, answer),
-            Effect::Mark(mark) => Step::Other(mark),
+            Effect::MarkerRequest(mark) => Step::Other(mark),
         }
     }
 
-    fn perform(coordinator: &Rc<Coordinator<S, Self>>, mark: Mark) {
+    fn perform(coordinator: &Rc<Coordinator<S, Self>>, mark: MarkerRequest) {
         let this = Rc::clone(coordinator);
         coordinator.sys.spawn("markers", this.mark(mark));
     }
@@ -109,10 +109,11 @@ impl<S: ShardSys> Machine<S> for TransactionCoordinator {
 
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     /// Has the owners of the partitions write their markers, and tells the machine of each.
-    async fn mark(self: Rc<Self>, mark: Mark) {
+    async fn mark(self: Rc<Self>, mark: MarkerRequest) {
         let Some(coordination) = self.coordination.upgrade() else { return };
         let shard = &coordination.shard;
-        let Mark { transactional_id, producer, committed, coordinator_epoch, version, partitions } = mark.clone();
+        let MarkerRequest { transactional_id, producer, committed, coordinator_epoch, version, partitions } =
+            mark.clone();
         let catalog = shard.catalog();
         let mut gone = Vec::new();
         let mut elsewhere: BTreeMap<(NodeId, Replicas), BTreeSet<TopicPartition>> = BTreeMap::new();
@@ -141,7 +142,7 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
         }
         // On their own, so that a slow leader or follower holds up only its own partitions.
         for ((leader, replicas), partitions) in elsewhere {
-            let mark = Mark { partitions, ..mark.clone() };
+            let mark = MarkerRequest { partitions, ..mark.clone() };
             self.sys.spawn("markers of another broker", Rc::clone(&self).mark_elsewhere(leader, replicas, mark));
         }
         let asked = by_owner.into_iter().map(|(owner, (names, items))| {
@@ -153,14 +154,17 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
         });
         let results = all_of(asked.collect()).await;
         let marked = results.into_iter().flatten().map(|(partition, result)| (partition, marked(result)));
-        self.note_marked(&transactional_id, gone.into_iter().map(|partition| (partition, Marked::Gone)).chain(marked));
+        self.note_marked(
+            &transactional_id,
+            gone.into_iter().map(|partition| (partition, MarkerResult::Gone)).chain(marked),
+        );
     }
 
     /// Tells the machine what became of markers.
     pub(super) fn note_marked(
         self: &Rc<Self>,
         transactional_id: &KafkaString,
-        all: impl Iterator<Item = (TopicPartition, Marked)>,
+        all: impl Iterator<Item = (TopicPartition, MarkerResult)>,
     ) {
         for (partition, marked) in all {
             self.advance(|machine, now| machine.on_marked(now, transactional_id, &partition, marked));
@@ -276,8 +280,8 @@ impl<S: ShardSys> Coordination<S> {
         let producer = ProducerIdAndEpoch { id: producer, epoch };
         let id = transactional_id.clone();
         let request = if adds {
-            let patience_ms = self.shard.catalog().broker.add_partition_timeout_ms();
-            Request::AddPartitionImplicitly { transactional_id, producer, partition, patience_ms }
+            let wait_ms_max = self.shard.catalog().broker.add_partition_timeout_ms();
+            Request::AddPartitionImplicitly { transactional_id, producer, partition, wait_ms_max }
         } else {
             Request::VerifyPartition { transactional_id, producer, partition }
         };
@@ -289,13 +293,13 @@ impl<S: ShardSys> Coordination<S> {
 }
 
 /// What an owner's answer means for the transaction.
-pub(super) fn marked(result: Result<(), ErrorCode>) -> Marked {
+pub(super) fn marked(result: Result<(), ErrorCode>) -> MarkerResult {
     match result {
-        Ok(()) => Marked::Written,
+        Ok(()) => MarkerResult::Written,
         // A later generation of the producer has written there, which it can only after this one's end.
-        Err(ErrorCode::INVALID_PRODUCER_EPOCH) => Marked::Written,
-        Err(ErrorCode::TRANSACTION_COORDINATOR_FENCED) => Marked::Fenced,
+        Err(ErrorCode::INVALID_PRODUCER_EPOCH) => MarkerResult::Written,
+        Err(ErrorCode::TRANSACTION_COORDINATOR_FENCED) => MarkerResult::Fenced,
         // Its owner may not have opened it yet, too. What is no more, the metadata says.
-        Err(_) => Marked::NotYet,
+        Err(_) => MarkerResult::NotYet,
     }
 }

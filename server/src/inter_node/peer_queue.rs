@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use corelane_core::base::{Monotonic, NodeId};
-use corelane_core::limits::{PEER_ANSWER_MS_MAX, PEER_BATCH_MAX, PEER_CONNECTIONS_MAX, PEER_LANE_REQUESTS_MAX};
+use corelane_core::limits::{PEER_BATCH_MAX, PEER_CONNECTIONS_MAX, PEER_LANE_REQUESTS_MAX, PEER_TIMEOUT_MS};
 
 /// The brokers that the answer to a request waits for, in ascending order.
 pub(crate) type Replicas = Vec<NodeId>;
@@ -69,11 +69,11 @@ impl<T> PeerQueue<T> {
         self.in_flight -= 1;
     }
 
-    /// Takes out the requests that have waited for [`PEER_ANSWER_MS_MAX`], and forgets unused lanes.
+    /// Takes out the requests that have waited for [`PEER_TIMEOUT_MS`], and forgets unused lanes.
     pub(crate) fn take_overdue(&mut self, now: Monotonic) -> Vec<T> {
         let mut overdue = Vec::new();
         self.lanes.retain(|_, lane| {
-            let count = lane.waiting.partition_point(|(since, _)| since.plus_ms(PEER_ANSWER_MS_MAX) <= now);
+            let count = lane.waiting.partition_point(|(since, _)| since.plus_ms(PEER_TIMEOUT_MS) <= now);
             overdue.extend(lane.waiting.drain(..count).map(|(_, request)| request));
             lane.in_flight > 0 || !lane.waiting.is_empty()
         });
@@ -135,7 +135,7 @@ mod tests {
         let mut queue = PeerQueue::default();
         queue.push(lane(1), NOW, 1);
         queue.push(lane(1), NOW.plus_ms(1), 2);
-        assert_eq!(queue.take_overdue(NOW.plus_ms(PEER_ANSWER_MS_MAX)), [1]);
+        assert_eq!(queue.take_overdue(NOW.plus_ms(PEER_TIMEOUT_MS)), [1]);
         assert_eq!(queue.next_batch(|_| true), Some((lane(1), vec![2])));
         queue.finished(&lane(1));
         assert!(queue.take_overdue(NOW).is_empty() && queue.lanes.is_empty());

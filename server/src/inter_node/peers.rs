@@ -2,7 +2,7 @@
 //!
 //! A shard has separate connections for each broker and each kind of request, with one request in flight on each.
 //! [`peer_queue`](super::peer_queue) decides which requests are merged into one. A request fails if it is not sent within
-//! [`PEER_ANSWER_MS_MAX`], or not answered within as much again. It fails at once when the controllers fence its broker: one that
+//! [`PEER_TIMEOUT_MS`], or not answered within as much again. It fails at once when the controllers fence its broker: one that
 //! has fallen silent closes no connection.
 //!
 //! Each queued request has a transaction or a producer's batch waiting for it, which bounds the queues.
@@ -13,7 +13,7 @@ use std::io;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Monotonic, NodeId};
-use corelane_core::limits::{PEER_ANSWER_MS_MAX, PEER_IDLE_MS_MAX};
+use corelane_core::limits::{PEER_IDLE_MS_MAX, PEER_TIMEOUT_MS};
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::{KafkaString, Request};
 
@@ -162,7 +162,7 @@ impl<S: Sys, R: Merge> Peer<S, R> {
         }
         let interrupt = Rc::new(Signal::default());
         self.interrupts.borrow_mut().push(Rc::clone(&interrupt));
-        let answered = first_of(within(&self.sys, PEER_ANSWER_MS_MAX, self.exchange(request)), interrupt.next()).await;
+        let answered = first_of(within(&self.sys, PEER_TIMEOUT_MS, self.exchange(request)), interrupt.next()).await;
         self.interrupts.borrow_mut().retain(|other| !Rc::ptr_eq(other, &interrupt));
         match answered {
             // The cause of a failure has probably broken the other connections too.

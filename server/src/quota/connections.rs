@@ -47,7 +47,7 @@ impl<S: ShardSys> ConnectionQuotas<S> {
     pub(crate) async fn admit(&self, listener: usize, address: IpAddr) -> Admission {
         let window = self.shard.settings.config.quota_window;
         let limits = || Arc::clone(&self.shard.catalog().broker);
-        let come = |now| self.counts.borrow_mut().come(&limits().connection_limits, window, listener, now);
+        let come = |now| self.counts.borrow_mut().record_arrival(&limits().connection_limits, window, listener, now);
         let open_at = self.shard.sys.now().plus_ms(come(self.shard.sys.now()));
         while self.shard.sys.now() < open_at {
             self.shard.sys.sleep_until(open_at).await;

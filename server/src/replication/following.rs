@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, Monotonic, NodeId};
 use corelane_core::limits::{
-    REPLICA_ANSWER_MS_MAX, REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_UNSTORED_RESPONSES_MAX,
+    REPLICA_FETCH_BYTES_MAX, REPLICA_RESPONSE_BYTES_MIN, REPLICA_TIMEOUT_MS, REPLICA_UNSTORED_RESPONSES_MAX,
     RESUME_INTERVAL_MS,
 };
 use corelane_core::metadata::METADATA_VERSION;
@@ -115,7 +115,7 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
     /// Sends one request after the other until the node stops. May be dropped at any wait: steps that have begun go on.
     async fn fetch(&mut self, shard: &Rc<Shard<S>>, leader: &Rc<Leader>) {
         while let Some(request) = next_request(shard, leader).await {
-            let answered = within(&shard.sys, REPLICA_ANSWER_MS_MAX, self.ask(shard, leader, request)).await;
+            let answered = within(&shard.sys, REPLICA_TIMEOUT_MS, self.ask(shard, leader, request)).await;
             if shard.stopping.get() {
                 return;
             }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use corelane_core::base::{LeaderEpoch, Monotonic, Offset, Timestamp};
-use corelane_core::limits::ISR_LOOK_MS;
+use corelane_core::limits::ISR_CHECK_INTERVAL_MS;
 use corelane_core::metadata::Partition;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::AlterPartitionResponse;
@@ -168,13 +168,13 @@ impl<S: ShardSys> Leading<S> {
 
     /// Has the controllers change ISRs, until the node stops.
     pub(crate) async fn keep_isr(self: Rc<Self>) {
-        let mut look_at = self.shard.sys.now().plus_ms(ISR_LOOK_MS);
+        let mut look_at = self.shard.sys.now().plus_ms(ISR_CHECK_INTERVAL_MS);
         while !self.shard.stopping.get() {
             let changed = self.changed.next();
             let now = self.shard.sys.now();
             if now >= look_at {
                 self.look_at_all(now);
-                look_at = now.plus_ms(ISR_LOOK_MS);
+                look_at = now.plus_ms(ISR_CHECK_INTERVAL_MS);
             }
             let (node, broker_epoch) = (self.shard.settings.config.node_id, self.shard.catalog().broker_epoch);
             let request = self.requests.borrow_mut().next_request(node, broker_epoch, ALTER_PARTITION_VERSION, now);

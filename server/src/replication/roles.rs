@@ -44,7 +44,7 @@ impl<S: ShardSys> Leading<S> {
 
     pub(super) fn ask_for(&self, key: PartitionKey, change: Option<IsrChange>) {
         if let Some(change) = change {
-            self.requests.borrow_mut().ask(key, change);
+            self.requests.borrow_mut().enqueue(key, change);
             self.changed.raise();
         }
     }

@@ -156,7 +156,7 @@ async fn append<S: ShardSys>(
     offsets: LeaderOffsets,
 ) -> Result<(), String> {
     let records = split_records(records, offsets, state_of(log), leader_epoch).map_err(|fault| fault.to_string())?;
-    if let Some(offset) = records.truncate_fully_and_start_at {
+    if let Some(offset) = records.restart_at {
         log.truncate_fully_and_start_at(offset).await.map_err(|error| error.to_string())?;
     }
     let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();

@@ -90,7 +90,7 @@ impl Request {
 
     /// The response that refuses the whole request; none if its API has no error code for that.
     fn refuse<M: RequestMessage>(&self) -> Option<Vec<Bytes>> {
-        self.encode(self.version, &M::refusal(ErrorCode::INVALID_REQUEST)?).ok()?.into_frame().ok()
+        self.encode(self.version, &M::error_response(ErrorCode::INVALID_REQUEST)?).ok()?.into_frame().ok()
     }
 
     /// The request, to be served with so much memory.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use corelane_core::base::Monotonic;
 use corelane_core::config::KeyLocation;
-use corelane_core::limits::{KEY_FILE_LOOK_MS, KEY_RENEWAL_MS_MIN};
+use corelane_core::limits::{KEY_FILE_CHECK_INTERVAL_MS, KEY_RENEWAL_MS_MIN};
 use corelane_core::security::oauth::KeySet;
 
 use super::Security;
@@ -51,7 +51,7 @@ impl<S: ShardSys> KeyRenewal<S> {
         let shard = &self.security.shard;
         let Some(source) = shard.settings.config.key_source(listener) else { return };
         let pause_ms = match source.location {
-            KeyLocation::File(_) => KEY_FILE_LOOK_MS,
+            KeyLocation::File(_) => KEY_FILE_CHECK_INTERVAL_MS,
             KeyLocation::Url(_) => source.refresh_ms,
         };
         while !shard.stopping.get() {

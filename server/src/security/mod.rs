@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelane_core::base::Monotonic;
-use corelane_core::limits::LOGGED_REFUSALS_MAX;
+use corelane_core::limits::LOGGED_DENIALS_MAX;
 use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::{ApiKey, ErrorCode};
 use corelane_core::security::acl::{AclRules, CLUSTER_NAME, Operation, ResourceType, Rule};
@@ -255,8 +255,8 @@ impl Asker<'_> {
             (true, Logged::No) => log!(trace, "Allowed"),
             (true, _) => log!(debug, "Allowed"),
             (false, Logged::Yes) => match self.clients.refused(self.now) {
-                before if before < LOGGED_REFUSALS_MAX => log!(info, "Denied"),
-                LOGGED_REFUSALS_MAX => {
+                before if before < LOGGED_DENIALS_MAX => log!(info, "Denied"),
+                LOGGED_DENIALS_MAX => {
                     tracing::info!(target: AUTHORIZER, "more are refused in this second, which are not logged")
                 }
                 _ => {}

@@ -121,8 +121,8 @@ fn read_https_config(file: &Path) -> Result<ListenerSecurity, Failure> {
     let settings = read_settings(file)?;
     match settings.iter().find(|it| !(it.name.starts_with("ssl.key") && STORES.contains(&it.name.as_str()))) {
         None => Ok(ListenerSecurity::of_client(SecurityProtocol::Ssl, &settings)),
-        Some(Setting { name, place, .. }) => Err(Failure::new(format!(
-            "{place}: {name}: HTTPS takes only ssl.keystore.* and ssl.key.password; remove it"
+        Some(Setting { name, location, .. }) => Err(Failure::new(format!(
+            "{location}: {name}: HTTPS takes only ssl.keystore.* and ssl.key.password; remove it"
         ))),
     }
 }

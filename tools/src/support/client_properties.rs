@@ -67,8 +67,8 @@ impl Properties {
     pub(crate) fn read(file: Option<&Path>, pairs: &[(String, String)]) -> Result<Self, Failure> {
         let mut given = BTreeMap::new();
         if let Some(path) = file {
-            for Setting { name, value, place } in read_settings(path)? {
-                given.insert(name, (value, place));
+            for Setting { name, value, location } in read_settings(path)? {
+                given.insert(name, (value, location));
             }
         }
         for (name, value) in pairs {
@@ -177,10 +177,10 @@ impl Properties {
 
     /// Takes the TLS and SASL settings.
     fn access(&mut self) -> Result<groups::Access, Failure> {
-        let setting = |(name, (value, place)): (&String, &(String, SettingSource))| Setting {
+        let setting = |(name, (value, location)): (&String, &(String, SettingSource))| Setting {
             name: name.clone(),
             value: value.clone(),
-            place: place.clone(),
+            location: location.clone(),
         };
         let settings: Vec<Setting> = self.given.iter().map(setting).collect();
         let failed = |error: corelane_core::config::ConfigError| Failure::new(error.to_string());

@@ -120,7 +120,7 @@ impl CrashScope {
     /// Why the log must not be truncated at `damage`; `None` if the crash explains it. `examined` are the
     /// [bytes](Damage::examined_bytes) at the damage.
     #[must_use]
-    pub fn refusal(&self, damage: &Damage, is_last_segment: bool, examined: &[u8]) -> Option<NotTorn> {
+    pub fn why_not_torn(&self, damage: &Damage, is_last_segment: bool, examined: &[u8]) -> Option<NotTorn> {
         match self.previous {
             PreviousRun::Stopped => Some(NotTorn::CleanStop),
             _ if damage.next_offset < self.intact_to => Some(NotTorn::Synced(self.intact_to)),

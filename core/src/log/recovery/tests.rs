@@ -267,7 +267,7 @@ fn even_segment() -> Vec<u8> {
 fn why_not_torn(scope: CrashScope, log: &[u8], offset_index: &[u8], is_last: bool) -> Option<NotTorn> {
     let damage = run(log, (MIN, MIN), (offset_index, &[]), 256).1.damage().expect("the log is damaged");
     let examined = &log[damage.position.0 as usize..][..damage.examined_bytes()];
-    scope.refusal(&damage, is_last, examined)
+    scope.why_not_torn(&damage, is_last, examined)
 }
 
 #[test]

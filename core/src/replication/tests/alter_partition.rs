@@ -44,8 +44,8 @@ fn answer(errors: &[(i32, ErrorCode)]) -> AlterPartitionResponse {
 fn one_request_carries_all_changes_and_the_epochs_of_the_members() {
     let mut requests = IsrRequests::default();
     assert_eq!(next(&mut requests, NOW), None);
-    requests.ask(key(0), change(7));
-    requests.ask(key(1), change(8));
+    requests.enqueue(key(0), change(7));
+    requests.enqueue(key(1), change(8));
     let request = next(&mut requests, NOW).unwrap();
     let epochs = |partition: usize| {
         let members = &request.topics[0].partitions[partition].new_isr_with_epochs;
@@ -53,7 +53,7 @@ fn one_request_carries_all_changes_and_the_epochs_of_the_members() {
     };
     assert_eq!(epochs(0), [(1, 11), (2, 22), (3, -1)]);
     assert_eq!(request.topics[0].partitions.len(), 2);
-    requests.ask(key(2), change(9));
+    requests.enqueue(key(2), change(9));
     assert_eq!(next(&mut requests, NOW), None, "one is in flight");
     let decided = requests.answered(answer(&[(0, ErrorCode::NONE), (1, ErrorCode::INELIGIBLE_REPLICA)]), NOW);
     let is_committed =
@@ -66,7 +66,7 @@ fn one_request_carries_all_changes_and_the_epochs_of_the_members() {
 #[test]
 fn the_old_version_has_no_epochs() {
     let mut requests = IsrRequests::default();
-    requests.ask(key(0), change(7));
+    requests.enqueue(key(0), change(7));
     let request = requests.next_request(NodeId(1), BrokerEpoch(11), 2, NOW).unwrap();
     request.encode(&mut Writer::new(), 2).unwrap();
     assert_eq!(request.topics[0].partitions[0].new_isr, [1, 2, 3].map(NodeId));
@@ -82,7 +82,7 @@ fn a_change_is_sent_until_it_is_decided() {
         (ErrorCode::UNKNOWN_SERVER_ERROR, None),
     ] {
         let mut requests = IsrRequests::default();
-        requests.ask(key(0), change(7));
+        requests.enqueue(key(0), change(7));
         let first = next(&mut requests, NOW);
         let decided = requests.answered(answer(&[(0, code)]), NOW).pop().map(|(_, _, answer)| answer);
         assert_eq!(decided, expected, "{code}");
@@ -95,10 +95,10 @@ fn a_change_is_sent_until_it_is_decided() {
 #[test]
 fn an_unanswered_change_is_sent_again_unless_a_newer_one_waits() {
     let mut requests = IsrRequests::default();
-    requests.ask(key(0), change(7));
-    requests.ask(key(1), change(7));
+    requests.enqueue(key(0), change(7));
+    requests.enqueue(key(1), change(7));
     next(&mut requests, NOW);
-    requests.ask(key(0), change(8));
+    requests.enqueue(key(0), change(8));
     let stale = AlterPartitionResponse { error_code: ErrorCode::STALE_BROKER_EPOCH, ..Default::default() };
     assert_eq!(requests.answered(stale, NOW), []);
     let request = next(&mut requests, NOW.plus_ms(50)).unwrap();

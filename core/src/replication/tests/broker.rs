@@ -158,7 +158,7 @@ impl Broker {
     pub(super) fn shrink_isr(&mut self, now: Monotonic) {
         let Some(leading) = &mut self.leading else { return };
         if let Some(change) = leading.replicas.shrink(self.log.end, &self.rules, now) {
-            self.isr_requests.ask(PARTITION, change);
+            self.isr_requests.enqueue(PARTITION, change);
         }
     }
 
@@ -202,7 +202,7 @@ impl Broker {
             FollowerStep::Append { from, records, offsets } => {
                 assert_eq!(from, log.end, "records are appended where they were asked for");
                 let replicated = split_records(records, offsets, log.state(), leader_epoch).unwrap();
-                if let Some(start) = replicated.truncate_fully_and_start_at {
+                if let Some(start) = replicated.restart_at {
                     log.begin_at(start);
                 }
                 replicated.batches.into_iter().for_each(|batch| log.append(batch));
@@ -315,7 +315,7 @@ impl Broker {
             return refused(code);
         }
         if let Some(change) = leading.replicas.expand(replica, &self.view.image) {
-            self.isr_requests.ask(PARTITION, change);
+            self.isr_requests.enqueue(PARTITION, change);
         }
         self.advance(now);
         data

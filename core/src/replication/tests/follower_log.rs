@@ -35,7 +35,7 @@ fn log(start: i64, end: i64) -> FollowerLog {
 fn split(records: Bytes, log: FollowerLog) -> Result<(Vec<i64>, Option<i64>), RecordsFault> {
     let replicated = split_records(records, LEADER, log, EPOCH)?;
     let bases = replicated.batches.iter().map(|batch| batch.header().base_offset().0);
-    Ok((bases.collect(), replicated.truncate_fully_and_start_at.map(|start| start.0)))
+    Ok((bases.collect(), replicated.restart_at.map(|start| start.0)))
 }
 
 #[test]

@@ -59,7 +59,7 @@ fn log_in(
             Err(error) => {
                 let answer = SaslAuthenticateResponse {
                     error_code: ErrorCode::SASL_AUTHENTICATION_FAILED,
-                    error_message: Some(error.told.into()),
+                    error_message: Some(error.client_message.into()),
                     ..Default::default()
                 };
                 return Err(login.step(answer).err().expect("the broker has refused"));

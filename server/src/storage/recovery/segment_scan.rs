@@ -133,7 +133,7 @@ impl SegmentToScan<'_> {
         let Damage { kind, position, next_offset, .. } = damage;
         let examined = sys.read_at(log, position, damage.examined_bytes()).await?;
         let (scope, is_last) = (self.scope, self.later.is_empty());
-        if let Some(why) = sys.spawn_blocking(move || scope.refusal(&damage, is_last, &examined)).await {
+        if let Some(why) = sys.spawn_blocking(move || scope.why_not_torn(&damage, is_last, &examined)).await {
             return Err(refusal(format!(
                 "{} is damaged at byte {position}, where offset {next_offset} is next: {kind}. No crash explains that, because \
                  {why}, so nothing was cut. Stop the broker, and restore the file, or remove the partition's directory if \

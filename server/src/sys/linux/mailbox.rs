@@ -162,7 +162,7 @@ impl<M: Send> Mailbox<M> {
     }
 
     pub(crate) fn capacity(&self, to: ShardId) -> usize {
-        self.outbound.borrow_mut()[usize::from(to.0)].messages.room()
+        self.outbound.borrow_mut()[usize::from(to.0)].messages.free_slots()
     }
 
     /// Whether the ring has capacity. If not, `waker` is woken when it has.

@@ -58,7 +58,7 @@ fn failure(group: &str, error: &ReadError) -> Failure {
     match error {
         ReadError::Partition(..) => Failure::new(error.to_string()),
         ReadError::Member(_) => Failure::new(format!("group {group}: {error}")),
-        ReadError::NoGoodbye => Failure::new(format!("group {group}: its coordinator does not answer"))
+        ReadError::LeaveTimedOut => Failure::new(format!("group {group}: its coordinator does not answer"))
             .remedy("What was printed last may not be committed, and would then be read again."),
     }
 }

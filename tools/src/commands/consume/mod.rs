@@ -211,7 +211,7 @@ impl Consume {
                 }
                 known => return known.map(Some),
             }
-            driver.turn(gives_up);
+            driver.poll_io(gives_up);
         }
     }
 
@@ -247,7 +247,7 @@ impl Consume {
             consumer.advance(now, &mut driver.client);
             std::iter::from_fn(|| consumer.poll_unavailable()).for_each(note_unavailable);
             let wake = [consumer.poll_timeout(now), gives_up].into_iter().flatten().min();
-            driver.turn(wake);
+            driver.poll_io(wake);
         }
         out.flush()?;
         Ok(())
@@ -307,7 +307,7 @@ fn note_unavailable((topic, partition, code): (Arc<str>, PartitionIndex, ErrorCo
 pub(crate) fn wait_for_topic(driver: &mut Driver, name: &str) -> Result<TopicMetadata, Failure> {
     driver.client.want_topic(name);
     loop {
-        driver.turn(None);
+        driver.poll_io(None);
         while driver.poll_answer().is_some() {}
         if let Some(error) = driver.client.metadata_failure() {
             return Err(error.clone().into());

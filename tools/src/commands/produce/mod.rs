@@ -180,7 +180,7 @@ impl Produce {
             }
             run.producer.advance(driver.now(), &mut driver.client);
             let wake = run.producer.poll_timeout(driver.now());
-            driver.turn(wake);
+            driver.poll_io(wake);
         }
     }
 
@@ -243,7 +243,7 @@ impl Produce {
         driver.client.want_topic(&self.topic);
         let deadline = driver.now().plus_ms(TOPIC_APPEARS_MS);
         loop {
-            driver.turn(Some(deadline));
+            driver.poll_io(Some(deadline));
             while driver.poll_answer().is_some() {}
             if let Some(error) = driver.client.metadata_failure() {
                 return Err(error.clone().into());

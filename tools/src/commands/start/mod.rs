@@ -63,7 +63,7 @@ impl Start {
                     let message = format!(
                         "{why}: clients are told localhost, which only those on this machine can connect to; {REMEDY}"
                     );
-                    notices.push(Notice { place: SettingSource::BuiltIn, message });
+                    notices.push(Notice { location: SettingSource::BuiltIn, message });
                     "localhost".to_owned()
                 }
             };
