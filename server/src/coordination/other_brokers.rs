@@ -27,7 +27,7 @@ use corelane_core::transaction::{Mark, TRANSACTION_TOPIC_NAME, TopicPartition, T
 use super::transactions::marked;
 use super::{Coordination, Coordinator};
 use crate::inter_node::peer_queue::Replicas;
-use crate::inter_node::peers::{Answer, Merge, Peers, Route};
+use crate::inter_node::peers::{Answer, Merge, PeerError, Peers, Route};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
@@ -43,7 +43,7 @@ async fn ask_broker<S: ShardSys, R: Merge>(
         from: shard.settings.config.node_id,
         to,
         broker_epoch: shard.catalog().image.broker(to).map_or(BrokerEpoch::NONE, |broker| broker.broker_epoch),
-        address: shard.inter_broker_address(to).map_err(|error| error.to_string())?,
+        address: shard.inter_broker_address(to).map_err(PeerError::NoAddress)?,
         access: shard.catalog().access.brokers.clone(),
     };
     peers.ask(&shard.sys, route, replicas, request).await

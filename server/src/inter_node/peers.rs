@@ -34,7 +34,18 @@ pub(crate) trait Merge: Request + Default + 'static {
 }
 
 /// The response to a merged request, in which each sender finds its own part, or why there is none.
-pub(crate) type Answer<R> = Result<Rc<<R as Request>::Response>, String>;
+pub(crate) type Answer<R> = Result<Rc<<R as Request>::Response>, Rc<PeerError>>;
+
+/// The reason why a request to another broker got no response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PeerError {
+    #[error(transparent)]
+    NoAddress(io::Error),
+    #[error("{}:{}: earlier requests are not answered", address.0, address.1)]
+    QueueTimeout { address: Address },
+    #[error("{}:{}: {source}", address.0, address.1)]
+    Io { address: Address, source: io::Error },
+}
 
 /// A request, and the slot for its answer.
 type Queued<R> = (R, Rc<Slot<Answer<R>>>);
@@ -139,7 +150,7 @@ impl<S: Sys, R: Merge> Peer<S, R> {
     fn dispatch(self: &Rc<Self>) {
         let overdue = self.queue.borrow_mut().take_overdue(self.sys.now());
         for (_, answer) in overdue {
-            answer.fill(Err(self.failure("earlier requests are not answered")));
+            answer.fill(Err(Rc::new(PeerError::QueueTimeout { address: self.address.clone() })));
         }
         loop {
             let mut merged = R::default();
@@ -190,7 +201,7 @@ impl<S: Sys, R: Merge> Peer<S, R> {
         Ok(response)
     }
 
-    fn failure(&self, cause: impl std::fmt::Display) -> String {
-        format!("{}:{}: {cause}", self.address.0, self.address.1)
+    fn failure(&self, source: io::Error) -> Rc<PeerError> {
+        Rc::new(PeerError::Io { address: self.address.clone(), source })
     }
 }

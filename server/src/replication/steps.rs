@@ -4,16 +4,17 @@
 //! of the requests until then, so the leader learns of nothing that is not stored, and other partitions are not delayed.
 
 use std::cell::Cell;
+use std::io;
 use std::rc::Rc;
 use std::task::{Context, Waker};
 
-use corelane_core::base::LeaderEpoch;
+use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::limits::{REPLICA_STEP_WAIT_MS_MAX, TASK_BUDGET_US};
 use corelane_core::log::epochs::EpochEnd;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::replication::{
-    FollowerLog, FollowerStep, FollowerTask, LeaderOffsets, split_records, truncation_point,
+    FollowerLog, FollowerStep, FollowerTask, LeaderOffsets, RecordsFault, split_records, truncation_point,
 };
 
 use super::following::fetcher_settings;
@@ -22,8 +23,38 @@ use super::throttling::count_received;
 use crate::inter_node::access::RIGHTS;
 use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{PartitionLog, State};
+use crate::storage::{AppendError, PartitionLog, State};
 use crate::task_sync::first_of;
+
+/// The reason why a follower's step failed.
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    #[error("fetched records could not be stored: {0}")]
+    Store(#[from] StoreError),
+    #[error("the log could not begin anew at offset {offset}: {source}")]
+    Reset { offset: Offset, source: io::Error },
+    #[error("the log could not be cut at offset {offset}: {source}")]
+    Truncate { offset: Offset, source: io::Error },
+    #[error(
+        "the leader asks for a cut that changes nothing: its epoch {} ends at offset {}, and this log ends \
+         at offset {} in epoch {}",
+        leader_end.epoch, leader_end.end_offset, log.end, log.last_epoch
+    )]
+    NothingToTruncate { leader_end: EpochEnd, log: FollowerLog },
+}
+
+/// The reason why fetched records were not appended.
+#[derive(Debug, thiserror::Error)]
+enum StoreError {
+    #[error("the log ends at offset {end}, and was fetched from {from}")]
+    OffsetMismatch { end: Offset, from: Offset },
+    #[error(transparent)]
+    Records(#[from] RecordsFault),
+    #[error(transparent)]
+    Reset(io::Error),
+    #[error("{}", .0.message)]
+    Append(AppendError),
+}
 
 /// What the next fetch says of a log.
 pub(super) fn state_of<S: ShardSys>(log: &PartitionLog<S>) -> FollowerLog {
@@ -109,9 +140,9 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
             let appended = if from == end {
                 append(shard, &log, leader_epoch, records, offsets).await
             } else {
-                Err(format!("the log ends at offset {end}, and was fetched from {from}"))
+                Err(StoreError::OffsetMismatch { end, from })
             };
-            appended.map_err(|why| format!("fetched records could not be stored: {why}"))
+            appended.map_err(StepError::Store)
         }
         FollowerStep::ApplyOffsets(offsets) => {
             apply(&log, offsets);
@@ -121,7 +152,7 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
         FollowerStep::TruncateFullyAndStartAt(offset) => {
             tracing::info!(partition = %log.name, %offset, "begun anew: the leader has nothing before that any more");
             let begun = log.truncate_fully_and_start_at(offset).await;
-            begun.map_err(|error| format!("the log could not begin anew at offset {offset}: {error}"))
+            begun.map_err(|source| StepError::Reset { offset, source })
         }
         FollowerStep::Refused(error) => return note_refusal(leader, &log, error),
     };
@@ -154,13 +185,13 @@ async fn append<S: ShardSys>(
     leader_epoch: LeaderEpoch,
     records: bytes::Bytes,
     offsets: LeaderOffsets,
-) -> Result<(), String> {
-    let records = split_records(records, offsets, state_of(log), leader_epoch).map_err(|fault| fault.to_string())?;
+) -> Result<(), StoreError> {
+    let records = split_records(records, offsets, state_of(log), leader_epoch)?;
     if let Some(offset) = records.truncate_fully_and_start_at {
-        log.truncate_fully_and_start_at(offset).await.map_err(|error| error.to_string())?;
+        log.truncate_fully_and_start_at(offset).await.map_err(StoreError::Reset)?;
     }
     let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();
-    log.append_replicated(records.batches).await.map_err(|error| error.message)?;
+    log.append_replicated(records.batches).await.map_err(StoreError::Append)?;
     count_received(shard, log.key, bytes);
     log.traffic.add(|it| &it.replication_bytes_in, bytes as u64);
     if is_followed(log, leader_epoch) {
@@ -180,7 +211,7 @@ fn apply<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
 
 /// Cuts the log to where it agrees with the leader's. A cut that changes nothing fails, because the next fetch would get the same
 /// answer at once.
-async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) -> Result<(), String> {
+async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) -> Result<(), StepError> {
     let before = state_of(log);
     let to = {
         let machine = log.machine.borrow();
@@ -188,14 +219,9 @@ async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) 
     };
     tracing::info!(partition = %log.name, offset = %to, end = %before.end, "cut back to where the leader's log agrees");
     let cut = if to < before.start { log.truncate_fully_and_start_at(to).await } else { log.truncate_to(to).await };
-    cut.map_err(|error| format!("the log could not be cut at offset {to}: {error}"))?;
+    cut.map_err(|source| StepError::Truncate { offset: to, source })?;
     if state_of(log) == before {
-        let EpochEnd { epoch, end_offset } = leader_end;
-        return Err(format!(
-            "the leader asks for a cut that changes nothing: its epoch {epoch} ends at offset {end_offset}, and this log ends \
-             at offset {} in epoch {}",
-            before.end, before.last_epoch
-        ));
+        return Err(StepError::NothingToTruncate { leader_end, log: before });
     }
     Ok(())
 }

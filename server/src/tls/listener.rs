@@ -24,6 +24,15 @@ const TRUST_STORES: [&str; 2] = ["ssl.truststore.location", "ssl.truststore.cert
 /// In DER.
 type Certificates = Vec<Vec<u8>>;
 
+/// The reason why a client's certificate maps to no principal.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PrincipalError {
+    #[error("the client's certificate has no readable subject")]
+    NoSubject,
+    #[error("no rule of {MAPPING_RULES} fits the client's certificate: {subject}")]
+    NoRule { subject: String },
+}
+
 /// The TLS side of a listener.
 #[derive(Debug)]
 pub(crate) struct TlsListener {
@@ -103,14 +112,13 @@ impl TlsListener {
     }
 
     /// As whom a client acts that has shown its certificate, or none. The error is the reason why it must be sent away.
-    pub(crate) fn principal(&self, session: &Session) -> Result<Principal, String> {
+    pub(crate) fn principal(&self, session: &Session) -> Result<Principal, PrincipalError> {
         let (Some(rules), Some(certificate)) = (&self.names, session.peer_certificates().first()) else {
             return Ok(Principal::anonymous());
         };
-        let subject = subject_name(certificate).ok_or("the client's certificate has no readable subject")?;
+        let subject = subject_name(certificate).ok_or(PrincipalError::NoSubject)?;
         let name = rules.apply(&subject);
-        let name =
-            name.ok_or_else(|| format!("no rule of {MAPPING_RULES} fits the client's certificate: {subject}"))?;
+        let name = name.ok_or_else(|| PrincipalError::NoRule { subject: subject.clone() })?;
         Ok(Principal::user(KafkaString::from(name)))
     }
 }
@@ -134,6 +142,6 @@ fn client_verifier(
     })?;
     match TrustStoreVerifier::new(trusted.clone(), is_required, provider) {
         Ok(verifier) => Ok((Arc::new(verifier), Some(trusted))),
-        Err(why) => Err(security.error("ssl.truststore.location", &why)),
+        Err(why) => Err(security.error("ssl.truststore.location", &why.to_string())),
     }
 }

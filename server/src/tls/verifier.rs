@@ -9,9 +9,18 @@ use corelane_tls::{authorities, check_dates};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::{VerifierBuilderError, WebPkiClientVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+
+/// The reason why a trust store cannot verify clients.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TrustStoreError {
+    #[error("one of its certificates cannot be used: {0}")]
+    Certificate(#[source] Error),
+    #[error(transparent)]
+    Verifier(#[from] VerifierBuilderError),
+}
 
 #[derive(Debug)]
 pub(super) struct TrustStoreVerifier {
@@ -31,17 +40,15 @@ impl TrustStoreVerifier {
         trusted: Vec<Vec<u8>>,
         is_required: bool,
         provider: &Arc<CryptoProvider>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, TrustStoreError> {
         let trusted: Vec<CertificateDer<'static>> = trusted.into_iter().map(CertificateDer::from).collect();
         let mut entries = RootCertStore::empty();
         for certificate in &trusted {
-            entries
-                .add(certificate.clone())
-                .map_err(|error| format!("one of its certificates cannot be used: {error}"))?;
+            entries.add(certificate.clone()).map_err(TrustStoreError::Certificate)?;
         }
         let roots = Some(authorities(&trusted)).filter(|roots| !roots.is_empty());
         let build = |roots| WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider)).build();
-        let by_issuer = roots.map(build).transpose().map_err(|error| error.to_string())?;
+        let by_issuer = roots.map(build).transpose()?;
         let algorithms = provider.signature_verification_algorithms;
         Ok(Self { by_issuer, trusted, subjects: entries.subjects(), algorithms, is_required })
     }
