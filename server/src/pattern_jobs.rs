@@ -25,7 +25,7 @@ pub(crate) struct PatternJobs {
 impl PatternJobs {
     /// Runs a job once those before it have ended.
     pub(crate) async fn run<S: Sys, T: Send + 'static>(&self, sys: &S, job: impl FnOnce() -> T + Send + 'static) -> T {
-        let _turn = self.thread.lock().await;
+        let _guard = self.thread.lock().await;
         sys.spawn_blocking(job).await
     }
 
@@ -38,7 +38,7 @@ impl PatternJobs {
     ) -> T {
         let mut steps: u32 = 2;
         loop {
-            let _turn = self.thread.lock().await;
+            let _guard = self.thread.lock().await;
             let (begun, is_done) = (sys.now(), move |state: &mut T| (0..steps).any(|_| step(state)));
             match sys.spawn_blocking(move || (is_done(&mut state), state)).await {
                 (true, done) => return done,
@@ -55,12 +55,12 @@ impl PatternJobs {
     }
 
     /// Waits until no other search runs for a group.
-    pub(crate) async fn turn_of_group(&self, group_id: &str) -> MutexGuard {
-        let turn = {
+    pub(crate) async fn lock_group(&self, group_id: &str) -> MutexGuard {
+        let lock = {
             let mut groups = self.groups.borrow_mut();
             groups.retain(|_, mutex| mutex.is_locked());
             groups.entry(group_id.to_owned()).or_default().lock()
         };
-        turn.await
+        lock.await
     }
 }

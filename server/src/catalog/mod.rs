@@ -21,7 +21,7 @@ use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::replication::Throttles;
 
-use self::places::Places;
+use self::places::PartitionRanks;
 use crate::inter_node::access::ClusterAccess;
 use crate::settings::Settings;
 use crate::shared_set::SharedSet;
@@ -37,7 +37,7 @@ pub(crate) struct Topic {
     pub(crate) image: Arc<TopicImage>,
     /// What its configuration comes to. One for all topics that override nothing.
     pub(crate) settings: Arc<TopicSettings>,
-    pub(crate) places: Places,
+    pub(crate) places: PartitionRanks,
 }
 
 /// What the configuration of a topic comes to.

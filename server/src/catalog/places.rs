@@ -11,9 +11,9 @@ use corelane_core::metadata::Topic;
 
 /// The place of each partition of a topic, by its index.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Places(Arc<[u32]>);
+pub(crate) struct PartitionRanks(Arc<[u32]>);
 
-impl Places {
+impl PartitionRanks {
     /// The places once a topic is like this.
     pub(crate) fn with_partitions_of(&self, topic: &Topic) -> Self {
         if topic.partition_count() <= self.0.len() {
@@ -26,12 +26,12 @@ impl Places {
     fn with(&self, leaders: impl Iterator<Item = Option<NodeId>>) -> Self {
         let mut new: Vec<_> = leaders.zip(self.0.len()..).collect();
         new.sort_unstable();
-        let mut places = self.0.to_vec();
-        places.resize(self.0.len() + new.len(), 0);
-        for ((_, index), place) in new.into_iter().zip(self.0.len()..) {
-            places[index] = u32::try_from(place).unwrap_or(u32::MAX);
+        let mut ranks = self.0.to_vec();
+        ranks.resize(self.0.len() + new.len(), 0);
+        for ((_, index), rank) in new.into_iter().zip(self.0.len()..) {
+            ranks[index] = u32::try_from(rank).unwrap_or(u32::MAX);
         }
-        Self(places.into())
+        Self(ranks.into())
     }
 
     pub(crate) fn of(&self, index: PartitionIndex) -> u32 {
@@ -49,10 +49,11 @@ mod tests {
     #[test]
     fn each_broker_of_a_regular_assignment_leads_on_all_its_shards() {
         for (brokers, shards) in [(1, 7), (3, 24), (4, 32), (16, 64)] {
-            let places = Places::default().with((0..brokers * shards).map(|index| Some(NodeId(index % brokers))));
+            let ranks =
+                PartitionRanks::default().with((0..brokers * shards).map(|index| Some(NodeId(index % brokers))));
             for broker in 0..brokers {
                 let led = (0..shards).map(|nth| PartitionIndex(nth * brokers + broker));
-                let owners: BTreeSet<u32> = led.map(|index| places.of(index) % shards.unsigned_abs()).collect();
+                let owners: BTreeSet<u32> = led.map(|index| ranks.of(index) % shards.unsigned_abs()).collect();
                 assert_eq!(owners.len(), shards as usize, "{brokers} brokers");
             }
         }
@@ -61,7 +62,7 @@ mod tests {
     #[test]
     fn new_partitions_move_no_others() {
         let leaders = |ids: [i32; 3]| ids.into_iter().map(|id| Some(NodeId(id)));
-        let before = Places::default().with(leaders([2, 1, 2]));
+        let before = PartitionRanks::default().with(leaders([2, 1, 2]));
         assert_eq!(*before.0, [1, 0, 2]);
         assert_eq!(*before.with(leaders([3, 1, 1])).0, [1, 0, 2, 5, 3, 4]);
     }

@@ -32,10 +32,12 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
     while !shard.stopping.get() {
         let published = cluster.published.next();
         let image = Arc::clone(&shard.catalog().image);
-        let refusals = start.refused_logs.changes();
+        let refused_changes = start.refused_logs.changes();
         // New partitions of a broker with one directory are assigned by the controllers themselves.
-        let ignores_image = refusals == 0 && start.directories.of_partitions().count() == 1;
-        if looked_at.as_ref().is_some_and(|(seen, at)| *at == refusals && (ignores_image || Arc::ptr_eq(seen, &image)))
+        let ignores_image = refused_changes == 0 && start.directories.of_partitions().count() == 1;
+        if looked_at
+            .as_ref()
+            .is_some_and(|(seen, at)| *at == refused_changes && (ignores_image || Arc::ptr_eq(seen, &image)))
         {
             first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
             continue;
@@ -43,15 +45,15 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
         let begun = shard.sys.now();
         let misplaced = misplaced(&shard).await;
         if misplaced.is_empty() {
-            looked_at = Some((image, refusals));
+            looked_at = Some((image, refused_changes));
             // The metadata may change all the time, and a look at all logs must not take a large part of that.
             let now = shard.sys.now();
             shard.sys.sleep_until(now.plus_ms((now.since_ns(begun) / 50_000).min(ASSIGNMENT_RETRY_MS))).await;
             continue;
         }
         let request = request(&shard, &cluster, misplaced);
-        let asked = cluster.requests.ask(&request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code).await;
-        match asked.map(|response| response.error_code) {
+        let response = cluster.requests.call(&request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code).await;
+        match response.map(|response| response.error_code) {
             Ok(ErrorCode::NONE) => {}
             Ok(error) => tracing::info!(%error, "the controllers do not take the data directories of partitions yet"),
             Err(error) => tracing::info!(%error, "the controllers do not know the data directories of partitions yet"),
@@ -94,7 +96,7 @@ async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
 fn has_successor(partition: &Partition, node: NodeId) -> bool {
     let may_lead = |id| partition.isr.contains(id) || partition.eligible_leader_replicas.contains(id);
     let mut replicas = partition.replicas.iter().zip(&partition.directories);
-    replicas.any(|(id, place)| *id != node && *place != directory::LOST && may_lead(id))
+    replicas.any(|(id, assigned)| *id != node && *assigned != directory::LOST && may_lead(id))
 }
 
 fn request<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, misplaced: Misplaced) -> AssignReplicasToDirsRequest {

@@ -60,8 +60,8 @@ impl QuorumLeader {
     }
 
     /// Resolves when another controller than this one leads.
-    async fn replaced(&self, asked: &ActiveController) {
-        while self.active.borrow().as_ref().is_none_or(|active| active == asked) {
+    async fn replaced(&self, previous: &ActiveController) {
+        while self.active.borrow().as_ref().is_none_or(|active| active == previous) {
             self.updated.next().await;
         }
     }
@@ -96,15 +96,15 @@ impl<S: Sys> ControllerChannel<S> {
     ///
     /// # Errors
     /// Nobody answered in time.
-    pub(crate) async fn ask<R: Request>(
+    pub(crate) async fn call<R: Request>(
         &self,
         request: &R,
         patience_ms: u64,
         error_of: impl Fn(&R::Response) -> ErrorCode,
     ) -> io::Result<R::Response> {
         let deadline = self.sys.now().plus_ms(patience_ms);
-        let turn = first_of(self.mutex.lock(), self.sys.sleep_until(deadline)).await;
-        if matches!(turn, Either::Second(())) || self.sys.now() > deadline {
+        let guard = first_of(self.mutex.lock(), self.sys.sleep_until(deadline)).await;
+        if matches!(guard, Either::Second(())) || self.sys.now() > deadline {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the controllers have not answered earlier requests"));
         }
         let mut backoff_ms = CONTROLLER_BACKOFF_MS_MIN;
@@ -136,8 +136,8 @@ impl<S: Sys> ControllerChannel<S> {
 
     async fn try_once<R: Request>(&self, request: &R, timeout_ms: u64) -> io::Result<R::Response> {
         let leader = self.leader.get()?;
-        let asked = within(&self.sys, timeout_ms, self.exchange(&leader, request));
-        let answered = match first_of(asked, self.leader.replaced(&leader)).await {
+        let exchange = within(&self.sys, timeout_ms, self.exchange(&leader, request));
+        let answered = match first_of(exchange, self.leader.replaced(&leader)).await {
             Either::First(answered) => answered,
             Either::Second(()) => Err(io::Error::other("another controller leads now")),
         };
@@ -158,7 +158,7 @@ impl<S: Sys> ControllerChannel<S> {
                 channel
             }
         };
-        let response = channel.ask(request).await?;
+        let response = channel.call(request).await?;
         *self.open.borrow_mut() = Some((leader.clone(), channel));
         Ok(response)
     }
@@ -191,8 +191,8 @@ mod tests {
     fn the_wait_behind_other_requests_counts_as_the_time_of_a_request() {
         let ran = run_shards(&[0], ShardOptions::default(), |sys: TokioSys<()>| async move {
             let (channel, request) = (channel(&sys), EnvelopeRequest::default());
-            let ask = |patience_ms| channel.ask(&request, patience_ms, |response| response.error_code);
-            let Either::Second(behind) = first_of(ask(HOUR_MS), ask(10)).await else { panic!("nobody answers") };
+            let call = |patience_ms| channel.call(&request, patience_ms, |response| response.error_code);
+            let Either::Second(behind) = first_of(call(HOUR_MS), call(10)).await else { panic!("nobody answers") };
             assert_eq!(behind.unwrap_err().kind(), io::ErrorKind::TimedOut);
         });
         ran.unwrap();

@@ -23,7 +23,7 @@ impl<S: ShardSys> Cluster<S> {
         };
         let request_principal = Some(principal.to_bytes().map_err(|_| ErrorCode::INVALID_REQUEST)?);
         let envelope = EnvelopeRequest { request_data, request_principal, client_host_address };
-        let answered = self.requests.ask(&envelope, FORWARDED_MS_MAX, |response| response.error_code).await;
+        let answered = self.requests.call(&envelope, FORWARDED_MS_MAX, |response| response.error_code).await;
         let response = answered.map_err(|error| {
             tracing::warn!(%error, "a client's request could not be handed to the controllers");
             ErrorCode::REQUEST_TIMED_OUT
@@ -40,7 +40,7 @@ impl<S: ShardSys> Cluster<S> {
             broker_id: shard.settings.config.node_id,
             broker_epoch: self.broker_epoch.get(),
         };
-        let answered = self.producer_ids.ask(&request, FORWARDED_MS_MAX, |response| response.error_code).await;
+        let answered = self.producer_ids.call(&request, FORWARDED_MS_MAX, |response| response.error_code).await;
         let response = answered.map_err(|error| ChangeError::Unanswered(error.into()))?;
         match response.error_code {
             ErrorCode::NONE => {

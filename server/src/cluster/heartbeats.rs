@@ -44,10 +44,10 @@ pub(super) async fn send<S: ShardSys>(
             cordoned_log_dirs: (shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS)
                 .then(Vec::new),
         };
-        match channel.ask(&request, interval_ms, |response| response.error_code).await {
+        match channel.call(&request, interval_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
                 ErrorCode::NONE => {
-                    cluster.lifecycle.heard(desired, &response);
+                    cluster.lifecycle.on_heartbeat_response(desired, &response);
                     known_offline.extend(&offline);
                 }
                 ErrorCode::STALE_BROKER_EPOCH if !std::mem::replace(&mut is_unregistered, true) => tracing::error!(
@@ -62,7 +62,7 @@ pub(super) async fn send<S: ShardSys>(
             // A heartbeat cannot say that a directory works again. The new registration keeps the epoch of the old one.
             let mut working = registration.clone();
             working.log_dirs.retain(|id| !offline.contains(id));
-            match channel.ask(&working, interval_ms, |response| response.error_code).await {
+            match channel.call(&working, interval_ms, |response| response.error_code).await {
                 Ok(response) if response.error_code.is_none() => {
                     tracing::info!("a data directory that had failed takes records again");
                     known_offline = offline;

@@ -25,14 +25,14 @@ pub(super) struct IsrChanges {
 
 impl IsrChanges {
     /// Has `send` take a request to the controllers, together with others that wait.
-    pub(super) async fn ask(
+    pub(super) async fn call(
         &self,
         request: AlterPartitionRequest,
         send: impl AsyncFn(&AlterPartitionRequest) -> Answer,
     ) -> Answer {
         let own = AnswerCell::default();
         self.waiting.borrow_mut().push_back((request, Rc::clone(&own)));
-        let _turn = self.connection.lock().await;
+        let _guard = self.connection.lock().await;
         loop {
             if let Some(answer) = own.take() {
                 return answer;
@@ -92,7 +92,7 @@ mod tests {
             let partitions =
                 vec![PartitionData { partition_index: PartitionIndex(shard.into()), ..Default::default() }];
             let topics = vec![TopicData { topic_id: Uuid([shard % 2; 16]), partitions }];
-            changes.ask(AlterPartitionRequest { topics, ..Default::default() }, &send)
+            changes.call(AlterPartitionRequest { topics, ..Default::default() }, &send)
         };
         let mut all = pin!(all_of((0..64).map(of_shard).collect()));
         while all.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {

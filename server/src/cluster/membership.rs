@@ -74,10 +74,10 @@ impl<S: Sys> Cluster<S> {
     /// Has the controllers change in-sync replicas.
     pub(crate) async fn alter_partition(&self, request: AlterPartitionRequest) -> Changed<AlterPartitionResponse> {
         let send = async |request: &AlterPartitionRequest| {
-            let answered = self.alter_partition.ask(request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code);
+            let answered = self.alter_partition.call(request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code);
             answered.await.map_err(|error| ChangeError::Unanswered(error.into()))
         };
-        self.isr_changes.ask(request, send).await
+        self.isr_changes.call(request, send).await
     }
 
     /// Tells the controllers, with a heartbeat at once, when a data directory has failed or works again.
@@ -180,7 +180,7 @@ pub(super) struct Lifecycle {
 
 impl Lifecycle {
     /// Wishes something else from the next heartbeat on, which is sent at once.
-    pub(super) fn ask_for(&self, desired: DesiredState) {
+    pub(super) fn request(&self, desired: DesiredState) {
         self.desired.set(desired);
         self.is_granted.set(false);
         self.changed.raise();
@@ -197,13 +197,13 @@ impl Lifecycle {
         }
     }
 
-    pub(super) fn heard(&self, asked: DesiredState, response: &BrokerHeartbeatResponse) {
-        let is_granted = match asked {
+    pub(super) fn on_heartbeat_response(&self, requested: DesiredState, response: &BrokerHeartbeatResponse) {
+        let is_granted = match requested {
             DesiredState::Fenced => true,
             DesiredState::Unfenced => !response.is_fenced,
             DesiredState::ShutDown => response.should_shut_down,
         };
-        if asked == self.desired.get() && is_granted && !self.is_granted.replace(true) {
+        if requested == self.desired.get() && is_granted && !self.is_granted.replace(true) {
             self.changed.raise();
         }
     }

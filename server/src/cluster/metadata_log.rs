@@ -53,7 +53,7 @@ pub(super) async fn follow<S: ShardSys>(
         };
         let followed = match open {
             Ok(mut open) => {
-                ask(&shard.sys, &mut open, &mut follower).await.inspect(|_| channel = Some((address.clone(), open)))
+                fetch(&shard.sys, &mut open, &mut follower).await.inspect(|_| channel = Some((address.clone(), open)))
             }
             Err(error) => Err(error),
         };
@@ -143,12 +143,16 @@ async fn connect<S: ShardSys>(
     within(sys, METADATA_FETCH_TIMEOUT_MS, open).await
 }
 
-async fn ask<S: ShardSys>(sys: &S, channel: &mut Channel<S>, follower: &mut MetadataFollower) -> io::Result<Followed> {
+async fn fetch<S: ShardSys>(
+    sys: &S,
+    channel: &mut Channel<S>,
+    follower: &mut MetadataFollower,
+) -> io::Result<Followed> {
     let timeout_ms = METADATA_FETCH_TIMEOUT_MS + u64::from(METADATA_FETCH_WAIT_MS.unsigned_abs());
     Ok(match follower.request() {
-        MetadataRequest::Fetch(request) => follower.fetched(within(sys, timeout_ms, channel.ask(&request)).await?),
+        MetadataRequest::Fetch(request) => follower.fetched(within(sys, timeout_ms, channel.call(&request)).await?),
         MetadataRequest::FetchSnapshot(request) => {
-            follower.fetched_snapshot(within(sys, timeout_ms, channel.ask(&request)).await?)
+            follower.fetched_snapshot(within(sys, timeout_ms, channel.call(&request)).await?)
         }
     })
 }

@@ -81,7 +81,7 @@ pub(crate) async fn join<S: ShardSys>(
         shard.sys.spawn("heartbeats", heartbeats::send(Rc::clone(shard), Rc::clone(&cluster), registration));
         // The registration is a record of the metadata log, at the offset that is its epoch.
         cluster.published_beyond(Offset(epoch.0)).await;
-        cluster.lifecycle.ask_for(DesiredState::Unfenced);
+        cluster.lifecycle.request(DesiredState::Unfenced);
         cluster.lifecycle.granted().await;
         Ok(())
     };
@@ -97,7 +97,7 @@ pub(crate) async fn join<S: ShardSys>(
 
 /// Has the controllers move this broker's leaderships to others, before it stops.
 pub(crate) async fn leave<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
-    cluster.lifecycle.ask_for(DesiredState::ShutDown);
+    cluster.lifecycle.request(DesiredState::ShutDown);
     let deadline = shard.sys.now().plus_ms(CONTROLLED_SHUTDOWN_MS_MAX);
     if let Either::Second(()) = first_of(cluster.lifecycle.granted(), shard.sys.sleep_until(deadline)).await {
         tracing::warn!("the controllers did not let this broker go in time; it stops all the same");
@@ -141,17 +141,17 @@ async fn register<S: ShardSys>(
 ) -> Result<BrokerEpoch, StartError> {
     let (node, config) = (registration.broker_id, &cluster.config);
     let deadline = shard.sys.now().plus_ms(config.registration_timeout_ms);
-    let mut told = None;
+    let mut last_reason = None;
     loop {
         let left_ms = deadline.since_ns(shard.sys.now()) / 1_000_000;
         if left_ms == 0 {
             return Err(StartError(format!(
                 "the controllers did not register this broker within {} ms (initial.broker.registration.timeout.ms): {}",
                 config.registration_timeout_ms,
-                told.unwrap_or_else(|| "none of them answered".to_owned())
+                last_reason.unwrap_or_else(|| "none of them answered".to_owned())
             )));
         }
-        let why = match cluster.requests.ask(registration, left_ms, |response| response.error_code).await {
+        let why = match cluster.requests.call(registration, left_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
                 ErrorCode::NONE => return Ok(response.broker_epoch),
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION => format!(
@@ -183,9 +183,9 @@ async fn register<S: ShardSys>(
             },
             Err(error) => error.to_string(),
         };
-        if told.as_ref() != Some(&why) {
+        if last_reason.as_ref() != Some(&why) {
             tracing::warn!(%why, "not registered yet");
-            told = Some(why);
+            last_reason = Some(why);
         }
         shard.sys.sleep_until(shard.sys.now().plus_ms(config.heartbeat_interval_ms.min(REGISTRATION_RETRY_MS))).await;
     }

@@ -47,7 +47,7 @@ impl<S: ShardSys> Cluster<S> {
         let new = self.creations.begin(names, deadline);
         let deadline_of = |name| Some((name, *self.creations.0.borrow().get(name)?));
         let mut awaited: BTreeMap<&String, Monotonic> = names.iter().filter_map(deadline_of).collect();
-        let answered = (!new.is_empty()).then(|| self.ask_for_topics(shard, new));
+        let answered = (!new.is_empty()).then(|| self.request_topics(shard, new));
         if !self.leader.is_known() {
             return Vec::new();
         }
@@ -68,7 +68,7 @@ impl<S: ShardSys> Cluster<S> {
         answers
     }
 
-    fn ask_for_topics(
+    fn request_topics(
         self: &Rc<Self>,
         shard: &Shard<S>,
         names: Vec<String>,
@@ -83,7 +83,7 @@ impl<S: ShardSys> Cluster<S> {
         shard.sys.spawn("topic creation", async move {
             // A controller that no longer leads says so about every topic.
             let error_of = |it: &CreateTopicsResponse| it.topics.first().map_or(ErrorCode::NONE, |it| it.error_code);
-            let response = this.requests.ask(&request, FORWARDED_MS_MAX, error_of).await.unwrap_or_else(|error| {
+            let response = this.requests.call(&request, FORWARDED_MS_MAX, error_of).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "topics could not be created");
                 CreateTopicsResponse::default()
             });

@@ -41,7 +41,7 @@ pub(crate) trait Change<S: ShardSys> {
 
     /// Has the controllers of the cluster make the change. What is missing here goes on to them as clients have asked for it,
     /// and never gets here.
-    async fn ask_controllers(&self, _: &Rc<Cluster<S>>, _: &Shard<S>) -> Changed<Self::Outcome> {
+    async fn send_to_controllers(&self, _: &Rc<Cluster<S>>, _: &Shard<S>) -> Changed<Self::Outcome> {
         Err(ChangeError::NotController)
     }
 }
@@ -91,7 +91,7 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
         decided(metadata::auto_create_topics(image, &wanted, defaults, &validate, &mut || shard.random_bits()))
     }
 
-    async fn ask_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
+    async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
         Ok(cluster.create_topics(shard, &self.0).await)
     }
 }
@@ -112,18 +112,18 @@ impl<S: ShardSys> Change<S> for CreateInternalTopic {
             }
         };
         match answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
-            Some(refusal) => Err(ChangeError::Rejected(refusal)),
+            Some(error) => Err(ChangeError::Rejected(error)),
             None => Ok((records, ())),
         }
     }
 
-    async fn ask_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<()> {
+    async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<()> {
         if shard.catalog().topic_by_name(self.0).is_some() {
             return Ok(());
         }
         let answers = cluster.create_topics(shard, &[self.0.to_owned()]).await;
         match answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
-            Some(refusal) => Err(ChangeError::Rejected(refusal)),
+            Some(error) => Err(ChangeError::Rejected(error)),
             None => Ok(()),
         }
     }
@@ -264,7 +264,7 @@ impl<S: ShardSys> Change<S> for AllocateProducerIds {
         }
     }
 
-    async fn ask_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<ProducerIdBlock> {
+    async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<ProducerIdBlock> {
         cluster.allocate_producer_ids(shard).await
     }
 }

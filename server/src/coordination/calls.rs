@@ -14,7 +14,7 @@ impl<S: ShardSys> Coordination<S> {
     pub(crate) async fn serve_group(&self, call: GroupCall) -> Box<group::Answer> {
         let GroupCall { partition, context, request } = call;
         Box::new(match self.groups.get(partition) {
-            Some(coordinator) => coordinator.ask_in_turn(&context, request).await,
+            Some(coordinator) => coordinator.prepare_and_call(&context, request).await,
             None => request.refuse(context.version, ErrorCode::NOT_COORDINATOR),
         })
     }
@@ -22,7 +22,7 @@ impl<S: ShardSys> Coordination<S> {
     pub(crate) async fn list_groups(
         &self,
         context: &RequestContext,
-        asked: ListGroupsRequest,
+        request: ListGroupsRequest,
     ) -> Vec<ListGroupsResponse> {
         let coordinators = self.groups.all();
         let mut lists = Vec::with_capacity(coordinators.len());
@@ -31,8 +31,9 @@ impl<S: ShardSys> Coordination<S> {
                 .push(ListGroupsResponse { error_code: ErrorCode::COORDINATOR_LOAD_IN_PROGRESS, ..Default::default() });
         }
         for coordinator in coordinators {
-            let filters = group::ListGroups { states: asked.states_filter.clone(), types: asked.types_filter.clone() };
-            lists.push(coordinator.ask_typed(context, filters).await);
+            let filters =
+                group::ListGroups { states: request.states_filter.clone(), types: request.types_filter.clone() };
+            lists.push(coordinator.call_typed(context, filters).await);
         }
         lists
     }
@@ -46,7 +47,7 @@ impl<S: ShardSys> Coordination<S> {
                 if matches!(request, transaction::Request::InitProducerId(_)) {
                     self.producer_ids.await_block().await;
                 }
-                coordinator.ask(&(), request).await
+                coordinator.call(&(), request).await
             }
             None => request.refuse(ErrorCode::NOT_COORDINATOR),
         })
@@ -58,7 +59,7 @@ impl<S: ShardSys> Coordination<S> {
         }
         let mut listed = Vec::new();
         for coordinator in self.transactions.all() {
-            listed.extend(coordinator.ask_typed(&(), filter.clone()).await?);
+            listed.extend(coordinator.call_typed(&(), filter.clone()).await?);
         }
         Ok(listed)
     }

@@ -110,16 +110,16 @@ const VERSION_WITH_ADDING: i16 = 5;
 const VERSION_WITH_ABORTABLE: i16 = 4;
 
 impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
-    /// As [`ask`](Self::ask). What commits in a transaction waits before the coordinator hears of it, until the partition is
+    /// As [`call`](Self::call). What commits in a transaction waits before the coordinator hears of it, until the partition is
     /// known to take part: commits of others are answered in the order of the log, and must not wait with it.
-    pub(crate) async fn ask_in_turn(self: &Rc<Self>, context: &RequestContext, request: Request) -> Answer {
-        if let Request::TxnOffsetCommit(asked) = &request
-            && !asked.group_id.is_empty()
+    pub(crate) async fn prepare_and_call(self: &Rc<Self>, context: &RequestContext, request: Request) -> Answer {
+        if let Request::TxnOffsetCommit(commit) = &request
+            && !commit.group_id.is_empty()
         {
             let verification = TransactionVerification {
-                transactional_id: KafkaString::copied(&asked.transactional_id),
-                producer: ProducerId(asked.producer_id),
-                epoch: ProducerEpoch(asked.producer_epoch),
+                transactional_id: KafkaString::copied(&commit.transactional_id),
+                producer: ProducerId(commit.producer_id),
+                epoch: ProducerEpoch(commit.producer_epoch),
                 adds: context.version >= VERSION_WITH_ADDING,
             };
             if let Err(code) = self.log().verify_transaction(verification).await {
@@ -132,20 +132,20 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
                 return request.refuse(context.version, code);
             }
         }
-        if let Request::ConsumerGroupHeartbeat(asked) = &request {
-            let context = RequestContext { matches: self.match_patterns(context, asked).await, ..context.clone() };
-            return self.ask(&context, request).await;
+        if let Request::ConsumerGroupHeartbeat(heartbeat) = &request {
+            let context = RequestContext { matches: self.match_patterns(context, heartbeat).await, ..context.clone() };
+            return self.call(&context, request).await;
         }
-        self.ask(context, request).await
+        self.call(context, request).await
     }
 
     /// Finds the topics of the patterns that a heartbeat depends on. Most heartbeats wait for nothing here.
     async fn match_patterns(
         self: &Rc<Self>,
         context: &RequestContext,
-        asked: &ConsumerGroupHeartbeatRequest,
+        heartbeat: &ConsumerGroupHeartbeatRequest,
     ) -> PatternMatches {
-        let (Some(search), Some(coordination)) = (self.pattern_search(context, asked), self.coordination.upgrade())
+        let (Some(search), Some(coordination)) = (self.pattern_search(context, heartbeat), self.coordination.upgrade())
         else {
             return PatternMatches::default();
         };
@@ -153,24 +153,30 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
             return search.finish();
         }
         if search.has_new_pattern() {
-            return self.search(&coordination, context, asked).await;
+            return self.search(&coordination, context, heartbeat).await;
         }
         // The members of a group all see a new topic. The first one has it searched for.
-        if coordination.patterns.is_searching(&asked.group_id) {
+        if coordination.patterns.is_searching(&heartbeat.group_id) {
             return PatternMatches::default();
         }
-        let (this, context, asked, found) = (Rc::clone(self), context.clone(), asked.clone(), Rc::new(Slot::default()));
+        let (this, context, heartbeat, found) =
+            (Rc::clone(self), context.clone(), heartbeat.clone(), Rc::new(Slot::default()));
         let result = Rc::clone(&found).take();
-        self.sys.spawn("pattern search", async move { found.fill(this.search(&coordination, &context, &asked).await) });
+        self.sys
+            .spawn("pattern search", async move { found.fill(this.search(&coordination, &context, &heartbeat).await) });
         match first_of(result, self.sys.sleep_until(self.sys.now().plus_ms(PATTERN_WAIT_MS_MAX))).await {
             Either::First(matches) => matches,
             Either::Second(()) => PatternMatches::default(),
         }
     }
 
-    fn pattern_search(&self, context: &RequestContext, asked: &ConsumerGroupHeartbeatRequest) -> Option<PatternSearch> {
+    fn pattern_search(
+        &self,
+        context: &RequestContext,
+        heartbeat: &ConsumerGroupHeartbeatRequest,
+    ) -> Option<PatternSearch> {
         match &*self.stage.borrow() {
-            Stage::Serving(machine) => Some(machine.pattern_search(self.now(), context, asked)),
+            Stage::Serving(machine) => Some(machine.pattern_search(self.now(), context, heartbeat)),
             Stage::Loading | Stage::Failed | Stage::Resigned => None,
         }
     }
@@ -180,16 +186,16 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         self: &Rc<Self>,
         coordination: &Coordination<S>,
         context: &RequestContext,
-        asked: &ConsumerGroupHeartbeatRequest,
+        heartbeat: &ConsumerGroupHeartbeatRequest,
     ) -> PatternMatches {
-        let _turn = coordination.patterns.turn_of_group(&asked.group_id).await;
-        let Some(search) = self.pattern_search(context, asked) else { return PatternMatches::default() };
+        let _guard = coordination.patterns.lock_group(&heartbeat.group_id).await;
+        let Some(search) = self.pattern_search(context, heartbeat) else { return PatternMatches::default() };
         let step = |search: &mut PatternSearch| {
             search.step();
             search.is_done()
         };
         let matches = coordination.patterns.run_steps(&self.sys, search, step).await.finish();
-        self.advance(|machine, now| machine.take_matches(now, &asked.group_id, &matches));
+        self.advance(|machine, now| machine.take_matches(now, &heartbeat.group_id, &matches));
         matches
     }
 

@@ -310,7 +310,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     }
 
     /// Asks the coordinator, and resolves with its answer: for some requests after minutes.
-    pub(crate) async fn ask(self: &Rc<Self>, context: &M::Context, request: M::Request) -> M::Answer {
+    pub(crate) async fn call(self: &Rc<Self>, context: &M::Context, request: M::Request) -> M::Answer {
         // Replicas may take for ever. The change stays on its way: it counts once they have it, and ends with this leadership.
         let is_replicated = self.coordination.upgrade().is_some_and(|it| it.shard.is_in_cluster());
         let unanswered = (is_replicated && !M::waits_for_clients(&request)).then(|| request.clone());
@@ -339,13 +339,13 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         }
     }
 
-    /// As [`ask`](Self::ask), with an answer of the question's own type.
-    pub(crate) async fn ask_typed<Q: TypedRequest<M::Request, M::Answer>>(
+    /// As [`call`](Self::call), with an answer of the question's own type.
+    pub(crate) async fn call_typed<Q: TypedRequest<M::Request, M::Answer>>(
         self: &Rc<Self>,
         context: &M::Context,
-        question: Q,
+        request: Q,
     ) -> Q::Answer {
-        Q::response_from(self.ask(context, question.into_request()).await)
+        Q::response_from(self.call(context, request.into_request()).await)
     }
 
     /// Its partition's log.

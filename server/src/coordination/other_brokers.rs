@@ -32,7 +32,7 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// Asks a broker at the address that the metadata has for it now.
-async fn ask_broker<S: ShardSys, R: Merge>(
+async fn call_broker<S: ShardSys, R: Merge>(
     shard: &Shard<S>,
     peers: &Peers<S, R>,
     to: NodeId,
@@ -46,7 +46,7 @@ async fn ask_broker<S: ShardSys, R: Merge>(
         address: shard.inter_broker_address(to).map_err(PeerError::NoAddress)?,
         access: shard.catalog().access.brokers.clone(),
     };
-    peers.ask(&shard.sys, route, replicas, request).await
+    peers.call(&shard.sys, route, replicas, request).await
 }
 
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
@@ -54,7 +54,8 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: Mark) {
         let Some(coordination) = self.coordination.upgrade() else { return };
         let answered =
-            ask_broker(&coordination.shard, &coordination.marker_peers, leader, replicas, markers_request(&mark)).await;
+            call_broker(&coordination.shard, &coordination.marker_peers, leader, replicas, markers_request(&mark))
+                .await;
         let response = answered.unwrap_or_else(|error| {
             tracing::debug!(%leader, %error, "markers were not written; trying again");
             Rc::default()
@@ -147,7 +148,7 @@ impl<S: ShardSys> Coordination<S> {
         let patience_ms = if verification.adds { self.shard.catalog().broker.add_partition_timeout_ms() } else { 0 };
         let give_up = self.shard.sys.now().plus_ms(patience_ms);
         loop {
-            let answered = ask_broker(
+            let answered = call_broker(
                 &self.shard,
                 &self.verification_peers,
                 coordinator,
@@ -198,8 +199,8 @@ impl Merge for AddPartitionsToTxnRequest {
             self.transactions.push(new.clone());
             return true;
         };
-        let question = |it: &AddPartitionsToTxnTransaction| (it.producer_id, it.producer_epoch, it.verify_only);
-        if question(known) != question(new) {
+        let merge_key = |it: &AddPartitionsToTxnTransaction| (it.producer_id, it.producer_epoch, it.verify_only);
+        if merge_key(known) != merge_key(new) {
             return false;
         }
         for topic in &new.topics {

@@ -144,14 +144,14 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
             let mark = Mark { partitions, ..mark.clone() };
             self.sys.spawn("markers of another broker", Rc::clone(&self).mark_elsewhere(leader, replicas, mark));
         }
-        let asked = by_owner.into_iter().map(|(owner, (names, items))| {
+        let writes = by_owner.into_iter().map(|(owner, (names, items))| {
             let shard = Rc::clone(shard);
             async move {
                 let results = shard.call(owner, WriteMarkers(items, None)).await;
                 names.into_iter().zip(results).collect::<Vec<_>>()
             }
         });
-        let results = all_of(asked.collect()).await;
+        let results = all_of(writes.collect()).await;
         let marked = results.into_iter().flatten().map(|(partition, result)| (partition, marked(result)));
         self.note_marked(&transactional_id, gone.into_iter().map(|partition| (partition, Marked::Gone)).chain(marked));
     }

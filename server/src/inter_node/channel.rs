@@ -70,8 +70,8 @@ async fn connect_to_any<S: Sys>(sys: &S, addresses: Vec<SocketAddr>) -> io::Resu
         }
         let first_to_end = std::future::poll_fn(|context| {
             let ended =
-                attempts.iter_mut().enumerate().find_map(|(place, attempt)| match attempt.as_mut().poll(context) {
-                    Poll::Ready(result) => Some((place, result)),
+                attempts.iter_mut().enumerate().find_map(|(index, attempt)| match attempt.as_mut().poll(context) {
+                    Poll::Ready(result) => Some((index, result)),
                     Poll::Pending => None,
                 });
             ended.map_or(Poll::Pending, Poll::Ready)
@@ -82,8 +82,8 @@ async fn connect_to_any<S: Sys>(sys: &S, addresses: Vec<SocketAddr>) -> io::Resu
         };
         match ended {
             Either::First((_, Ok(connection))) => return Ok(connection),
-            Either::First((place, Err(error))) => {
-                drop(attempts.remove(place));
+            Either::First((index, Err(error))) => {
+                drop(attempts.remove(index));
                 failure = error;
             }
             Either::Second(()) => {}
@@ -153,7 +153,7 @@ impl<S: Sys> Channel<S> {
             client_software_name: KafkaString::from_static("corelane"),
             client_software_version: KafkaString::from_static(env!("CARGO_PKG_VERSION")),
         };
-        let response = self.ask_in(VERSION, &request).await?;
+        let response = self.call_with_version(VERSION, &request).await?;
         if !response.error_code.is_none() {
             return Err(io::Error::other(format!("ApiVersions: {}", response.error_code)));
         }
@@ -167,17 +167,17 @@ impl<S: Sys> Channel<S> {
     }
 
     /// Sends a request in the highest version that both sides know, and waits for its answer.
-    pub(crate) async fn ask<R: Request>(&mut self, request: &R) -> io::Result<R::Response> {
+    pub(crate) async fn call<R: Request>(&mut self, request: &R) -> io::Result<R::Response> {
         let ours = *R::API.versions().end();
         let version = self.versions.get(&(R::API as i16)).map(|theirs| ours.min(*theirs.end()));
         let version = version.filter(|version| R::API.versions().contains(version)).ok_or_else(|| {
             io::Error::new(io::ErrorKind::Unsupported, format!("the node does not serve {}", R::API.name()))
         })?;
-        self.ask_in(version, request).await
+        self.call_with_version(version, request).await
     }
 
     /// Sends a request in that version, and waits for its answer.
-    pub(crate) async fn ask_in<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
+    pub(crate) async fn call_with_version<R: Request>(&mut self, version: i16, request: &R) -> io::Result<R::Response> {
         if self.renewal_at.is_some_and(|at| at <= self.sys.now()) {
             self.log_in().await?;
         }

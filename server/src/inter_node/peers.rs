@@ -91,7 +91,7 @@ impl<S: Sys, R: Merge> Peers<S, R> {
     ///
     /// # Errors
     /// It cannot be reached, does not serve the request, or gives no answer in time.
-    pub(crate) async fn ask(&self, sys: &S, route: Route, replicas: Replicas, request: R) -> Answer<R> {
+    pub(crate) async fn call(&self, sys: &S, route: Route, replicas: Replicas, request: R) -> Answer<R> {
         let peer = self.peer(sys, route);
         let answer = Rc::new(Slot::default());
         peer.queue.borrow_mut().push(replicas, sys.now(), (request, Rc::clone(&answer)));
@@ -196,7 +196,7 @@ impl<S: Sys, R: Merge> Peer<S, R> {
                 channel
             }
         };
-        let response = channel.ask(request).await?;
+        let response = channel.call(request).await?;
         self.idle.borrow_mut().push((self.sys.now(), channel));
         Ok(response)
     }

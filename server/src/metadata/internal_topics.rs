@@ -87,8 +87,8 @@ pub(crate) fn mend(
     if usize::try_from(partitions).is_ok_and(|partitions| partitions > topic.partition_count()) {
         let wanted = NewPartitions { name: &topic.name, partition_count: partitions, assignments: None };
         let grown = metadata::create_partitions(image, &[wanted], false, random);
-        if let Some(refusal) = grown.answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
-            decision.answers.push((topic.name.to_string(), Err(refusal)));
+        if let Some(error) = grown.answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
+            decision.answers.push((topic.name.to_string(), Err(error)));
             return decision;
         }
         // Coordinators write their partition's epoch into markers, and an older one than before would be fenced.

@@ -63,7 +63,7 @@ impl<S: ShardSys> Quotas<S> {
             let (user, client) = (Printable::name(&meter.user), Printable::name(&meter.client_id));
             tracing::debug!(api = key.name(), %user, %client, wait_ms, "client is over its quota");
             peer.mute(self.shard.sys.now(), wait_ms);
-            Response::Frame(throttle_time::tell(key, version, pieces, wait_ms), memory)
+            Response::Frame(throttle_time::set(key, version, pieces, wait_ms), memory)
         })
     }
 

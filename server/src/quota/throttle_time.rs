@@ -38,12 +38,12 @@ fn find<F>(pieces: &[Piece<F>], mut position: usize) -> Option<(usize, &Bytes, u
 /// How long a response tells its client to wait already.
 pub(super) fn wait_ms<F>(key: ApiKey, version: i16, pieces: &[Piece<F>]) -> u64 {
     let field = position(key, version).and_then(|position| find(pieces, position));
-    let told = field.and_then(|(_, bytes, at)| Reader::new(bytes.slice(at..)).i32().ok());
-    told.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0)
+    let throttle_ms = field.and_then(|(_, bytes, at)| Reader::new(bytes.slice(at..)).i32().ok());
+    throttle_ms.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0)
 }
 
 /// Writes into a response how long its client has to wait, if the version has a field for it.
-pub(super) fn tell<F>(key: ApiKey, version: i16, mut pieces: Vec<Piece<F>>, wait_ms: u64) -> Vec<Piece<F>> {
+pub(super) fn set<F>(key: ApiKey, version: i16, mut pieces: Vec<Piece<F>>, wait_ms: u64) -> Vec<Piece<F>> {
     let ms = i32::try_from(wait_ms).unwrap_or(i32::MAX);
     macro_rules! rewrite {
         ($response:ty) => {
@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     /// Tells a client to wait, and gives the message as the client reads it.
-    fn told<M: Message>(key: ApiKey, version: i16, message: &M) -> M {
+    fn throttled<M: Message>(key: ApiKey, version: i16, message: &M) -> M {
         let mut writer = Writer::frame();
         let header = ResponseHeader { correlation_id: 7 };
         header.encode(&mut writer, key.response_header_version(version)).unwrap();
@@ -111,7 +111,7 @@ mod tests {
         let pieces: Vec<Piece<()>> = writer.into_frame().unwrap().into_iter().map(Piece::Bytes).collect();
         assert_eq!(wait_ms(key, version, &pieces), 0);
         let mut frame = BytesMut::new();
-        for piece in tell(key, version, pieces, 1_234) {
+        for piece in set(key, version, pieces, 1_234) {
             let Piece::Bytes(bytes) = piece else { panic!("a file") };
             frame.extend_from_slice(&bytes);
         }
@@ -126,19 +126,19 @@ mod tests {
     #[test]
     fn every_version_tells_the_wait_if_it_can() {
         for version in ApiKey::CreateTopics.versions() {
-            let response = told(ApiKey::CreateTopics, version, &CreateTopicsResponse::default());
+            let response = throttled(ApiKey::CreateTopics, version, &CreateTopicsResponse::default());
             assert_eq!(response.throttle_time_ms, if version < 2 { 0 } else { 1_234 });
         }
         for version in ApiKey::Heartbeat.versions() {
-            let response = told(ApiKey::Heartbeat, version, &HeartbeatResponse::default());
+            let response = throttled(ApiKey::Heartbeat, version, &HeartbeatResponse::default());
             assert_eq!(response.throttle_time_ms, if version < 1 { 0 } else { 1_234 });
         }
         for version in ApiKey::Produce.versions() {
-            let response = told(ApiKey::Produce, version, &ProduceResponse::default());
+            let response = throttled(ApiKey::Produce, version, &ProduceResponse::default());
             assert_eq!(response.throttle_time_ms, if version < 1 { 0 } else { 1_234 });
         }
         for version in ApiKey::ApiVersions.versions() {
-            let response = told(ApiKey::ApiVersions, version, &ApiVersionsResponse::default());
+            let response = throttled(ApiKey::ApiVersions, version, &ApiVersionsResponse::default());
             assert_eq!(response.throttle_time_ms, if version < 1 { 0 } else { 1_234 });
         }
     }

@@ -115,7 +115,7 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
     /// Sends one request after the other until the node stops. May be dropped at any wait: steps that have begun go on.
     async fn fetch(&mut self, shard: &Rc<Shard<S>>, leader: &Rc<Leader>) {
         while let Some(request) = next_request(shard, leader).await {
-            let answered = within(&shard.sys, REPLICA_ANSWER_MS_MAX, self.ask(shard, leader, request)).await;
+            let answered = within(&shard.sys, REPLICA_ANSWER_MS_MAX, self.call(shard, leader, request)).await;
             if shard.stopping.get() {
                 return;
             }
@@ -139,7 +139,7 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
     }
 
     /// Sends a request, and gives the steps that follow from its response.
-    async fn ask(
+    async fn call(
         &mut self,
         shard: &Shard<S>,
         leader: &Leader,
@@ -155,11 +155,11 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
         };
         let tasks = match request {
             ReplicaRequest::Fetch(request, version) => {
-                let response = open.ask_in(version, &request).await?;
+                let response = open.call_with_version(version, &request).await?;
                 leader.fetcher.borrow_mut().fetched(response, shard.sys.now())
             }
             ReplicaRequest::ListOffsets(request, version) => {
-                let response = open.ask_in(version, &request).await?;
+                let response = open.call_with_version(version, &request).await?;
                 leader.fetcher.borrow_mut().listed(response, shard.sys.now())
             }
         };

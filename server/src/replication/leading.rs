@@ -82,7 +82,7 @@ impl<S: ShardSys> Leading<S> {
             let noted = replicas.fetched(fetch, log_end, &catalog.image, self.shard.sys.now());
             let change = if is_fresh { replicas.expand(fetch.replica, &catalog.image) } else { None };
             self.count(|changes| changes.expands += u64::from(change.is_some()));
-            self.ask_for(key, change);
+            self.request_isr_change(key, change);
             (noted.map(|()| replicas.isr().contains(&fetch.replica)), is_setback && noted.is_ok())
         };
         if is_setback {
@@ -168,19 +168,19 @@ impl<S: ShardSys> Leading<S> {
 
     /// Has the controllers change ISRs, until the node stops.
     pub(crate) async fn keep_isr(self: Rc<Self>) {
-        let mut look_at = self.shard.sys.now().plus_ms(ISR_LOOK_MS);
+        let mut check_at = self.shard.sys.now().plus_ms(ISR_LOOK_MS);
         while !self.shard.stopping.get() {
             let changed = self.changed.next();
             let now = self.shard.sys.now();
-            if now >= look_at {
-                self.look_at_all(now);
-                look_at = now.plus_ms(ISR_LOOK_MS);
+            if now >= check_at {
+                self.shrink_isrs(now);
+                check_at = now.plus_ms(ISR_LOOK_MS);
             }
             let (node, broker_epoch) = (self.shard.settings.config.node_id, self.shard.catalog().broker_epoch);
             let request = self.requests.borrow_mut().next_request(node, broker_epoch, ALTER_PARTITION_VERSION, now);
             let Some(request) = request else {
                 let retry_at = self.requests.borrow().retry_at();
-                let until = retry_at.map_or(look_at, |retry_at| retry_at.min(look_at));
+                let until = retry_at.map_or(check_at, |retry_at| retry_at.min(check_at));
                 first_of(changed, self.shard.sys.sleep_until(until)).await;
                 continue;
             };
@@ -196,7 +196,7 @@ impl<S: ShardSys> Leading<S> {
     }
 
     /// Asks for ISRs without the followers that have lagged behind for too long, and follows changes of `min.insync.replicas`.
-    fn look_at_all(&self, now: Monotonic) {
+    fn shrink_isrs(&self, now: Monotonic) {
         let led: Vec<PartitionKey> = self.replicas.borrow().keys().copied().collect();
         for key in led {
             let (Some(log), Some(rules)) = (self.shard.partitions.get(key), self.replica_rules(key)) else { continue };
@@ -207,7 +207,7 @@ impl<S: ShardSys> Leading<S> {
                 self.count(|changes| changes.shrinks += 1);
                 tracing::info!(partition = %log.name, isr = ?members, "a follower lags behind and leaves the in-sync replicas");
             }
-            self.ask_for(key, change);
+            self.request_isr_change(key, change);
             self.advance(&log);
         }
     }

@@ -42,7 +42,7 @@ impl<S: ShardSys> Leading<S> {
         Rc::new(Self { shard: Rc::clone(shard), replicas, requests, changed, fetched, isr_changes, delayed })
     }
 
-    pub(super) fn ask_for(&self, key: PartitionKey, change: Option<IsrChange>) {
+    pub(super) fn request_isr_change(&self, key: PartitionKey, change: Option<IsrChange>) {
         if let Some(change) = change {
             self.requests.borrow_mut().ask(key, change);
             self.changed.raise();

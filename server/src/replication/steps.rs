@@ -36,7 +36,7 @@ enum StepError {
     #[error("the log could not be cut at offset {offset}: {source}")]
     Truncate { offset: Offset, source: io::Error },
     #[error(
-        "the leader asks for a cut that changes nothing: its epoch {} ends at offset {}, and this log ends \
+        "the leader asks for a truncated that changes nothing: its epoch {} ends at offset {}, and this log ends \
          at offset {} in epoch {}",
         leader_end.epoch, leader_end.end_offset, log.end, log.last_epoch
     )]
@@ -154,7 +154,7 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
             let begun = log.truncate_fully_and_start_at(offset).await;
             begun.map_err(|source| StepError::Reset { offset, source })
         }
-        FollowerStep::Refused(error) => return note_refusal(leader, &log, error),
+        FollowerStep::Refused(error) => return log_fetch_error(leader, &log, error),
     };
     let mut fetcher = leader.fetcher.borrow_mut();
     fetcher.performed(key, leader_epoch, state_of(&log));
@@ -218,8 +218,9 @@ async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) 
         truncation_point(machine.epochs(), machine.log_end(), leader_end)
     };
     tracing::info!(partition = %log.name, offset = %to, end = %before.end, "cut back to where the leader's log agrees");
-    let cut = if to < before.start { log.truncate_fully_and_start_at(to).await } else { log.truncate_to(to).await };
-    cut.map_err(|source| StepError::Truncate { offset: to, source })?;
+    let truncated =
+        if to < before.start { log.truncate_fully_and_start_at(to).await } else { log.truncate_to(to).await };
+    truncated.map_err(|source| StepError::Truncate { offset: to, source })?;
     if state_of(log) == before {
         return Err(StepError::NothingToTruncate { leader_end, log: before });
     }
@@ -227,13 +228,13 @@ async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) 
 }
 
 /// Says once why a leader refuses a partition, unless that passes by itself.
-fn note_refusal<S: ShardSys>(leader: &Leader, log: &PartitionLog<S>, error: ErrorCode) {
+fn log_fetch_error<S: ShardSys>(leader: &Leader, log: &PartitionLog<S>, error: ErrorCode) {
     let (partition, name) = (&log.name, error.name());
     if lacks_right(error) {
         if !leader.is_forbidden.replace(true) {
             tracing::warn!(%partition, leader = %leader.id, error = name, "leader does not let this broker fetch; {RIGHTS}");
         }
-    } else if let Some(why) = explain_refusal(error)
+    } else if let Some(why) = explain_fetch_error(error)
         && leader.warned.borrow_mut().insert(log.key)
     {
         tracing::warn!(%partition, leader = %leader.id, error = name, "replica cannot follow its leader: {why}");
@@ -243,7 +244,7 @@ fn note_refusal<S: ShardSys>(leader: &Leader, log: &PartitionLog<S>, error: Erro
 }
 
 /// What an operator needs to know of a refusal. `None` if one of the two brokers only has older metadata than the other.
-fn explain_refusal(error: ErrorCode) -> Option<&'static str> {
+fn explain_fetch_error(error: ErrorCode) -> Option<&'static str> {
     match error {
         ErrorCode::NOT_LEADER_OR_FOLLOWER
         | ErrorCode::FENCED_LEADER_EPOCH
@@ -264,9 +265,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_lasting_refusals_are_explained() {
-        assert!(explain_refusal(ErrorCode(109)).is_some_and(|why| why.contains("tiered storage")));
-        assert!(explain_refusal(ErrorCode::KAFKA_STORAGE_ERROR).is_some());
-        assert_eq!(explain_refusal(ErrorCode::UNKNOWN_LEADER_EPOCH), None);
+    fn only_lasting_errors_are_explained() {
+        assert!(explain_fetch_error(ErrorCode(109)).is_some_and(|why| why.contains("tiered storage")));
+        assert!(explain_fetch_error(ErrorCode::KAFKA_STORAGE_ERROR).is_some());
+        assert_eq!(explain_fetch_error(ErrorCode::UNKNOWN_LEADER_EPOCH), None);
     }
 }

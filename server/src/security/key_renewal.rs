@@ -18,7 +18,7 @@ use corelane_core::limits::{KEY_FILE_LOOK_MS, KEY_RENEWAL_MS_MIN};
 use corelane_core::security::oauth::KeySet;
 
 use super::Security;
-use crate::settings::token_keys::asked;
+use crate::settings::token_keys::key_download;
 use crate::shard::ShardSys;
 use crate::shard::calls::TakeTokenKeys;
 
@@ -68,7 +68,7 @@ impl<S: ShardSys> KeyRenewal<S> {
                 let read = shard.sys.read_file(PathBuf::from(path)).await;
                 read.and_then(|document| document.ok_or(io::ErrorKind::NotFound.into())).map(Vec::from)
             }
-            KeyLocation::Url(url) => shard.sys.download(asked(source, url)).await,
+            KeyLocation::Url(url) => shard.sys.download(key_download(source, url)).await,
         };
         match document
             .map_err(|error| error.to_string())

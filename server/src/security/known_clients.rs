@@ -24,7 +24,7 @@ pub(crate) struct KnownClients {
     /// Remembered rights of all clients.
     rights: Rc<Cell<usize>>,
     /// The beginning of a second, and the refusals since.
-    refusals: Cell<(Monotonic, u32)>,
+    denials: Cell<(Monotonic, u32)>,
 }
 
 /// A client, under one state of the ACLs.
@@ -38,11 +38,11 @@ pub(super) struct KnownClient {
 
 impl KnownClients {
     /// Counts a refusal, and gives how many there were before it in the same second.
-    pub(super) fn refused(&self, now: Monotonic) -> u32 {
-        let (since, before) = self.refusals.get();
+    pub(super) fn count_denial(&self, now: Monotonic) -> u32 {
+        let (since, before) = self.denials.get();
         let is_new = now.since_ns(since) >= 1_000_000_000;
         let (since, before) = if is_new { (now, 0) } else { (since, before) };
-        self.refusals.set((since, before.saturating_add(1)));
+        self.denials.set((since, before.saturating_add(1)));
         before
     }
 
@@ -128,9 +128,9 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_counted_by_the_second() {
+    fn denials_are_counted_by_the_second() {
         let (clients, begun) = (KnownClients::default(), Monotonic(5_000_000_000));
-        let counts = [0, 1, 999, 1000, 1500].map(|ms| clients.refused(begun.plus_ms(ms)));
+        let counts = [0, 1, 999, 1000, 1500].map(|ms| clients.count_denial(begun.plus_ms(ms)));
         assert_eq!(counts, [0, 1, 2, 0, 1]);
     }
 }

@@ -55,12 +55,12 @@ impl<S: ShardSys> Security<S> {
 
     /// The rights of the client that sent a request.
     pub(crate) fn access(&self, request: &Request) -> Access<'_> {
-        let asker = |rules| {
+        let requester = |rules| {
             let acls = &self.shard.catalog().image.acls;
             let known = self.known_clients.get(request.origin.peer, request.peer.principal(), acls);
-            Asker { rules, known, clients: &self.known_clients, now: self.shard.sys.now(), api: request.key }
+            Requester { rules, known, clients: &self.known_clients, now: self.shard.sys.now(), api: request.key }
         };
-        Access(self.shard.settings.config.authorizer.as_ref().map(asker))
+        Access(self.shard.settings.config.authorizer.as_ref().map(requester))
     }
 
     /// Whether the log shows what was allowed, so that a request must not rely on the decisions for an earlier one.
@@ -70,10 +70,10 @@ impl<S: ShardSys> Security<S> {
 }
 
 /// The rights of one client, as they are when its request begins.
-pub(crate) struct Access<'a>(Option<Asker<'a>>);
+pub(crate) struct Access<'a>(Option<Requester<'a>>);
 
 /// A client that is not simply allowed everything.
-struct Asker<'a> {
+struct Requester<'a> {
     rules: &'a AclRules,
     known: Rc<KnownClient>,
     /// Those of the shard.
@@ -117,16 +117,16 @@ impl Access<'_> {
     /// # Errors
     /// As there.
     pub(crate) fn topic_times(&self, operation: Operation, name: &str, count: usize) -> Result<(), ErrorCode> {
-        let Some(asker) = &self.0 else { return Ok(()) };
+        let Some(requester) = &self.0 else { return Ok(()) };
         // Whoever wants to see what was allowed sees each time.
         let is_news = tracing::enabled!(target: AUTHORIZER, tracing::Level::DEBUG);
-        if !is_news && asker.known.may(operation, name) {
+        if !is_news && requester.known.may(operation, name) {
             return Ok(());
         }
         if !self.may(operation, ResourceType::TOPIC, name, count, Logged::Yes) {
             return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
         }
-        asker.known.remember(operation, name);
+        requester.known.remember(operation, name);
         Ok(())
     }
 
@@ -195,8 +195,13 @@ impl Access<'_> {
 
     /// Whether there can be a topic that the client may write to, as idempotent producers need it.
     pub(crate) fn writes_anywhere(&self) -> bool {
-        let Some(asker) = &self.0 else { return true };
-        asker.rules.allows_any(&asker.known.acls, &asker.known.client, Operation::WRITE, ResourceType::TOPIC)
+        let Some(requester) = &self.0 else { return true };
+        requester.rules.allows_any(
+            &requester.known.acls,
+            &requester.known.client,
+            Operation::WRITE,
+            ResourceType::TOPIC,
+        )
     }
 
     /// Those of the operations that the client may do with a resource. There is a bit for each code (KIP-430).
@@ -218,14 +223,15 @@ impl Access<'_> {
     }
 
     fn may(&self, operation: Operation, resource_type: ResourceType, name: &str, count: usize, logged: Logged) -> bool {
-        let Some(asker) = &self.0 else { return true };
-        let rule = asker.rules.decide(&asker.known.acls, &asker.known.client, operation, resource_type, name);
-        asker.log(&rule, operation, resource_type, name, count, logged);
+        let Some(requester) = &self.0 else { return true };
+        let rule =
+            requester.rules.decide(&requester.known.acls, &requester.known.client, operation, resource_type, name);
+        requester.log(&rule, operation, resource_type, name, count, logged);
         rule.allows()
     }
 }
 
-impl Asker<'_> {
+impl Requester<'_> {
     /// Logs a decision in Kafka's words: people look for them.
     fn log(
         &self,
@@ -254,7 +260,7 @@ impl Asker<'_> {
         match (rule.allows(), logged) {
             (true, Logged::No) => log!(trace, "Allowed"),
             (true, _) => log!(debug, "Allowed"),
-            (false, Logged::Yes) => match self.clients.refused(self.now) {
+            (false, Logged::Yes) => match self.clients.count_denial(self.now) {
                 before if before < LOGGED_REFUSALS_MAX => log!(info, "Denied"),
                 LOGGED_REFUSALS_MAX => {
                     tracing::info!(target: AUTHORIZER, "more are refused in this second, which are not logged")

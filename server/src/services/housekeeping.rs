@@ -41,21 +41,21 @@ async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S
 pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>) {
     let shard = &services.shard;
     while !shard.stopping.get() {
-        let care = shard.catalog().broker.log_cleanup();
-        if !(care.cleans && clean_dirtiest(&services, &care).await) {
-            shard.sys.sleep_until(shard.sys.now().plus_ms(care.cleaner_backoff_ms.max(1))).await;
+        let config = shard.catalog().broker.log_cleanup();
+        if !(config.cleans && clean_dirtiest(&services, &config).await) {
+            shard.sys.sleep_until(shard.sys.now().plus_ms(config.cleaner_backoff_ms.max(1))).await;
         }
     }
 }
 
 /// Whether a log was cleaned, so that another may be looked for at once.
-async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, care: &LogCleanupConfig) -> bool {
+async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, config: &LogCleanupConfig) -> bool {
     let shard = &services.shard;
     if dirtiest(shard).await.is_none() {
         return false;
     }
-    let turns = Arc::clone(&shard.catalog().start.cleaning_permits);
-    let _turn = turns.take(&shard.sys).await;
+    let permits = Arc::clone(&shard.catalog().start.cleaning_permits);
+    let _permit = permits.take(&shard.sys).await;
     // The logs may have changed during the wait.
     let Some((log, dirty)) = dirtiest(shard).await else { return false };
     // A start looks for gaps above the recovery point that it reads; below it they are no loss.
@@ -64,9 +64,9 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, care: &LogCleanupCo
         return false;
     }
     let limits = CleaningLimits {
-        key_bytes: care.key_bytes / usize::from(shard.sys.shards()).min(CLEANINGS_AT_ONCE_MAX as usize),
-        key_load: care.key_load,
-        bytes_per_second: care.bytes_per_second,
+        key_bytes: config.key_bytes / usize::from(shard.sys.shards()).min(CLEANINGS_AT_ONCE_MAX as usize),
+        key_load: config.key_load,
+        bytes_per_second: config.bytes_per_second,
     };
     let cleaned = log.clean(dirty.cleanable.end, limits).await;
     // Retention passes over a log that is being cleaned.

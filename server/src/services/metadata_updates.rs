@@ -152,7 +152,9 @@ impl<S: ShardSys> Services<S> {
         for ((key, topic), log) in partitions.iter().zip(opened) {
             match log {
                 Ok(log) => logs.push(log),
-                Err((place, error)) => self.log_not_opened(*key, &topic.partition_name(key.index), place, &error),
+                Err((directory_index, error)) => {
+                    self.log_not_opened(*key, &topic.partition_name(key.index), directory_index, &error)
+                }
             }
         }
         let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
@@ -186,16 +188,19 @@ impl<S: ShardSys> Services<S> {
             let message = "the log of a deleted topic still has this name; the broker tries again each second";
             return Err((0, io::Error::new(io::ErrorKind::ResourceBusy, message)));
         }
-        let place = directories.choose(&self.shard.sys, &self.shard.directories, &name, wanted).await?;
+        let directory_index = directories.choose(&self.shard.sys, &self.shard.directories, &name, wanted).await?;
         if topic.settings.is_tiered {
-            return Err((place, refusal::tiered_storage()));
+            return Err((directory_index, refusal::tiered_storage()));
         }
-        let (directory, of_shard) = (&directories.0[place], &self.shard.directories[place]);
+        let (directory, of_shard) = (&directories.0[directory_index], &self.shard.directories[directory_index]);
         let (root, root_syncs) = (&directory.path, &of_shard.syncs);
         let was_tried = self.shard.partitions.open_failure(key).is_some();
         // It may have been the sync of the new folder's name that failed, and a folder that is found is taken for certain.
         if was_tried {
-            root_syncs.share(|| self.shard.sys.sync_directory(root.clone())).await.map_err(|error| (place, error))?;
+            root_syncs
+                .share(|| self.shard.sys.sync_directory(root.clone()))
+                .await
+                .map_err(|error| (directory_index, error))?;
         }
         of_shard.add_log();
         let weak = Rc::downgrade(&self.fetches);
@@ -237,11 +242,11 @@ impl<S: ShardSys> Services<S> {
         open::open(&self.shard.sys, options)
             .await
             .inspect_err(|_| of_shard.remove_log())
-            .map_err(|error| (place, error))
+            .map_err(|error| (directory_index, error))
     }
 
     /// Says it once. Unless the log is refused, it is tried again every second.
-    fn log_not_opened(&self, key: PartitionKey, name: &str, place: usize, error: &io::Error) {
+    fn log_not_opened(&self, key: PartitionKey, name: &str, directory_index: usize, error: &io::Error) {
         self.shard.open_files.close_files_after(error);
         let cause = match error {
             error if is_refusal(error) => OpenFailure::Content,
@@ -250,7 +255,7 @@ impl<S: ShardSys> Services<S> {
             error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
             _ => OpenFailure::Device,
         };
-        let is_first = self.shard.partitions.not_opened(key, UnopenedLog { place, cause });
+        let is_first = self.shard.partitions.not_opened(key, UnopenedLog { place: directory_index, cause });
         if cause == OpenFailure::Content {
             log_refusal(name, error);
             self.shard.catalog().start.refused_logs.add(key);

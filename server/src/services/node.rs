@@ -51,7 +51,7 @@ impl<S: ShardSys> NodeServices<S> {
     /// Changes the metadata: by the controllers of the cluster, or by this node's own.
     pub(crate) async fn change<C: Change<S>>(&self, change: C) -> Changed<C::Outcome> {
         if let Some(cluster) = &self.cluster {
-            return change.ask_controllers(cluster, &self.shard).await;
+            return change.send_to_controllers(cluster, &self.shard).await;
         }
         self.controller.get().expect("a single node has a controller").change(&self.shard, &change).await
     }

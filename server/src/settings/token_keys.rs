@@ -29,7 +29,7 @@ impl TokenKeys {
             let Some(source) = config.key_source(listener) else { return Ok(None) };
             let document = match &source.location {
                 KeyLocation::File(path) => read_file(path),
-                KeyLocation::Url(url) => download(&asked(source, url)),
+                KeyLocation::Url(url) => download(&key_download(source, url)),
             };
             let keys = document
                 .map_err(|error| error.to_string())
@@ -52,14 +52,14 @@ impl TokenKeys {
 
     /// Replaces those of a listener.
     pub(crate) fn set(&mut self, listener: usize, keys: Arc<KeySet>) {
-        if let Some(place) = self.0.get_mut(listener) {
-            *place = Some(keys);
+        if let Some(slot) = self.0.get_mut(listener) {
+            *slot = Some(keys);
         }
     }
 }
 
 /// The document with the keys, as it is to be fetched.
-pub(crate) fn asked(source: &KeySource, url: &str) -> Download {
+pub(crate) fn key_download(source: &KeySource, url: &str) -> Download {
     Download {
         url: url.to_owned(),
         trust_store: source.trust_store.clone(),

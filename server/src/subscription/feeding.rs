@@ -55,7 +55,7 @@ impl<S: ShardSys> Fetches<S> {
                         stamp,
                         partition,
                         wanted,
-                        state: EntryState::Asked(is_fresh),
+                        state: EntryState::Requested(is_fresh),
                         seen: None,
                         notices: (0, 0),
                     };
@@ -159,7 +159,7 @@ impl<S: ShardSys> Fetches<S> {
             let request = feed.board.requests();
             let notices = if entry.notices.0 == request { entry.notices.1 } else { 0 };
             let (found, is_stale) = match entry.state {
-                EntryState::Asked(_) => {
+                EntryState::Requested(_) => {
                     let (found, is_stale) = self.read_entry(&feed.board.reader, &entry).await;
                     (Some(found), is_stale)
                 }
@@ -222,7 +222,7 @@ impl<S: ShardSys> Fetches<S> {
         });
         let mut lasts = !item.is_held_back;
         // Only a follower's own request says how far it is.
-        if let (Some(fetch), EntryState::Asked(is_fresh)) = (follower, entry.state) {
+        if let (Some(fetch), EntryState::Requested(is_fresh)) = (follower, entry.state) {
             lasts &= self.leading.followed(partition, fetch, is_fresh, &mut result);
         }
         if let Some(rack) = &reader.rack {

@@ -76,7 +76,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             if again || subscription.table.borrow().needs_route() {
                 subscription.table.borrow_mut().route(&router(), again);
             }
-            self.ask_owners(std::mem::take(&mut is_fresh)).await;
+            self.read_from_owners(std::mem::take(&mut is_fresh)).await;
             let may_wait = fetches.shard.sys.now() < deadline && !fetches.shard.stopping.get() && !peer.has_ended();
             if !may_wait || subscription.table.borrow().is_enough(bytes_min) {
                 return;
@@ -105,10 +105,10 @@ impl<'a, S: ShardSys> Lease<'a, S> {
     }
 
     /// Sends the owners what has changed, and waits for the results that the table lacks.
-    async fn ask_owners(&self, is_fresh: bool) {
+    async fn read_from_owners(&self, is_fresh: bool) {
         let Self { fetches, subscription, .. } = self;
         let changes = subscription.table.borrow_mut().take_changes();
-        let mut is_asked_here = false;
+        let mut has_local_changes = false;
         for (owner, changes) in changes {
             let has_read = changes.iter().any(|change| matches!(change, Change::Read(..)));
             subscription.unanswered.set(subscription.unanswered.get() + usize::from(has_read));
@@ -117,12 +117,12 @@ impl<'a, S: ShardSys> Lease<'a, S> {
                 Subscribe { id: subscription.id, board: Arc::clone(&subscription.board), changes, is_fresh };
             if owner == fetches.shard.sys.shard() {
                 fetches.subscribe(owner, subscribe);
-                is_asked_here = true;
+                has_local_changes = true;
             } else {
                 fetches.shard.outbox.post(owner, Mail::Subscribe(subscribe));
             }
         }
-        if is_asked_here {
+        if has_local_changes {
             self.collect_here().await;
         }
         while subscription.unanswered.get() > 0 {

@@ -163,7 +163,7 @@ pub(super) struct FeedEntry {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EntryState {
     /// The reader waits for a result. The flag says whether its request has just come.
-    Asked(bool),
+    Requested(bool),
     /// The log is watched. The flag says whether the reader's result lasts, so that a change is worth a new one.
     Watched(bool),
     /// The log has changed. The flag says whether the last result lasted, so that the notice may bring a new one.

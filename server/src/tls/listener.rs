@@ -130,8 +130,9 @@ fn client_verifier(
     read_file: &dyn Fn(&str) -> io::Result<Vec<u8>>,
 ) -> Result<(Arc<dyn ClientCertVerifier>, Option<Certificates>), ConfigError> {
     // Where clients log in by SASL, only the listener's own setting counts, as in Kafka.
-    let asked = if security.protocol.has_sasl() { security.own(CLIENT_AUTH) } else { security.value(CLIENT_AUTH) };
-    let is_required = match asked.map(|asked| asked.trim().to_ascii_lowercase()).as_deref() {
+    let client_auth =
+        if security.protocol.has_sasl() { security.own(CLIENT_AUTH) } else { security.value(CLIENT_AUTH) };
+    let is_required = match client_auth.map(|client_auth| client_auth.trim().to_ascii_lowercase()).as_deref() {
         Some("required") => true,
         Some("requested") => false,
         _ => return Ok((Arc::new(NoClientAuth {}), None)),

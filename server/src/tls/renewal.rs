@@ -48,10 +48,10 @@ impl TlsListeners {
     /// `is_start`: nobody has been served yet, and so nothing can be inconsistent with what clients know.
     pub(crate) async fn renewed<S: Sys>(&self, sys: &S, config: &BrokerConfig, is_start: bool) -> (Self, bool) {
         let (mut all, mut is_accepted) = (self.clone(), true);
-        for (listener, place) in all.0.iter_mut().enumerate() {
+        for (listener, slot) in all.0.iter_mut().enumerate() {
             let Some(name) = config.listeners.get(listener).map(|listener| &listener.name) else { continue };
             let reopened = if is_start {
-                match config.renewed_security(listener).filter(|_| place.is_some()) {
+                match config.renewed_security(listener).filter(|_| slot.is_some()) {
                     Some(security) => open(sys, security).await.map(|next| Some(Arc::new(next))),
                     None => Ok(None),
                 }
@@ -64,7 +64,7 @@ impl TlsListeners {
                     if !is_start {
                         tracing::info!(listener = %name, "new connections get the renewed certificate and trust store");
                     }
-                    *place = Some(next);
+                    *slot = Some(next);
                 }
                 Err(error) => {
                     is_accepted = false;
