@@ -13,6 +13,7 @@ use corelane_core::limits::{REPLICA_STEP_WAIT_MS_MAX, TASK_BUDGET_US};
 use corelane_core::log::epochs::EpochEnd;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
+use corelane_core::record::AppendError;
 use corelane_core::replication::{
     FollowerLog, FollowerStep, FollowerTask, LeaderOffsets, RecordsFault, split_records, truncation_point,
 };
@@ -23,7 +24,7 @@ use super::throttling::count_received;
 use crate::inter_node::access::RIGHTS;
 use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
-use crate::storage::{AppendError, PartitionLog, State};
+use crate::storage::{PartitionLog, State};
 use crate::task_sync::first_of;
 
 /// The reason why a follower's step failed.

@@ -118,7 +118,7 @@ impl TlsListener {
         };
         let subject = subject_name(certificate).ok_or(PrincipalError::NoSubject)?;
         let name = rules.apply(&subject);
-        let name = name.ok_or_else(|| PrincipalError::NoRule { subject: subject.clone() })?;
+        let name = name.ok_or(PrincipalError::NoRule { subject })?;
         Ok(Principal::user(KafkaString::from(name)))
     }
 }
