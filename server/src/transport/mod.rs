@@ -58,7 +58,7 @@ impl<S: Sys> Transport<S> {
         let encrypted = Encrypted::begin(&self.sys, &self.connection, listener.config()).await?;
         let principal = listener.principal(&encrypted.session());
         assert!(self.tls.set(Box::new(encrypted)).is_ok(), "TLS begins once");
-        principal
+        principal.map_err(|error| error.to_string())
     }
 
     /// As [`Sys::receive`](crate::sys::Sys::receive).
