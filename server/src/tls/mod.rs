@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use corelane_core::config::{BrokerConfig, ConfigError};
 
-pub(crate) use self::listener::{PrincipalError, TlsListener};
+pub(crate) use self::listener::TlsListener;
 pub(crate) use self::renewal::with_stores;
 
 /// The listeners with TLS, in the order of the configuration; `None` for one without.
