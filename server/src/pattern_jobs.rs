@@ -1,7 +1,7 @@
-//! Runs the work on clients' patterns off the shard.
+//! Compiles and matches clients' regular expressions off the shard.
 //!
-//! The jobs of a shard are short, and take turns on one helper thread. So a slow pattern lets the other patterns go on, and leaves
-//! the other threads to read records.
+//! The jobs of a shard are short, and run one at a time on a helper thread. So a slow pattern does not starve other
+//! patterns, and the other threads stay free to read records.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,14 +11,14 @@ use corelane_core::limits::PATTERN_JOB_US;
 use crate::sys::Sys;
 use crate::task_sync::{Mutex, MutexGuard};
 
-/// Steps of one job. Quick ones may be followed by slow ones.
+/// The most steps in one job. It is small because slow steps may follow quick ones.
 const STEPS_MAX: u32 = 64;
 
 /// The work on patterns of one shard.
 #[derive(Default)]
 pub(crate) struct PatternJobs {
     thread: Mutex,
-    /// The groups for which a search runs. Others stay until the next search begins.
+    /// A lock for each group with a running search. Unused locks are removed when the next search begins.
     groups: RefCell<BTreeMap<String, Mutex>>,
 }
 
@@ -29,7 +29,7 @@ impl PatternJobs {
         sys.spawn_blocking(job).await
     }
 
-    /// Repeats `step` until it says that it is done, in jobs that take turns with others. Quick steps share a job.
+    /// Repeats `step` until it returns true, in jobs that alternate with other jobs. Quick steps share a job.
     pub(crate) async fn run_steps<S: Sys, T: Send + 'static>(
         &self,
         sys: &S,

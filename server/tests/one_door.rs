@@ -1,12 +1,11 @@
-//! The broker reaches the outside world through `server::sys` and in no other way, and `unsafe` has its homes.
+//! Checks that the broker reaches the outside world only through `server::sys`, and that `unsafe` stays in its modules.
 //!
-//! Else a simulation would not be one: whatever went past the door would happen for real, or not in the order of its
-//! seed.
+//! The simulation depends on this: a call that bypasses `sys` would have real effects, or would not follow the seed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// What only the implementations on Linux in `server::sys` may name.
+/// Names that only the Linux implementations in `server::sys` may use.
 const OUTSIDE: &[&str] = &[
     "libc::",
     "io_uring::",
@@ -25,7 +24,7 @@ const OUTSIDE: &[&str] = &[
     "HashSet::new",
 ];
 
-/// Who may all the same, and why.
+/// The exceptions: file, name and reason.
 const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("server/src/node/process.rs", "glommio::", "starts the shards"),
     ("server/src/node/process.rs", "tokio::", "starts the shards"),
@@ -40,11 +39,11 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("core/ring/src/lib.rs", "std::thread", "in its tests"),
 ];
 
-/// Where the outside world is reached.
+/// The directories that may reach the outside world.
 const OUTSIDE_HOMES: &[&str] =
     &["server/src/sys/glommio/", "server/src/sys/linux/", "server/src/sys/tokio/", "server/src/sys/tests/"];
 
-/// Where `unsafe` may be.
+/// The paths that may contain `unsafe`.
 const UNSAFE_HOMES: &[&str] = &[
     "server/src/sys/glommio/",
     "server/src/sys/linux/",
@@ -73,7 +72,7 @@ fn sources(root: &Path, directory: &str) -> Vec<(String, String)> {
     found
 }
 
-/// Lines of code: no comments, and nothing from the unit tests at the end of a file on.
+/// The lines of code before the unit tests of a file, without comments.
 fn code(text: &str) -> impl Iterator<Item = (usize, &str)> {
     let lines = text.lines().enumerate().map(|(index, line)| (index + 1, line));
     lines.take_while(|(_, line)| !line.starts_with("#[cfg(test)]")).filter(|(_, line)| !line.trim().starts_with("//"))

@@ -1,7 +1,7 @@
-//! The metadata as requests see it: the image, and what each topic's configuration comes to.
+//! The metadata as requests see it: the image, and the effective settings of each topic.
 //!
-//! Made once on shard 0 whenever the image changes, and handed to every shard as it is. What did not change is shared with
-//! the catalog before, so that neither making nor dropping one takes longer the more topics there are.
+//! Shard 0 builds one catalog for each new image, and all shards share it. Unchanged parts are shared with the previous
+//! catalog, so the cost of building or dropping one does not grow with the number of topics.
 
 pub(crate) mod places;
 
@@ -30,30 +30,28 @@ use crate::storage::cleanup::permits::CleaningPermits;
 use crate::storage::files::log_directories::LogDirectories;
 use crate::tls::TlsListeners;
 
-/// A topic with what its configuration comes to.
+/// A topic with its effective settings.
 #[derive(Clone, Debug)]
 pub(crate) struct Topic {
     /// Its identity and partitions.
     pub(crate) image: Arc<TopicImage>,
-    /// What its configuration comes to. One for all topics that override nothing.
+    /// Shared by all topics that override nothing.
     pub(crate) settings: Arc<TopicSettings>,
     pub(crate) places: PartitionRanks,
 }
 
-/// What the configuration of a topic comes to.
+/// The effective settings of a topic.
 #[derive(Debug)]
 pub(crate) struct TopicSettings {
-    /// What it overrides, as it was set.
+    /// The topic-level settings, as they were set.
     pub(crate) overrides: Arc<TopicOverrides>,
     /// Replicas in sync that acks=all needs.
     pub(crate) min_insync_replicas: i32,
-    /// What is accepted.
+    /// The rules for validating produced batches.
     pub(crate) append: Arc<AppendRules>,
-    /// How its logs are kept.
     pub(crate) log: LogSettings,
-    /// Which of its replicas are copied slowly.
     pub(crate) throttled: ThrottledReplicas,
-    /// Old records may go (`cleanup.policy`).
+    /// `cleanup.policy` includes `delete`.
     pub(crate) deletes: bool,
     /// Apache Kafka keeps its older records in tiered storage (`remote.storage.enable`).
     pub(crate) is_tiered: bool,
@@ -62,28 +60,26 @@ pub(crate) struct TopicSettings {
 /// Versions by API key.
 pub(crate) type ApiRanges = BTreeMap<i16, RangeInclusive<i16>>;
 
-/// What the start of the node found out.
+/// Facts that the node determined at startup, and state that all shards share.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StartFacts {
-    /// The data directories as they were.
     pub(crate) directories: LogDirectories,
-    /// Identity of the cluster.
     pub(crate) cluster_id: String,
     /// This node, if it is a broker of a cluster: then it has only those partitions that name it as a replica.
     pub(crate) cluster_node: Option<NodeId>,
-    /// Tells this process from others with the same `node.id`, if it is a broker of a cluster.
+    /// Distinguishes this process from others with the same `node.id`, if it is a broker of a cluster.
     pub(crate) incarnation_id: Option<Uuid>,
-    /// What the controllers of the cluster serve, once one of them was asked. Requests that go on to them are advertised by it.
+    /// The API versions of the controllers, once known. They limit the advertised versions of forwarded requests.
     pub(crate) controller_versions: Arc<OnceLock<ApiRanges>>,
-    /// Ports of each listener, drawn by the system where 0 was asked for: one, or one for each shard.
+    /// The bound ports of each listener: one, or one for each shard. The system chooses them where the setting is 0.
     pub(crate) ports: Vec<Vec<u16>>,
-    /// The records of coordinators are in the partitions that their ids map to. Raised once, by shard 0.
+    /// The records of coordinators are in the partitions that their ids map to. Set once, by shard 0.
     pub(crate) in_place: Arc<AtomicBool>,
     /// Logs that are [refused](crate::storage::recovery::refusal) for their content.
     pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
     /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.
     pub(crate) names_in_deletion: Arc<SharedSet<String>>,
-    /// What all shards together have copied of throttled replicas.
+    /// The throttled replication traffic of all shards together.
     pub(crate) throttles: Arc<Throttles>,
     pub(crate) cleaning_permits: Arc<CleaningPermits>,
 }
@@ -98,20 +94,20 @@ impl StartFacts {
 /// One state of the metadata.
 #[derive(Clone, Debug)]
 pub struct Catalog {
-    /// The same for as long as the node runs.
+    /// The same value for as long as the node runs.
     pub(crate) start: Arc<StartFacts>,
     /// The image that the metadata log gives.
     pub image: Arc<MetadataImage>,
-    /// This broker's settings: those that it was started with, and what was set since.
+    /// This broker's settings, static and dynamic.
     pub broker: Arc<BrokerConfig>,
     /// The keys and certificates that these settings name.
     pub(crate) tls: TlsListeners,
     /// The certificates and logins for new connections to other nodes.
     pub(crate) access: ClusterAccess,
-    /// Epoch of this process's own registration in a cluster, even after another process has replaced it; −1 before there is
-    /// one.
+    /// Epoch of this process's own registration in a cluster, even after another process has replaced it; −1 before
+    /// there is one.
     pub(crate) broker_epoch: BrokerEpoch,
-    /// Those of a topic that overrides nothing.
+    /// The settings of a topic that overrides nothing.
     defaults: Arc<TopicSettings>,
     topics: SharedMap<TopicId, Arc<Topic>>,
 }
@@ -129,8 +125,8 @@ impl Catalog {
         Self { start, image: Arc::default(), broker, tls, access, broker_epoch, defaults, topics: SharedMap::new() }
     }
 
-    /// The catalog of a new image, which differs from that of `before` by `delta`, for a broker that was started with the
-    /// settings of `fixed`.
+    /// Builds the catalog of a new image, which differs from that of `before` by `delta`. `fixed` is the broker's
+    /// static configuration.
     pub(crate) fn next(before: &Self, image: Arc<MetadataImage>, delta: &MetadataDelta, fixed: &BrokerConfig) -> Self {
         let (own, of_all) = (broker_resource(fixed.node_id.to_string()), broker_resource(String::new()));
         let set = [image.config(&own), image.config(&of_all)];
@@ -152,7 +148,7 @@ impl Catalog {
                 }
             }
         } else {
-            // Every topic follows the broker where it overrides nothing.
+            // The topic defaults have changed, which may affect every topic.
             next.defaults = Arc::new(TopicSettings::new(Arc::default(), &broker));
             next.broker = broker;
             next.topics = SharedMap::new();
@@ -163,7 +159,7 @@ impl Catalog {
         next
     }
 
-    /// Takes a topic over as the image has it.
+    /// Inserts or updates a topic from the image.
     fn put(&mut self, topic: &Arc<TopicImage>, before: &Self) {
         let settings = match (self.image.topic_config(&topic.name), self.topics.get(&topic.id)) {
             (None, _) => Arc::clone(&self.defaults),
@@ -182,12 +178,10 @@ impl Catalog {
         Arc::ptr_eq(&self.defaults, &before.defaults)
     }
 
-    /// A topic by its name.
     pub(crate) fn topic_by_name(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(&self.image.topic_id(name)?)
     }
 
-    /// A topic by its identity.
     pub(crate) fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.topics.get(&id)
     }
@@ -215,8 +209,8 @@ impl Catalog {
         partition.is_some_and(|partition| self.start.cluster_node.is_none_or(|node| partition.replicas.contains(&node)))
     }
 
-    /// Whether the cluster knows this broker by the registration of this process. Otherwise the roles of its `node.id` belong to
-    /// an earlier run or to a second process, and this one must not lead, follow or coordinate.
+    /// Whether the cluster knows this broker by the registration of this process. Otherwise the roles of its `node.id`
+    /// belong to an earlier run or to a second process, and this one must not lead, follow or coordinate.
     pub(crate) fn is_registered(&self) -> bool {
         self.own_registration().is_some()
     }
@@ -226,7 +220,7 @@ impl Catalog {
         (Some(broker.incarnation_id) == self.start.incarnation_id).then_some(broker.broker_epoch)
     }
 
-    /// Who leads a partition, as this node's replica needs to know it.
+    /// Whether this node leads a partition, and in which epoch.
     pub(crate) fn leadership(&self, key: PartitionKey) -> Leadership {
         let partition = self.topics.get(&key.topic).and_then(|topic| topic.image.partition(key.index));
         let epoch = partition.map_or(LeaderEpoch(0), |partition| partition.leader_epoch);
@@ -247,7 +241,8 @@ impl Catalog {
         partitions.filter(|(_, partition)| partition.replicas.contains(&node)).count()
     }
 
-    /// Host and port that clients of a listener are told: of its `nth` door, if it is core-direct.
+    /// The advertised host and port of a listener. A core-direct listener has a port for each shard, and `nth` selects
+    /// it.
     pub(crate) fn advertised(&self, settings: &Settings, listener: usize, nth: u16) -> Option<(String, u16)> {
         let advertised = settings.config.advertised.get(listener)?;
         let port = match advertised.port {
@@ -280,12 +275,12 @@ impl TopicSettings {
     }
 }
 
-/// What settings of a broker belong to, or with an empty name those of all brokers.
+/// The config resource of a broker. An empty name stands for the cluster-wide defaults.
 pub(crate) fn broker_resource(name: String) -> ConfigResource {
     ConfigResource { kind: ConfigResourceKind::BROKER, name }
 }
 
-/// How logs of a topic with this configuration are kept.
+/// Derives the settings of a topic's logs from its configuration.
 pub(crate) fn log_settings(config: &TopicConfig, broker: &BrokerConfig) -> LogSettings {
     LogSettings {
         roll: RollRules {

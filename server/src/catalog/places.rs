@@ -1,20 +1,20 @@
-//! The order in which the partitions of a topic are dealt to the shards.
+//! The order in which the partitions of a topic are assigned to shards.
 //!
-//! By their indexes, a broker that leads every fourth partition would lead them on a quarter of its 32 shards. So partitions
-//! with the same preferred leader get neighbouring places. A partition keeps its place while the broker runs, also after a
-//! reassignment. On a single node the place is the index.
+//! If shards were assigned by partition index, a broker that leads every fourth partition would lead on only a quarter
+//! of its 32 shards. So partitions with the same preferred leader get consecutive ranks. A partition keeps its rank
+//! while the broker runs, even after a reassignment. On a single node the rank is the index.
 
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, PartitionIndex};
 use corelane_core::metadata::Topic;
 
-/// The place of each partition of a topic, by its index.
+/// The rank of each partition of a topic, by its index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PartitionRanks(Arc<[u32]>);
 
 impl PartitionRanks {
-    /// The places once a topic is like this.
+    /// Returns these ranks, extended by the new partitions of `topic`.
     pub(crate) fn with_partitions_of(&self, topic: &Topic) -> Self {
         if topic.partition_count() <= self.0.len() {
             return self.clone();

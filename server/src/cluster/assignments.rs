@@ -1,10 +1,11 @@
-//! Tells the controllers in which data directory the log of each partition is.
+//! Reports the data directory of each partition to the controllers.
 //!
-//! They elect no replica whose directory, as far as they know, is not online. They know it by themselves only if the broker has a
-//! single directory, and had the same one when the partition was made: not after a disk was replaced.
+//! The controllers elect a replica only if they believe its directory to be online. They infer the directory only if
+//! the broker has a single one, and had the same one when the partition was created. That does not hold after a disk
+//! was replaced.
 //!
-//! A log that is [refused](crate::storage::recovery::refusal) is assigned to the directory that stands for lost ones (KIP-858). The
-//! controllers then take this one replica out of the in-sync replicas, and elect another.
+//! A log that is [refused](crate::storage::recovery::refusal) is assigned to the directory that stands for lost ones
+//! (KIP-858). The controllers then take this one replica out of the in-sync replicas, and elect another.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -22,7 +23,7 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::Availability;
 use crate::task_sync::first_of;
 
-/// Logs of which the metadata name no directory or another one: by directory, then by topic.
+/// Logs whose directory is missing or wrong in the metadata: by directory, then by topic.
 type Misplaced = BTreeMap<Uuid, BTreeMap<TopicId, Vec<PartitionIndex>>>;
 
 /// Reports assignments until the node stops.
@@ -46,7 +47,7 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
         let misplaced = misplaced(&shard).await;
         if misplaced.is_empty() {
             looked_at = Some((image, refused_changes));
-            // The metadata may change all the time, and a look at all logs must not take a large part of that.
+            // The metadata may change constantly. Pause, so that scans of all logs take a small share of the time.
             let now = shard.sys.now();
             shard.sys.sleep_until(now.plus_ms((now.since_ns(begun) / 50_000).min(ASSIGNMENT_RETRY_MS))).await;
             continue;
@@ -58,7 +59,7 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
             Ok(error) => tracing::info!(%error, "the controllers do not take the data directories of partitions yet"),
             Err(error) => tracing::info!(%error, "the controllers do not know the data directories of partitions yet"),
         }
-        // What they took comes back as records. The rest is told again.
+        // Accepted assignments come back as metadata records. The others are sent again.
         first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
     }
 }
@@ -74,7 +75,8 @@ async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
         let replica = partition.replicas.iter().position(|replica| *replica == node)?;
         let directory = match checkpoint_offsets.availability {
             Availability::Refused if partition.isr.contains(&node) && has_successor(partition, node) => directory::LOST,
-            // The last replica that may lead must stay electable: its repaired log is the only one that has all records.
+            // The last replica that may lead must stay electable: its repaired log is the only one that has all
+            // records.
             Availability::Refused => return None,
             Availability::Open | Availability::Failed => {
                 catalog.start.directories.0.get(checkpoint_offsets.directory)?.id

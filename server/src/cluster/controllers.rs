@@ -1,11 +1,11 @@
-//! Requests to the controller that leads the cluster.
+//! Requests to the active controller.
 //!
-//! Each kind of request has a connection of its own, so that a slow one delays no heartbeat. A request that got no answer, or
-//! met a controller that no longer leads, is sent again until its time is up. So each of them may be carried out twice: the
-//! epochs in them, or the controller's own state, make the second time harmless.
+//! Each kind of request has its own connection, so that a slow one delays no heartbeat. A request is retried until its
+//! deadline if it gets no response or NOT_CONTROLLER. So it may be executed twice. Its epochs, or the controller's own
+//! state, make that harmless.
 //!
-//! A request's time includes its wait behind others, so none is sent long after its client has given up. A request in flight is
-//! given up when another controller takes over: one that has fallen silent closes no connection.
+//! The deadline includes the wait behind other requests, so none is sent long after its client has given up. A request
+//! in flight is aborted when the active controller changes, because an unresponsive one closes no connection.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ use crate::inter_node::channel::{Channel, within};
 use crate::sys::Sys;
 use crate::task_sync::{Either, Mutex, Signal, first_of};
 
-/// The controller that leads, as the metadata log's answers say.
+/// The active controller, according to the responses to metadata fetches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ActiveController {
     pub(crate) id: NodeId,
@@ -32,7 +32,7 @@ pub(crate) struct ActiveController {
     pub(crate) port: u16,
 }
 
-/// What the copy of the metadata log has found out about the leader of the controllers.
+/// The leader of the controller quorum, as far as the metadata follower knows it.
 #[derive(Default)]
 pub(crate) struct QuorumLeader {
     active: RefCell<Option<ActiveController>>,
@@ -59,7 +59,7 @@ impl QuorumLeader {
         })
     }
 
-    /// Resolves when another controller than this one leads.
+    /// Resolves when a controller other than `previous` is active.
     async fn replaced(&self, previous: &ActiveController) {
         while self.active.borrow().as_ref().is_none_or(|active| active == previous) {
             self.updated.next().await;
@@ -67,13 +67,13 @@ impl QuorumLeader {
     }
 }
 
-/// One connection to the controller that leads, whoever that is.
+/// One connection that follows the active controller.
 pub(crate) struct ControllerChannel<S: Sys> {
     sys: S,
     client_id: KafkaString,
     leader: Rc<QuorumLeader>,
     access: Rc<RefCell<NodeAccess>>,
-    /// The connection, and where it leads to.
+    /// The connection and its controller.
     open: RefCell<Option<(ActiveController, Channel<S>)>>,
     /// One request at a time.
     mutex: Mutex,
@@ -91,11 +91,11 @@ impl<S: Sys> ControllerChannel<S> {
         }
     }
 
-    /// Asks the controller that leads, again and again for `patience_ms` from now. `error_of` finds the error code that the whole answer
-    /// has.
+    /// Sends a request to the active controller, and retries for up to `patience_ms`. `error_of` extracts the top-level
+    /// error code of a response.
     ///
     /// # Errors
-    /// Nobody answered in time.
+    /// No active controller responded in time.
     pub(crate) async fn call<R: Request>(
         &self,
         request: &R,
@@ -110,7 +110,7 @@ impl<S: Sys> ControllerChannel<S> {
         let mut backoff_ms = CONTROLLER_BACKOFF_MS_MIN;
         loop {
             let left_ms = deadline.since_ns(self.sys.now()) / 1_000_000;
-            // A heartbeat has little patience, and to begin TLS and log in may take longer. It would never get in.
+            // A heartbeat's timeout may be too short for a TLS handshake and a login, so that it would never connect.
             let begins_session = self.access.borrow().is_secured() && self.open.borrow().is_none();
             let least_ms = if begins_session { CONTROLLER_LOGIN_MS_MIN } else { 1 };
             let failure = match self.try_once(request, left_ms.clamp(least_ms, CONTROLLER_ANSWER_MS_MAX)).await {
@@ -129,7 +129,7 @@ impl<S: Sys> ControllerChannel<S> {
         }
     }
 
-    /// What the controller serves that was asked last, by API key.
+    /// The API versions of the connected controller, by API key.
     pub(crate) fn versions(&self) -> Option<BTreeMap<i16, RangeInclusive<i16>>> {
         self.open.borrow().as_ref().map(|(_, channel)| channel.versions().clone())
     }
@@ -146,7 +146,7 @@ impl<S: Sys> ControllerChannel<S> {
     }
 
     async fn exchange<R: Request>(&self, leader: &ActiveController, request: &R) -> io::Result<R::Response> {
-        // Taken out meanwhile: if the time is up in the middle, the connection is of no more use.
+        // Take the connection out, so that a timeout in mid-request drops it.
         let known = self.open.take().filter(|(to, _)| to == leader);
         let mut channel = match known {
             Some((_, channel)) => channel,

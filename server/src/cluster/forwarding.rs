@@ -1,4 +1,4 @@
-//! What only the controllers decide: requests of clients go on to them as they are, and this broker asks for what it needs.
+//! Forwards clients' requests to the controllers in envelopes, and requests blocks of producer ids.
 
 use std::net::IpAddr;
 
@@ -15,7 +15,7 @@ use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 
 impl<S: ShardSys> Cluster<S> {
-    /// Hands a client's request to the controllers, and gives their response.
+    /// Forwards a client's request to the controllers, and returns their response.
     pub(crate) async fn forward(&self, Forward(request_data, client, principal): Forward) -> Result<Bytes, ErrorCode> {
         let client_host_address = match client {
             IpAddr::V4(address) => Bytes::copy_from_slice(&address.octets()),
@@ -34,7 +34,7 @@ impl<S: ShardSys> Cluster<S> {
         }
     }
 
-    /// Has producer ids set aside for this broker.
+    /// Requests a block of producer ids for this broker.
     pub(crate) async fn allocate_producer_ids(&self, shard: &Shard<S>) -> Changed<ProducerIdBlock> {
         let request = AllocateProducerIdsRequest {
             broker_id: shard.settings.config.node_id,

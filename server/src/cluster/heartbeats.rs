@@ -1,4 +1,4 @@
-//! Heartbeats: they keep the broker's session with the controllers, and carry what it wishes.
+//! Heartbeats keep the broker's session with the controllers alive, and carry its desired state.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ pub(super) async fn send<S: ShardSys>(
     // Its own connection: nothing else may delay a heartbeat.
     let channel = ControllerChannel::new(&shard.sys, shard.settings.config.node_id, &cluster.leader, &cluster.access);
     let mut is_unregistered = false;
-    // Data directories that the controllers take for offline.
+    // Data directories that the controllers consider offline.
     let mut known_offline = BTreeSet::new();
     while !shard.stopping.get() {
         let changed = cluster.lifecycle.changed.next();
@@ -35,12 +35,12 @@ pub(super) async fn send<S: ShardSys>(
         let request = BrokerHeartbeatRequest {
             broker_id: shard.settings.config.node_id,
             broker_epoch: cluster.broker_epoch.get(),
-            // The last offset that every shard has taken over: controllers unfence a broker by it, and let leaders go.
+            // The last offset that every shard has applied. Unfencing and controlled shutdown wait for it.
             current_metadata_offset: cluster.published_end.get().0 - 1,
             want_fence: desired == DesiredState::Fenced,
             want_shut_down: desired == DesiredState::ShutDown,
             offline_log_dirs: offline.iter().copied().collect(),
-            // Controllers that know the field want to hear that there are none.
+            // Controllers that know the field expect an empty list.
             cordoned_log_dirs: (shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS)
                 .then(Vec::new),
         };
@@ -71,7 +71,7 @@ pub(super) async fn send<S: ShardSys>(
                 Err(error) => tracing::debug!(%error, "registration not answered"),
             }
         }
-        // Until a wish is granted, everybody waits for the next answer.
+        // Startup or shutdown waits until the desired state is granted.
         let is_urgent = desired != DesiredState::Fenced && !cluster.lifecycle.is_granted.get();
         let pause_ms = if is_urgent { HEARTBEAT_URGENT_MS } else { interval_ms };
         first_of(changed, shard.sys.sleep_until(shard.sys.now().plus_ms(pause_ms))).await;

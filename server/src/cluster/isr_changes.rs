@@ -1,7 +1,7 @@
-//! Takes the changes of in-sync replicas of all shards to the controllers.
+//! Sends the ISR changes of all shards to the controllers.
 //!
-//! A lost broker makes every shard ask at once. Requests that wait are sent as one, and each shard finds its partitions in the
-//! response. A shard has one request at a time, which bounds the queue.
+//! When a broker fails, all shards request changes at once. Queued requests are merged, and each shard finds its
+//! partitions in the response. A shard has one request at a time, which bounds the queue.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ pub(super) struct IsrChanges {
 }
 
 impl IsrChanges {
-    /// Has `send` take a request to the controllers, together with others that wait.
+    /// Merges a request with other queued ones, and sends them with `send`.
     pub(super) async fn call(
         &self,
         request: AlterPartitionRequest,

@@ -1,4 +1,4 @@
-//! What shard 0 of a broker knows of its cluster.
+//! The state of a broker's membership in its cluster.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ use crate::storage::files::log_directories::LogDirectories;
 use crate::sys::Sys;
 use crate::task_sync::Signal;
 
-/// The cluster, as its broker's shard 0 knows it.
+/// The membership state and the channels to the controllers, on shard 0.
 pub(crate) struct Cluster<S: Sys> {
     pub(super) config: ClusterConfig,
     pub(super) leader: Rc<QuorumLeader>,
@@ -27,14 +27,14 @@ pub(crate) struct Cluster<S: Sys> {
     pub(crate) access: Rc<RefCell<NodeAccess>>,
     /// Epoch of this broker's registration; −1 before there is one.
     pub(super) broker_epoch: Cell<BrokerEpoch>,
-    /// First offset of the metadata log that not every shard has taken over.
+    /// First offset of the metadata log that not every shard has applied.
     pub(super) published_end: Cell<Offset>,
     /// Raised when `published_end` moves.
     pub(super) published: Signal,
     pub(super) lifecycle: Lifecycle,
-    /// Data directories that take no records: the controllers let nobody lead there.
+    /// Failed data directories. The controllers elect no leader in them.
     pub(super) offline: RefCell<BTreeSet<Uuid>>,
-    /// For what clients and this broker ask the controllers.
+    /// For forwarded requests, and for this broker's requests that have no channel of their own.
     pub(super) requests: ControllerChannel<S>,
     /// For changes of in-sync replicas, which producers wait for.
     alter_partition: ControllerChannel<S>,
@@ -71,7 +71,7 @@ impl<S: Sys> Cluster<S> {
         })
     }
 
-    /// Has the controllers change in-sync replicas.
+    /// Sends ISR changes to the controllers.
     pub(crate) async fn alter_partition(&self, request: AlterPartitionRequest) -> Changed<AlterPartitionResponse> {
         let send = async |request: &AlterPartitionRequest| {
             let answered = self.alter_partition.call(request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code);
@@ -80,7 +80,7 @@ impl<S: Sys> Cluster<S> {
         self.isr_changes.call(request, send).await
     }
 
-    /// Tells the controllers, with a heartbeat at once, when a data directory has failed or works again.
+    /// Triggers an immediate heartbeat when a data directory has failed or recovered.
     pub(crate) fn look_at_directories(&self, directories: &LogDirectories) {
         let failing: BTreeSet<Uuid> = directories.failing().map(|directory| directory.id).collect();
         if *self.offline.borrow() == failing {
@@ -105,14 +105,14 @@ impl<S: Sys> Cluster<S> {
         (KafkaString::copied(host), *port)
     }
 
-    /// Ends the membership: nothing can go on before a person has acted.
+    /// Ends the membership after an error that needs an operator.
     pub(crate) fn fail(&self, why: String) {
         tracing::error!(%why, "this broker leaves the cluster");
         *self.fault.borrow_mut() = Some(why);
         self.failed.raise();
     }
 
-    /// Resolves with the reason when the membership has ended by itself.
+    /// Resolves with the reason once [`fail`](Self::fail) was called.
     pub(crate) async fn failure(&self) -> String {
         loop {
             let failed = self.failed.next();
@@ -157,36 +157,36 @@ impl<S: Sys> Cluster<S> {
     }
 }
 
-/// What a broker asks of the controllers.
+/// The state that a broker requests in its heartbeats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum DesiredState {
-    /// To be left alone while it starts.
+    /// The broker is starting.
     #[default]
     Fenced,
-    /// To lead partitions.
+    /// The broker is ready to lead partitions.
     Unfenced,
-    /// To be let go.
+    /// The broker requests a controlled shutdown.
     ShutDown,
 }
 
-/// The wish of this broker, and whether it was granted.
+/// The desired state of this broker, and whether the controllers have granted it.
 #[derive(Default)]
 pub(super) struct Lifecycle {
     pub(super) desired: Cell<DesiredState>,
     pub(super) is_granted: Cell<bool>,
-    /// Raised when the wish has changed, or was granted.
+    /// Raised when the desired state has changed or was granted.
     pub(super) changed: Signal,
 }
 
 impl Lifecycle {
-    /// Wishes something else from the next heartbeat on, which is sent at once.
+    /// Sets the desired state, and triggers an immediate heartbeat.
     pub(super) fn request(&self, desired: DesiredState) {
         self.desired.set(desired);
         self.is_granted.set(false);
         self.changed.raise();
     }
 
-    /// Resolves when the controllers have granted the wish.
+    /// Resolves when the controllers have granted the desired state.
     pub(super) async fn granted(&self) {
         loop {
             let changed = self.changed.next();

@@ -1,6 +1,6 @@
 //! Follows the cluster's metadata log, and hands each new state to every shard.
 //!
-//! One request is in progress at a time: two that begin at the same offset would bring the same records twice.
+//! Only one request is in flight: two that begin at the same offset would return the same records twice.
 
 use std::io;
 use std::rc::Rc;
@@ -25,13 +25,13 @@ use crate::metadata::first_publication::forget_clean_stop;
 use crate::metadata::publication;
 use crate::shard::{Shard, ShardSys};
 
-/// Where a connection leads to.
+/// Host and port.
 type Address = (KafkaString, u16);
 
 const UNREACHABLE: &str = "no controller can be reached";
 const NOT_FOLLOWED: &str = "the metadata log of the cluster cannot be followed";
 
-/// Follows the log until the node stops, or until nothing can go on.
+/// Follows the log until the node stops or a fatal error occurs.
 pub(super) async fn follow<S: ShardSys>(
     shard: Rc<Shard<S>>,
     cluster: Rc<Cluster<S>>,
@@ -95,7 +95,7 @@ pub(super) async fn follow<S: ShardSys>(
         leaderless_since = None;
         cluster.note_followed();
         store.keep(&mut follower).await;
-        // Nothing is shown before everything is known that the cluster knew when this broker came.
+        // Publish nothing until the follower has caught up with the state of the cluster at this broker's start.
         if follower.is_caught_up() {
             let is_start = cluster.published_end.get().0 == 0;
             if is_start && follower.committed().1.iter().any(|voter| voter.id == node) {

@@ -1,7 +1,7 @@
-//! The copy of the cluster's metadata log that a broker keeps: it starts from there, and Kafka's broker can too.
+//! A broker's local copy of the cluster's metadata log. Both Corelane and Apache Kafka can start from it.
 //!
-//! The controllers have the log, so nothing here is synced before it counts, and a write that fails costs no more than
-//! fetching it again at the next start.
+//! The controllers have the original, so records apply without a sync. After a failed write, the next start fetches
+//! them again.
 
 use std::cell::Cell;
 use std::io;
@@ -24,12 +24,12 @@ use crate::storage::recovery::open;
 pub(crate) struct MetadataStore<S: ShardSys> {
     partition: Rc<PartitionLog<S>>,
     snapshots: Rc<Snapshots>,
-    /// Not once a write has failed, as what comes later has no place in the log, nor once it is closed.
+    /// False after a close, and after a failed write, because later records would leave a gap.
     takes_more: Cell<bool>,
 }
 
 impl<S: ShardSys> MetadataStore<S> {
-    /// Opens the log, and has the follower begin with what is there.
+    /// Opens the log, and restores the follower from it.
     pub(super) async fn open(shard: &Rc<Shard<S>>, follower: &mut MetadataFollower) -> io::Result<Self> {
         let settings = &shard.settings;
         let root = &settings.data_directory;
@@ -39,14 +39,14 @@ impl<S: ShardSys> MetadataStore<S> {
         let partition = open::open(&shard.sys, options).await?;
         let found = read_into(&shard.sys, &directory, follower).await?;
         if partition.machine.borrow().log_end() != follower.log_end() {
-            // A crash came between a snapshot and the log that begins behind it.
+            // A crash came after a snapshot was stored and before the log was reset to its end.
             partition.truncate_fully_and_start_at(follower.log_end()).await?;
         }
         let snapshots = Snapshots::new(&shard.sys, directory, settings.config.metadata_snapshots, found);
         Ok(Self { partition, snapshots: Rc::new(snapshots), takes_more: Cell::new(true) })
     }
 
-    /// Takes over what the follower has received, and writes a snapshot if one is due.
+    /// Stores the changes that the follower has received, and writes a snapshot if one is due.
     pub(super) async fn keep(&self, follower: &mut MetadataFollower) {
         let changes = follower.take_changes();
         if !self.takes_more.get() {
@@ -85,7 +85,7 @@ impl<S: ShardSys> MetadataStore<S> {
         }
     }
 
-    /// Ends what is in progress, and gives where the log stands.
+    /// Waits for pending work, closes the log and returns its offsets.
     pub(crate) async fn close(&self) -> io::Result<CheckpointOffsets> {
         self.takes_more.set(false);
         self.snapshots.close().await;

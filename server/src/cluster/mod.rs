@@ -1,6 +1,7 @@
-//! A broker among others: it registers with the controllers, follows their metadata log, and shows that it is alive.
+//! Membership in a cluster: the broker registers with the controllers, follows their metadata log and sends heartbeats.
 //!
-//! All of this runs on shard 0, apart from the connections to other brokers. A single node has none of it.
+//! All of this runs on shard 0. A single node has none of it. Connections to other brokers are in
+//! [`crate::inter_node`].
 //!
 //! | state | this broker | the controllers |
 //! | --- | --- | --- |
@@ -8,11 +9,11 @@
 //! | registered | finds its own registration in the metadata, and follows leaders | know it as fenced: it leads nothing |
 //! | ready | has applied the metadata and recovered its logs, and asks to be unfenced | may elect it from now on |
 //! | running | serves clients | |
-//! | stopping | goes on serving, and asks for leave to go | move its leaderships away, then let it go |
+//! | stopping | goes on serving, and requests a controlled shutdown | move its leaderships away, then allow the shutdown |
 //!
-//! A registration carries the epoch of the one before if the broker stopped cleanly. Controllers take that as a promise that
-//! nothing was lost, and may elect the broker alone on the strength of it. So the epoch is written last of all at a stop, and
-//! removed before anything is changed at a start.
+//! After a clean stop, a registration carries the previous broker epoch. The controllers take that as proof that no
+//! data was lost, and may elect the broker on that basis alone. So a stop writes the epoch last, and a start removes it
+//! before it changes anything.
 
 mod assignments;
 pub(crate) mod controllers;
@@ -43,11 +44,12 @@ use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 
-/// Joins the cluster: returns when controllers may elect this broker. `cleanly_stopped` is the epoch of its last registration,
-/// if nothing was lost since.
+/// Joins the cluster: returns when controllers may elect this broker. `cleanly_stopped` is the epoch of its last
+/// registration, if nothing was lost since.
 ///
 /// # Errors
-/// The controllers refuse it for good, or did not take it within `initial.broker.registration.timeout.ms`.
+/// The controllers reject the broker permanently, or do not register it within
+/// `initial.broker.registration.timeout.ms`.
 pub(crate) async fn join<S: ShardSys>(
     shard: &Rc<Shard<S>>,
     cluster: Rc<Cluster<S>>,
@@ -95,7 +97,7 @@ pub(crate) async fn join<S: ShardSys>(
     }
 }
 
-/// Has the controllers move this broker's leaderships to others, before it stops.
+/// Performs a controlled shutdown: waits until the controllers have moved this broker's leaderships to others.
 pub(crate) async fn leave<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
     cluster.lifecycle.request(DesiredState::ShutDown);
     let deadline = shard.sys.now().plus_ms(CONTROLLED_SHUTDOWN_MS_MAX);
@@ -133,7 +135,7 @@ fn registration<S: ShardSys>(
     }
 }
 
-/// Registers, and waits where that helps.
+/// Registers the broker, and retries after errors that may pass.
 async fn register<S: ShardSys>(
     shard: &Shard<S>,
     cluster: &Cluster<S>,
@@ -191,6 +193,6 @@ async fn register<S: ShardSys>(
     }
 }
 
-/// Milliseconds between two attempts to register. Kafka waits for a whole heartbeat interval; a session that ends is noticed
-/// sooner this way.
+/// Milliseconds between two attempts to register. Kafka waits for a whole heartbeat interval. A shorter pause notices
+/// sooner that the previous session has expired.
 const REGISTRATION_RETRY_MS: u64 = 500;

@@ -1,7 +1,7 @@
-//! Has the controllers create topics that clients have named, and the topics of coordinators.
+//! Asks the controllers to auto-create topics and internal topics.
 //!
-//! The request goes on in the background. A client waits for it only briefly, because everything behind it on its connection
-//! waits too. It is then told that the topic is unknown, and asks again.
+//! The request runs in the background. A client waits only briefly, because the wait blocks its connection. It then
+//! gets an unknown-topic error and retries.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -20,12 +20,12 @@ use crate::metadata::internal_topics;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, Slot, first_of};
 
-/// The topics that the controllers have not answered about, and until when clients wait for each.
+/// The pending topic creations, each with the deadline until which clients wait for it.
 #[derive(Default)]
 pub(super) struct TopicCreations(RefCell<BTreeMap<String, Monotonic>>);
 
 impl TopicCreations {
-    /// Notes topics as asked for, and gives those that were not yet.
+    /// Marks topics as pending, and returns those that were not pending before.
     fn begin(&self, names: &[String], deadline: Monotonic) -> Vec<String> {
         let mut pending = self.0.borrow_mut();
         let new = names.iter().filter(|name| check_topic_name(name).is_ok() && !pending.contains_key(*name));
@@ -36,8 +36,8 @@ impl TopicCreations {
 }
 
 impl<S: ShardSys> Cluster<S> {
-    /// Has topics created, and waits briefly until they are known here. Gives the answers that this call has got in time: none
-    /// about topics that another call has asked for.
+    /// Requests topics, and waits briefly until they are in the catalog. Returns the results that arrive in time,
+    /// except for topics that another call has requested.
     pub(crate) async fn create_topics(
         self: &Rc<Self>,
         shard: &Shard<S>,
@@ -81,7 +81,7 @@ impl<S: ShardSys> Cluster<S> {
         let answered = Rc::new(Slot::default());
         let (this, slot) = (Rc::clone(self), Rc::clone(&answered));
         shard.sys.spawn("topic creation", async move {
-            // A controller that no longer leads says so about every topic.
+            // An inactive controller returns NOT_CONTROLLER for every topic.
             let error_of = |it: &CreateTopicsResponse| it.topics.first().map_or(ErrorCode::NONE, |it| it.error_code);
             let response = this.requests.call(&request, FORWARDED_MS_MAX, error_of).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, "topics could not be created");
@@ -110,7 +110,7 @@ fn creatable(config: &BrokerConfig, name: &str) -> CreatableTopic {
 fn answers(response: CreateTopicsResponse) -> Vec<TopicAnswer<CreatedTopic>> {
     let answers = response.topics.into_iter().map(|topic| {
         let outcome = match topic.error_code {
-            // Somebody else may have had it created in the meantime.
+            // Another broker may have created it meanwhile.
             ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS => Ok(CreatedTopic {
                 id: topic.topic_id,
                 partition_count: topic.num_partitions,

@@ -1,4 +1,4 @@
-//! Decides on changes of the metadata: which records make each one, and the answer once they are written.
+//! Turns each kind of metadata change into records and an outcome.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -26,27 +26,27 @@ use crate::shard::errors::ChangeError;
 use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 
-/// A change of the metadata that shard 0 is asked for.
+/// A metadata change that shard 0 handles.
 pub(crate) trait Change<S: ShardSys> {
-    /// What is answered once the change is recorded.
+    /// The result for the caller, once the change is recorded.
     type Outcome;
-    /// Whether it can give a full disk room again, by a deletion or by a shorter retention.
+    /// Whether the change can free disk space, by a deletion or by a shorter retention.
     const FREES_SPACE: bool = false;
 
-    /// The records that make the change, and the answer.
+    /// Returns the records that make the change, and the outcome.
     ///
     /// # Errors
-    /// Why nothing changes.
+    /// The change is rejected as a whole.
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>>;
 
-    /// Has the controllers of the cluster make the change. What is missing here goes on to them as clients have asked for it,
-    /// and never gets here.
+    /// Sends the change to the controllers of the cluster. Only changes that the broker itself starts override this.
+    /// Clients' requests are forwarded earlier, and never get here.
     async fn send_to_controllers(&self, _: &Rc<Cluster<S>>, _: &Shard<S>) -> Changed<Self::Outcome> {
         Err(ChangeError::NotController)
     }
 }
 
-/// Records to be written, and the answer once they are.
+/// The records to write, and the outcome once they are written.
 pub(crate) type Decided<T> = (Vec<MetadataRecord>, T);
 
 fn decided<T>(Decision { records, answers }: Decision<T>) -> Changed<Decided<Vec<T>>> {
@@ -81,7 +81,7 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
 
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let (Self(names), config) = (self, &shard.settings.config);
-        // Another client may have made one while this command was on its way.
+        // Another client may have created a topic since this call was sent.
         let missing = names.iter().filter(|name| image.topic(name).is_none());
         let wanted: Vec<NewTopic<'_>> = missing
             .map(|name| NewTopic { name, partition_count: -1, replication_factor: -1, ..NewTopic::default() })

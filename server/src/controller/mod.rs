@@ -1,24 +1,24 @@
-//! Where metadata is decided and recorded: on shard 0, one change after the other.
+//! The controller of a single node. It decides and records metadata changes on shard 0, one at a time.
 //!
-//! A change is decided on the image of now, appended to the metadata log, synced, applied, and taken over by every
-//! shard; only then is it answered. A crash before the sync loses a change that nobody was told of; a crash after it
-//! finds the change in the log. The log is a strict partition like any other, so appending, group commit, rolling and
-//! recovery are those of the data path.
+//! A change is decided on the current image, appended to the metadata log, synced, and applied by every shard. Only
+//! then is it acknowledged. A crash before the sync loses an unacknowledged change; a crash after it finds the change
+//! in the log. The log is an ordinary strict partition, so it shares appends, group commit, rolling and recovery with
+//! the data path.
 //!
-//! | step | in memory | in the page cache | on the device | a crash here | who was told |
+//! | step | in memory | in the page cache | on the device | a crash here | reported to |
 //! | --- | --- | --- | --- | --- | --- |
-//! | decided | the proposed image | – | – | the change never was | nobody |
-//! | refused: there is no room, or the write fails | the proposed image is the durable one again | a part of the batch at most | likewise | the start cuts a part off; the change never was | the client: an error |
-//! | the log is opened again, as soon as there is room | the same | the part is cut off | cut off by the next sync | the same | nobody |
-//! | written | the proposed image | the batch | anything of it | there or not | nobody |
-//! | the sync fails | nothing is taken any more | the batch | not known | there or not, as the next start says | the client: an error that says so |
-//! | synced | the durable image | the batch | the batch | there | nobody |
-//! | every shard has the image | the same | the batch | the batch | there | the client |
+//! | decided | the proposed image | – | – | the change is lost | nobody |
+//! | refused: the disk is full, or the write fails | the proposed image is the durable one again | a part of the batch at most | likewise | recovery truncates the part; the change is lost | the client: an error |
+//! | the log is reopened once there is space | the same | the part is truncated | truncated by the next sync | the same | nobody |
+//! | written | the proposed image | the batch | any part of it | the change may survive | nobody |
+//! | the sync fails | no more changes are accepted | the batch | unknown | the change may survive; the next start shows it | the client: an error that says so |
+//! | synced | the durable image | the batch | the batch | the change survives | nobody |
+//! | every shard has the image | the same | the batch | the batch | the change survives | the client |
 //!
-//! So what was answered as refused never appears later, with one exception: a sync that failed, after which nobody can know.
+//! So a refused change never appears later. The one exception is a failed sync, whose outcome is unknown.
 //!
-//! On a full disk what gives room again must work. The log keeps some room reserved, which only such changes may use up
-//! ([`Change::FREES_SPACE`]); the others are refused before anything of them is written.
+//! Changes that free space must work on a full disk. The log reserves space that only they may use
+//! ([`Change::FREES_SPACE`]). Other changes are refused before anything is written.
 
 pub(crate) mod decisions;
 
@@ -61,7 +61,7 @@ const BOOTSTRAP: &str = "bootstrap.checkpoint";
 pub(crate) struct Controller<S: ShardSys> {
     partition: Rc<PartitionLog<S>>,
     machine: RefCell<MetadataLog>,
-    /// Changes are made one after the other, so a decision always looks at what is durable.
+    /// Serializes changes, so that each decision is based on durable state.
     mutex: Mutex,
     snapshots: Rc<Snapshots>,
 }
@@ -107,7 +107,7 @@ impl<S: ShardSys> Controller<S> {
         shard.sys.replace_file(&directory.join(QUORUM_STATE), text).await.map_err(broken)?;
 
         let start = shard.catalog().start.clone();
-        // Each record is on the device before it acts.
+        // Each record is synced before it takes effect.
         let options = metadata_log(shard, &start, 1, Leadership::Ours(machine.leader_epoch()));
         let partition = open::open(&shard.sys, options).await.map_err(broken)?;
         let (log_end, read_end) = (partition.machine.borrow().log_end(), machine.durable().position.end_offset);
@@ -144,7 +144,7 @@ impl<S: ShardSys> Controller<S> {
         Ok(controller)
     }
 
-    /// Does what is due by time. A failed write has closed the log until it can be opened again, which is tried here.
+    /// Runs the periodic work of the log and its snapshots. This also tries to reopen the log after a failed write.
     pub(crate) fn run_housekeeping(&self) {
         self.partition.run_housekeeping();
         self.snapshots.tend(&self.partition, || {
@@ -153,10 +153,10 @@ impl<S: ShardSys> Controller<S> {
         });
     }
 
-    /// Ends what is in progress and makes the log durable; gives where it stands.
+    /// Waits for pending work, syncs the log and returns its offsets.
     ///
     /// # Errors
-    /// What could not be written or synced.
+    /// A write or a sync failed.
     pub(crate) async fn close(&self) -> io::Result<CheckpointOffsets> {
         self.snapshots.close().await;
         self.partition.close().await?;
@@ -168,7 +168,7 @@ impl<S: ShardSys> Controller<S> {
         self.machine.borrow().durable().broker(node).map(|broker| broker.broker_epoch).unwrap_or_default()
     }
 
-    /// Decides on a change, records it, and has every shard take it over.
+    /// Decides on a change, records it, and publishes it to every shard.
     pub(crate) async fn change<C: Change<S>>(&self, shard: &Rc<Shard<S>>, change: &C) -> Changed<C::Outcome> {
         let _guard = self.mutex.lock().await;
         let image = Arc::clone(self.machine.borrow().proposed());
@@ -188,8 +188,8 @@ impl<S: ShardSys> Controller<S> {
         Ok(outcome)
     }
 
-    /// Writes and syncs what is proposed, then hands the new image to every shard and waits until all have it.
-    /// `may_use_reserve`: it may be written into the room that is kept for a full disk.
+    /// Writes and syncs the proposed records, then publishes the new image and waits until every shard has it. With
+    /// `may_use_reserve`, the write may use the space that is reserved for a full disk.
     async fn record(&self, shard: &Rc<Shard<S>>, may_use_reserve: bool) -> io::Result<()> {
         let mut is_changed = false;
         loop {
@@ -209,7 +209,7 @@ impl<S: ShardSys> Controller<S> {
                 return Err(io::Error::new(error.kind(), message));
             }
             let batch = Batch::split_from(&mut bytes).map_err(io::Error::other)?;
-            // The log is strict: this is answered once the batch is on the device.
+            // The log is strict, so the append completes once the batch is synced.
             let appended = self.partition.append(Incoming::Valid(ValidBatch::internal(batch))).await;
             match appended {
                 Ok(appended) => assert_eq!(appended.base_offset, append.base_offset, "one writer, one log"),
@@ -218,7 +218,7 @@ impl<S: ShardSys> Controller<S> {
                     let message = "; the next start shows whether the change was kept";
                     return Err(io::Error::other(error.message + message));
                 }
-                // Nothing of it is in the log, or a part that is cut off before anything else is written.
+                // At most a part of the batch is in the log, and it is truncated before the next write.
                 Err(error) => {
                     self.machine.borrow_mut().refused();
                     return Err(io::Error::other(error.message));
@@ -238,12 +238,13 @@ impl<S: ShardSys> Controller<S> {
     }
 }
 
-/// Where the metadata log says that its controller listens. Nothing does: a single node talks to its controller inside.
+/// The controller endpoint to record in the metadata log. Nothing listens there: a single node calls its controller
+/// directly.
 pub(crate) fn controller_endpoint() -> VoterEndpoint {
     VoterEndpoint { listener: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 }
 }
 
-/// Reads the file beside the log that says who led it, if it is there.
+/// Reads the `quorum-state` file, which names the last leader, if it exists.
 async fn read_quorum_state<S: ShardSys>(
     shard: &Rc<Shard<S>>,
     directory: &Path,
@@ -257,7 +258,7 @@ async fn read_quorum_state<S: ShardSys>(
     bytes.map(parse).transpose().map_err(|error| broken(&error))
 }
 
-/// The users and the level that `format` has put beside a metadata log that begins.
+/// Reads the users and the metadata version that `format` has stored for a new metadata log.
 async fn read_formatted<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Result<Vec<MetadataRecord>, StartError> {
     let path = root.join(BOOTSTRAP);
     let broken = |error: &dyn std::fmt::Display| StartError(format!("{} cannot be used: {error}", path.display()));
@@ -271,8 +272,9 @@ async fn read_formatted<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Resul
     Ok(formatted_records(replay.image()))
 }
 
-/// What Kafka expects beside a metadata log that begins. A `bootstrap.checkpoint` that is there stays: it may have
-/// users. Kafka 4.4 formats them into the first snapshot instead. That is replaced last, so a crash loses none.
+/// Writes the files that Kafka expects beside a new metadata log. An existing `bootstrap.checkpoint` stays, because it
+/// may hold users. Kafka 4.4 formats users into the first snapshot instead. That snapshot is replaced last, so a crash
+/// loses none.
 async fn write_bootstrap<S: ShardSys>(
     shard: &Rc<Shard<S>>,
     root: &Path,

@@ -103,15 +103,14 @@ impl<S: ShardSys> Machine<S> for GroupCoordinator {
     }
 }
 
-/// First version of TxnOffsetCommit whose clients leave it to the broker to have the partition of the offsets take part
-/// (KIP-890).
+/// First version of TxnOffsetCommit in which the broker adds the offsets partition to the transaction (KIP-890).
 const VERSION_WITH_ADDING: i16 = 5;
 /// First version of TxnOffsetCommit whose clients know TRANSACTION_ABORTABLE.
 const VERSION_WITH_ABORTABLE: i16 = 4;
 
 impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
-    /// As [`call`](Self::call). What commits in a transaction waits before the coordinator hears of it, until the partition is
-    /// known to take part: commits of others are answered in the order of the log, and must not wait with it.
+    /// As [`call`](Self::call), but first verifies a transactional commit or matches a heartbeat's patterns. The
+    /// verification happens outside the machine, which answers commits in log order and would make others wait for it.
     pub(crate) async fn prepare_and_call(self: &Rc<Self>, context: &RequestContext, request: Request) -> Answer {
         if let Request::TxnOffsetCommit(commit) = &request
             && !commit.group_id.is_empty()
@@ -155,7 +154,7 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         if search.has_new_pattern() {
             return self.search(&coordination, context, heartbeat).await;
         }
-        // The members of a group all see a new topic. The first one has it searched for.
+        // All members of a group see a new topic. Only the first one starts a search.
         if coordination.patterns.is_searching(&heartbeat.group_id) {
             return PatternMatches::default();
         }
@@ -181,7 +180,7 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         }
     }
 
-    /// Runs the search of a heartbeat after the others of its group, and gives the group its result.
+    /// Runs a heartbeat's search after the earlier ones of its group, and applies the result to the group.
     async fn search(
         self: &Rc<Self>,
         coordination: &Coordination<S>,
@@ -199,7 +198,7 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         matches
     }
 
-    /// How far the group behind `before` is, or the first group.
+    /// The progress of the group after `before`, or of the first group.
     pub(crate) fn progress_after(&self, before: Option<&GroupProgress>) -> Option<GroupProgress> {
         match &*self.stage.borrow() {
             Stage::Serving(machine) => machine.progress_after(before.map(|before| &before.group)),
@@ -207,7 +206,6 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         }
     }
 
-    /// Says that there is another state of the metadata, and how it differs from the last one.
     pub(crate) fn metadata_changed(self: &Rc<Self>, metadata: &Arc<MetadataImage>, delta: &Arc<MetadataDelta>) {
         self.advance(|machine, _| {
             machine.metadata_changed(Arc::clone(metadata), delta);
@@ -215,12 +213,12 @@ impl<S: ShardSys> Coordinator<S, GroupCoordinator> {
         });
     }
 
-    /// Says that topics were deleted: what was committed for them goes too.
+    /// Deletes the committed offsets of deleted topics.
     pub(crate) fn topics_deleted(self: &Rc<Self>, topics: &[(KafkaString, TopicId)]) {
         self.advance(|machine, now| machine.on_topics_deleted(now, topics));
     }
 
-    /// Says that the end of a transaction stands in the partition at `offset`.
+    /// Reports a transaction marker that was written to the partition at `offset`.
     pub(crate) fn transaction_ended(self: &Rc<Self>, producer: ProducerId, committed: bool, offset: Offset) {
         self.advance(|machine, _| {
             machine.on_end_marker(producer, committed, offset);

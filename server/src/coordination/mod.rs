@@ -1,20 +1,21 @@
-//! The coordinators of one shard: one for each partition of `__consumer_offsets` and of `__transaction_state` that it owns.
+//! The coordinators of one shard: one for each partition of `__consumer_offsets` and of `__transaction_state` that it
+//! owns.
 //!
-//! What a coordinator decides is its machine's, in `corelane_core::group` and `corelane_core::transaction`; here its log is
-//! read when the partition is opened, its appends go to the partition's queue, and its timers run. An answer leaves when the
-//! machine gives it out, and it gives out none that promises something before the append is acknowledged.
+//! The state machines are in `corelane_core::group` and `corelane_core::transaction`. This module loads their logs,
+//! queues their appends and runs their timers. A response is sent when the machine emits it. The machine emits a
+//! response that confirms a change only after the append is acknowledged.
 //!
 //! | moment | in memory | in the log | a crash here |
 //! | --- | --- | --- | --- |
-//! | a change is decided | on its way | in the partition's queue | was never answered |
-//! | the append is acknowledged | counts | in the page cache, or on the device if the topic is strict | the next load reads it |
-//! | the answer leaves | counts | the same | the next load reads it |
-//! | markers of an ended transaction are written | decided | decided | the next load has them written again |
+//! | a change is decided | pending | in the partition's queue | the client has no response |
+//! | the append is acknowledged | applied | in the page cache, or on the device if the topic is strict | the next load reads it |
+//! | the response is sent | applied | the same | the next load reads it |
+//! | markers of an ended transaction are written | decided | decided | the next load writes them again |
 //!
-//! Order: effects are performed in the order in which the machine gives them, and an append takes its place in the
-//! partition's queue before anything waits. Bounds: those of the machine (`limits::GROUP_*`, `limits::TRANSACTION_*`); an
-//! append on its way is one of at most `GROUP_APPENDS_MAX` or `TRANSACTION_APPENDS_MAX`, an open request one of a connection's
-//! or of a partition's claims.
+//! Order: effects run in the order in which the machine emits them, and an append is queued before any await. Bounds:
+//! the machine's limits apply (`limits::GROUP_*`, `limits::TRANSACTION_*`). At most `GROUP_APPENDS_MAX` or
+//! `TRANSACTION_APPENDS_MAX` appends are pending. Each open request belongs to a connection or to a partition's
+//! transaction verification.
 
 mod calls;
 mod groups;
@@ -61,7 +62,7 @@ pub(crate) struct Coordination<S: ShardSys> {
     pub(crate) transactions: Coordinators<S, TransactionCoordinator>,
     pub(crate) patterns: PatternJobs,
     pub(crate) producer_ids: Rc<ProducerIds<S>>,
-    /// Connections on which other brokers are asked to write markers.
+    /// Connections to other brokers for WriteTxnMarkers.
     pub(crate) marker_peers: Peers<S, WriteTxnMarkersRequest>,
     /// Connections on which other brokers verify that partitions take part in transactions.
     pub(crate) verification_peers: Peers<S, AddPartitionsToTxnRequest>,
@@ -75,43 +76,38 @@ impl<S: ShardSys> Coordination<S> {
     }
 }
 
-/// What decides for one partition of an internal topic: the machine of its groups, or of its transactions.
+/// The state machine of one partition of an internal topic: a group or a transaction coordinator.
 pub(crate) trait Machine<S: ShardSys>: Sized + 'static {
-    /// What it coordinates, for people.
+    /// "groups" or "transactions", for log messages and task names.
     const KIND: &'static str;
-    /// What of the broker's configuration it follows.
     type Settings: 'static;
-    /// It, while its log is being read.
+    /// The state while the log is being read.
     type Loader: 'static;
-    /// What was loaded.
+    /// A summary of the load, for the debug log.
     type Report: fmt::Debug;
-    /// Who asks.
+    /// The sender of a request.
     type Context: 'static;
-    /// What is asked.
     type Request: Clone + 'static;
-    /// The answer to that.
     type Answer: 'static;
-    /// What it wants done.
     type Effect: 'static;
-    /// Of that, what is neither an append nor an answer.
+    /// Effects other than appends and responses.
     type Other: 'static;
 
-    /// Its settings as of now; `topic` is the one whose partition it is.
+    /// Returns the current settings. `topic` is the internal topic.
     fn settings(shard: &Shard<S>, topic: &Topic) -> Self::Settings;
 
-    /// Nothing read yet. `epoch` is that of the partition's leadership.
+    /// Returns an empty loader. `epoch` is the partition's leader epoch.
     fn loader(settings: Self::Settings, epoch: LeaderEpoch) -> Self::Loader;
 
-    /// Takes the next batch of the log.
+    /// Replays the next batch of the log.
     ///
     /// # Errors
-    /// Why it cannot be loaded.
+    /// The batch cannot be decoded.
     fn load(loader: &mut Self::Loader, batch: &Batch) -> io::Result<()>;
 
-    /// The log is read.
+    /// Builds the machine once the whole log is replayed.
     fn finish(loader: Self::Loader, now: Now) -> (Self, Self::Report, Vec<Self::Effect>);
 
-    /// Takes over changed settings.
     fn set_settings(&mut self, settings: Self::Settings);
 
     /// Handles a request. Its answer is among the effects of this or of a later call.
@@ -127,43 +123,40 @@ pub(crate) trait Machine<S: ShardSys>: Sized + 'static {
     /// Whether the answer to a request waits for other clients, and not for an append alone.
     fn waits_for_clients(request: &Self::Request) -> bool;
 
-    /// The answer that refuses a request.
+    /// Builds the error response to a request.
     fn refuse(context: &Self::Context, request: &Self::Request, code: ErrorCode) -> Self::Answer;
 
-    /// Says what became of an append.
+    /// Reports the result of an append.
     fn on_append(&mut self, now: Now, id: AppendId, result: Result<Offset, ErrorCode>) -> Vec<Self::Effect>;
 
     /// The instant at which [`on_time`](Self::on_time) is due.
     fn next_deadline(&self) -> Option<Monotonic>;
 
-    /// Does what is due.
+    /// Handles expired timers.
     fn on_time(&mut self, now: Now, ids: &mut dyn FnMut() -> Option<ProducerId>) -> Vec<Self::Effect>;
 
     /// Ends all open requests.
     fn resign(self, now: Now) -> Vec<Self::Effect>;
 
-    /// What is to be done for an effect.
+    /// Classifies an effect.
     fn step(effect: Self::Effect) -> Step<Self::Answer, Self::Other>;
 
-    /// Does what is neither an append nor an answer; it must not wait.
+    /// Performs an effect other than an append or a response. It must not block.
     fn perform(coordinator: &Rc<Coordinator<S, Self>>, other: Self::Other);
 }
 
-/// What is to be done for an effect.
+/// An effect of any machine, in the form that [`Coordinator`] performs.
 pub(crate) enum Step<A, O> {
-    /// Append.
     Append(Append),
-    /// Give an answer.
     Answer(RequestId, A),
-    /// Something of the machine's own.
+    /// An effect that is specific to the machine.
     Other(O),
 }
 
-/// What a coordinator does at the moment.
+/// The life cycle of a coordinator.
 enum Stage<M> {
     /// Its log is being read, or cannot be read yet.
     Loading,
-    /// It serves.
     Serving(Box<M>),
     /// Its log cannot be read.
     Failed,
@@ -180,9 +173,9 @@ pub(crate) struct Coordinator<S: ShardSys, M: Machine<S>> {
     /// Requests that are not answered yet.
     open: RefCell<BTreeMap<RequestId, Rc<Slot<M::Answer>>>>,
     next_request: Cell<u64>,
-    /// Time for which the timer is set.
+    /// The deadline for which the timer is set.
     armed: Cell<Option<Monotonic>>,
-    /// Raised when the timer is set for too late, and at the end.
+    /// Raised when an earlier deadline appears, and when the coordinator resigns.
     rearm: Signal,
 }
 
@@ -219,7 +212,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         match loaded {
             Ok((mut machine, report, effects)) => {
                 tracing::debug!(%partition, ?report, "{} loaded", M::KIND);
-                // They may have changed while the log was being read.
+                // The settings may have changed during the load.
                 if let Some(settings) = self.current_settings() {
                     machine.set_settings(settings);
                 }
@@ -235,17 +228,17 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         self.keep_time().await;
     }
 
-    /// How long to wait before the next look, if the log cannot be read yet.
+    /// The time until the next check, if the log cannot be loaded yet.
     fn pause_before_load_ms(&self) -> Option<u64> {
         let coordination = self.coordination.upgrade()?;
         if !coordination.shard.catalog().start.is_in_place() {
             return Some(RELOCATION_LOOK_MS);
         }
-        // It reads up to the high watermark, and must find all that the last coordinator has promised.
+        // The load ends at the high watermark, which must first cover all that the last coordinator acknowledged.
         coordination.leading.awaits_followers(self.log.key).then_some(COORDINATOR_LOOK_MS)
     }
 
-    /// Reads the log from its start to the high watermark, also what comes there meanwhile: markers do.
+    /// Replays the log up to the high watermark, including markers that are appended meanwhile.
     async fn load(&self, settings: M::Settings) -> io::Result<(M, M::Report, Vec<M::Effect>)> {
         let (mut offset, epoch) = {
             let machine = self.log.machine.borrow();
@@ -273,7 +266,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
             if found.error != ErrorCode::NONE {
                 return Err(io::Error::other(format!("{}", found.error)));
             }
-            // Nothing more: what is left below the high watermark was taken away by compaction.
+            // Compaction has removed the remaining records below the high watermark.
             let Some(range) = found.range else { break };
             let len = usize::try_from(range.whole_bytes).map_err(io::Error::other)?;
             let mut bytes = self.sys.read_at(&range.file, range.position, len).await?;
@@ -304,14 +297,15 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         Some(M::settings(shard, catalog.topic_by_id(self.log.key.topic)?))
     }
 
-    /// A producer id that nobody has, if there is one at hand.
+    /// An unused producer id, if one is available without waiting.
     fn fresh_id(&self) -> Option<ProducerId> {
         self.coordination.upgrade()?.producer_ids.take()
     }
 
-    /// Asks the coordinator, and resolves with its answer: for some requests after minutes.
+    /// Handles a request, and resolves with its response. Some requests take minutes.
     pub(crate) async fn call(self: &Rc<Self>, context: &M::Context, request: M::Request) -> M::Answer {
-        // Replicas may take for ever. The change stays on its way: it counts once they have it, and ends with this leadership.
+        // Replication has no time limit. After a timeout the change stays pending, until it is replicated or this
+        // leadership ends.
         let is_replicated = self.coordination.upgrade().is_some_and(|it| it.shard.is_in_cluster());
         let unanswered = (is_replicated && !M::waits_for_clients(&request)).then(|| request.clone());
         let (slot, effects) = {
@@ -339,7 +333,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         }
     }
 
-    /// As [`call`](Self::call), with an answer of the question's own type.
+    /// As [`call`](Self::call), with the response type that belongs to the request.
     pub(crate) async fn call_typed<Q: TypedRequest<M::Request, M::Answer>>(
         self: &Rc<Self>,
         context: &M::Context,
@@ -348,12 +342,11 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         Q::response_from(self.call(context, request.into_request()).await)
     }
 
-    /// Its partition's log.
     pub(crate) fn log(&self) -> &Rc<PartitionLog<S>> {
         &self.log
     }
 
-    /// Settings may have changed.
+    /// Applies the current settings.
     pub(crate) fn refresh(self: &Rc<Self>) {
         if let Some(settings) = self.current_settings() {
             self.advance(|machine, _| {
@@ -363,11 +356,11 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         }
     }
 
-    /// Answers what is open, and nothing from now on.
+    /// Fails all open requests, and all later ones.
     pub(crate) fn resign(self: &Rc<Self>) {
         let was = self.stage.replace(Stage::Resigned);
         if let Stage::Serving(machine) = was {
-            // Appends that it still wanted are not made: nobody was promised them.
+            // Appends are dropped: no client has an acknowledgement for them.
             for effect in machine.resign(self.now()) {
                 if let Step::Answer(id, answer) = M::step(effect) {
                     self.answer(id, answer);
@@ -401,7 +394,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         slot.fill(answer);
     }
 
-    /// Puts an append into the partition's queue, and tells the machine what became of it.
+    /// Queues an append in the partition, and reports its result to the machine.
     fn append(self: &Rc<Self>, append: Append) {
         let id = append.id;
         let batch = append.batch();
@@ -426,7 +419,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         }
     }
 
-    /// Wakes the timer if it would come too late.
+    /// Wakes the timer task if the next deadline has moved earlier.
     fn arm(&self) {
         if let (Some(deadline), Some(armed)) = (self.deadline(), self.armed.get())
             && deadline < armed
@@ -435,7 +428,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
         }
     }
 
-    /// Does what is due by time, until the coordinator resigns.
+    /// Runs the machine's timers until the coordinator resigns.
     async fn keep_time(self: Rc<Self>) {
         while let Some(deadline) = self.deadline() {
             if deadline <= self.sys.now() {
@@ -444,7 +437,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
                 continue;
             }
             self.armed.set(Some(deadline));
-            // Nothing lies between the look at the deadline and the first poll of this wait.
+            // No signal is lost: there is no await between reading the deadline and the first poll of this wait.
             if let Either::First(()) = first_of(self.sys.sleep_until(deadline), self.rearm.next()).await {
                 self.armed.set(None);
             }
@@ -467,13 +460,12 @@ impl<S: ShardSys, M: Machine<S>> Coordinators<S, M> {
         self.0.borrow().get(&index).cloned()
     }
 
-    /// All of them.
     pub(crate) fn all(&self) -> Vec<Rc<Coordinator<S, M>>> {
         self.0.borrow().values().cloned().collect()
     }
 
     /// Whether each partition of `topic` that this shard leads has its coordinator. Requests see an election before the
-    /// partition's log has taken it over.
+    /// partition's log has applied it.
     pub(crate) fn are_all_started(&self, shard: &Shard<S>, topic: &str) -> bool {
         let catalog = shard.catalog();
         let Some(topic) = catalog.topic_by_name(topic).filter(|_| shard.is_in_cluster()) else { return true };
@@ -486,7 +478,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinators<S, M> {
         })
     }
 
-    /// Has a partition coordinate, unless it does.
+    /// Starts the coordinator of a partition, unless it is running.
     pub(crate) fn start(&self, coordination: &Rc<Coordination<S>>, log: Rc<PartitionLog<S>>, topic: &Topic) {
         let index = log.key.index;
         if self.0.borrow().contains_key(&index) {
@@ -496,7 +488,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinators<S, M> {
         self.0.borrow_mut().insert(index, coordinator);
     }
 
-    /// Settings may have changed.
+    /// Applies the current settings to all coordinators.
     pub(crate) fn refresh(&self) {
         for coordinator in self.all() {
             coordinator.refresh();
@@ -511,7 +503,7 @@ impl<S: ShardSys, M: Machine<S>> Coordinators<S, M> {
         }
     }
 
-    /// Ends all of them, when the broker stops.
+    /// Ends all coordinators when the broker stops.
     pub(crate) fn resign(&self) {
         for coordinator in self.all() {
             coordinator.resign();

@@ -1,12 +1,12 @@
 //! Transactions whose coordinator and partitions are on different brokers.
 //!
-//! | who | asks | for |
+//! | sender | receiver | purpose |
 //! | --- | --- | --- |
 //! | the coordinator | the leader of a partition (WriteTxnMarkers) | the marker that ends the transaction there |
-//! | the leader of a partition | the coordinator (AddPartitionsToTxn) | whether the partition takes part, or to have it take part |
+//! | the leader of a partition | the coordinator (AddPartitionsToTxn) | verifies that the partition is in the transaction, or adds it |
 //!
-//! Both are asked again until they answer: the coordinator tries markers again by itself, and a producer gets an error after
-//! which it sends its batch again. Asking twice changes nothing.
+//! Both requests are idempotent, and are retried until they succeed. The coordinator retries markers itself. A failed
+//! verification gives the producer an error, and it sends its batch again.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -31,7 +31,7 @@ use crate::inter_node::peers::{Answer, Merge, PeerError, Peers, Route};
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
-/// Asks a broker at the address that the metadata has for it now.
+/// Sends a request to a broker at its address in the current metadata.
 async fn call_broker<S: ShardSys, R: Merge>(
     shard: &Shard<S>,
     peers: &Peers<S, R>,
@@ -50,7 +50,7 @@ async fn call_broker<S: ShardSys, R: Merge>(
 }
 
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
-    /// Has another broker write the markers of partitions that it leads, and tells the machine of each.
+    /// Sends markers to the broker that leads their partitions, and reports each result to the machine.
     pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: Mark) {
         let Some(coordination) = self.coordination.upgrade() else { return };
         let answered =
@@ -96,7 +96,7 @@ fn markers_request(mark: &Mark) -> WriteTxnMarkersRequest {
 }
 
 impl Merge for WriteTxnMarkersRequest {
-    /// The response names only the producer of each marker.
+    /// Merges only markers of different producers, because the response identifies a marker by its producer alone.
     fn merge(&mut self, other: &Self) -> bool {
         let is_here = |new: &WritableTxnMarker| self.markers.iter().any(|marker| marker.producer_id == new.producer_id);
         let fits = !other.markers.iter().any(is_here);
@@ -129,14 +129,14 @@ impl<S: ShardSys> Coordination<S> {
         Some((leader, replicas))
     }
 
-    /// The same for the partition that coordinates a transactional id.
+    /// As [`other_leader`](Self::other_leader), for the partition that coordinates a transactional id.
     pub(super) fn other_transaction_coordinator(&self, transactional_id: &str) -> Option<(NodeId, Replicas)> {
         let (index, _) = self.transaction_coordinator(transactional_id)?;
         let topic = self.shard.catalog().topic_by_name(TRANSACTION_TOPIC_NAME)?.image.id;
         self.other_leader(PartitionKey { topic, index })
     }
 
-    /// Asks another broker whether a partition takes part in a transaction, or has it take part.
+    /// Asks the coordinator on another broker to verify or add a partition.
     pub(super) async fn verify_elsewhere(
         &self,
         (coordinator, replicas): (NodeId, Replicas),
@@ -166,7 +166,7 @@ impl<S: ShardSys> Coordination<S> {
             let retry_at = self.shard.sys.now().plus_ms(VERIFICATION_RETRY_MS);
             match code {
                 ErrorCode::NONE => return Ok(()),
-                // The transaction before is being ended. Clients begin the next one at once.
+                // The previous transaction is still completing. Clients begin the next one at once.
                 ErrorCode::CONCURRENT_TRANSACTIONS if retry_at <= give_up => self.shard.sys.sleep_until(retry_at).await,
                 code => return Err(code),
             }
@@ -217,7 +217,7 @@ impl Merge for AddPartitionsToTxnRequest {
     }
 }
 
-/// The part of a response that answers one claim.
+/// Extracts the result of one verification from a merged response.
 fn verification_result(
     response: &AddPartitionsToTxnResponse,
     verification: &TransactionVerification,

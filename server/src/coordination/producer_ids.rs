@@ -1,7 +1,7 @@
 //! The producer ids that a shard may hand out.
 //!
-//! A block is recorded in the metadata log before its first id leaves. The next one is fetched in the background before the
-//! current one is used up, so requests seldom wait for it.
+//! A block is recorded in the metadata log before its first id leaves. The next one is fetched in the background before
+//! the current one is used up, so requests seldom wait for it.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -34,7 +34,7 @@ impl<S: ShardSys> ProducerIds<S> {
         Rc::new(Self { shard: Rc::clone(shard), current, next, fetching_since, fetched })
     }
 
-    /// An id that nobody has, if there is one at hand.
+    /// Takes an unused id, if one is available without waiting.
     pub(crate) fn take(self: &Rc<Self>) -> Option<ProducerId> {
         if self.current.borrow().is_empty() {
             self.current.swap(&self.next);
@@ -44,14 +44,14 @@ impl<S: ShardSys> ProducerIds<S> {
         id
     }
 
-    /// The same after [`await_block`](Self::await_block).
+    /// As [`take`](Self::take), after [`await_block`](Self::await_block).
     pub(crate) async fn next(self: &Rc<Self>) -> Option<ProducerId> {
         self.await_block().await;
         self.take()
     }
 
-    /// Waits until an id is at hand, or the fetch has failed. In a cluster the controllers may be away, so nobody waits for a
-    /// fetch that is older than [`CONTROLLER_WAIT_MS_MAX`].
+    /// Waits until an id is available or the fetch has failed. In a cluster the controllers may be down, so the wait
+    /// ends when the fetch is older than [`CONTROLLER_WAIT_MS_MAX`].
     pub(crate) async fn await_block(self: &Rc<Self>) {
         self.fetch_ahead();
         while let Some(since) = self.fetching_since.get().filter(|_| self.left() == 0) {

@@ -1,20 +1,20 @@
-//! Brings the records of coordinators to the partitions that Kafka expects them in, before any coordinator reads its log.
+//! Moves the records of coordinators to the partitions where Kafka expects them, before any coordinator loads its log.
 //!
 //! Directories of the first data format have groups and transactional ids with a negative hash in other partitions
-//! ([`corelane_core::coordinator::relocation`]). The run file says whether that was mended. Until then coordinators wait,
-//! and clients are told to come back (COORDINATOR_LOAD_IN_PROGRESS).
+//! ([`corelane_core::coordinator::relocation`]). The run file records whether they were moved. Until then coordinators
+//! wait, and clients get COORDINATOR_LOAD_IN_PROGRESS.
 //!
 //! | step | on the device | a crash here |
 //! | --- | --- | --- |
 //! | copies appended to the right partition | the originals | the next start copies again; equal records change nothing |
 //! | these logs synced | originals and copies | the same |
 //! | originals deleted | the copies | remaining originals are not newer, and are deleted; marked tombstones are not copied |
-//! | transactions told where their open offsets went | | the same |
+//! | transactions updated with the new partitions of their pending offsets | | the same |
 //! | the open originals aborted | the copies, pending | nothing is left to do |
-//! | run file replaced | it says that all is in place | the next start does not look |
+//! | run file replaced | the record of the completed move | the next start skips all this |
 //!
-//! Nobody can commit in between: no coordinator serves. Partitions are taken one after the other, so memory holds what
-//! two coordinators would.
+//! No commit can interfere, because no coordinator is serving. Partitions are handled one at a time, so this needs the
+//! memory of two coordinators.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -43,8 +43,8 @@ use crate::storage::files::run_file::RunFile;
 use crate::storage::read::ReadItem;
 use crate::sys::OpenMode;
 
-/// Mends the internal topics of a directory that needs it, on shard 0, before the node accepts connections. If that fails,
-/// as on a full disk, the node serves all that needs no coordinator and tries again until it succeeds.
+/// Repairs the internal topics on shard 0, before the node accepts connections. If that fails, as on a full disk, the
+/// node serves the requests that need no coordinator, and retries until it succeeds.
 pub(crate) async fn begin<S: ShardSys>(shard: &Rc<Shard<S>>, run: RunFile) {
     if let Err(error) = mend(shard, &run).await {
         tracing::error!(%error, "groups and transactions wait: their records cannot be moved to where Kafka keeps them");
@@ -76,10 +76,10 @@ async fn mend<S: ShardSys>(shard: &Rc<Shard<S>>, run: &RunFile) -> io::Result<()
     Ok(())
 }
 
-/// Moves what is in the wrong partition.
+/// Moves the records that are in the wrong partition.
 ///
 /// # Errors
-/// A partition cannot be read or written. What was moved until then stays so; the next call goes on.
+/// A partition cannot be read or written. Completed moves stay, and the next call continues.
 async fn relocate<S: ShardSys>(shard: &Rc<Shard<S>>) -> io::Result<()> {
     let mut moved = MovedOffsets::new();
     let mut originals = Vec::new();
@@ -108,7 +108,7 @@ async fn relocate<S: ShardSys>(shard: &Rc<Shard<S>>) -> io::Result<()> {
 /// A producer whose open transaction has offsets that were copied.
 struct Follower {
     producer: Producer,
-    /// Where its offsets may have gone.
+    /// The partitions to which its offsets may have moved.
     targets: Vec<PartitionIndex>,
     /// Nothing of its transaction stays in the old partition.
     is_alone: bool,
@@ -148,10 +148,10 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
         io::Error::other(format!("{}-{index}: {what}", self.name))
     }
 
-    /// Moves what is in partition `source` and belongs to others.
+    /// Moves the records of partition `source` that belong to other partitions.
     async fn relocate(&self, source: PartitionIndex, moved: &MovedOffsets) -> io::Result<Vec<Follower>> {
         let is_here = |id: &str| coordinator_partition(id, self.partitions) == source;
-        // Where open offsets have moved, transactions that are in the right place have to follow them, too.
+        // If pending offsets have moved, transactions that stay in this partition need an update too.
         let wanted = |id: &str| !is_here(id) || !moved.is_empty();
         let mut found = Survey::new(&wanted);
         self.read(source, &mut found).await?;
@@ -177,7 +177,8 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
         Ok(found.open_producers().map(follower).collect())
     }
 
-    /// Ends transactions in the partitions that their offsets have left. Where others stay, the real end comes later.
+    /// Aborts transactions in the partitions that all their offsets have left. Elsewhere, the regular marker ends them
+    /// later.
     async fn abort(&self, originals: &[(PartitionIndex, Producer)]) -> io::Result<()> {
         let catalog = self.shard.catalog();
         let epoch = |index| catalog.topic_by_id(self.id)?.image.partition(index).map(|found| found.leader_epoch);
@@ -254,7 +255,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
         Ok(())
     }
 
-    /// Has the device take everything that a partition was given.
+    /// Syncs all segments of a partition and its directory.
     async fn sync(&self, index: PartitionIndex) -> io::Result<()> {
         let sys = &self.shard.sys;
         let name = PartitionDirectory::live(self.name, index).name();

@@ -1,4 +1,4 @@
-//! Coordinators of transactions, and the markers that they have written.
+//! Runs transaction coordinators, and writes their markers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -108,7 +108,7 @@ impl<S: ShardSys> Machine<S> for TransactionCoordinator {
 }
 
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
-    /// Has the owners of the partitions write their markers, and tells the machine of each.
+    /// Sends markers to the owners of the partitions, and reports each result to the machine.
     async fn mark(self: Rc<Self>, mark: Mark) {
         let Some(coordination) = self.coordination.upgrade() else { return };
         let shard = &coordination.shard;
@@ -139,7 +139,7 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
             names.push(partition);
             items.push(item);
         }
-        // On their own, so that a slow leader or follower holds up only its own partitions.
+        // Separate tasks, so that a slow leader or follower delays only its own partitions.
         for ((leader, replicas), partitions) in elsewhere {
             let mark = Mark { partitions, ..mark.clone() };
             self.sys.spawn("markers of another broker", Rc::clone(&self).mark_elsewhere(leader, replicas, mark));
@@ -156,7 +156,7 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
         self.note_marked(&transactional_id, gone.into_iter().map(|partition| (partition, Marked::Gone)).chain(marked));
     }
 
-    /// Tells the machine what became of markers.
+    /// Reports the results of marker writes to the machine.
     pub(super) fn note_marked(
         self: &Rc<Self>,
         transactional_id: &KafkaString,
@@ -168,10 +168,9 @@ impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     }
 }
 
-/// What a shard does for transactions.
 impl<S: ShardSys> Coordination<S> {
-    /// Ends transactions in partitions. Committed offsets count before this is answered. A marker that is not on all replicas
-    /// by the deadline gets REQUEST_TIMED_OUT, and stays on its way.
+    /// Writes transaction markers. Committed offsets take effect before this returns. A marker that is not on all
+    /// replicas by the deadline gets REQUEST_TIMED_OUT, but its write continues.
     pub(crate) async fn write_markers(
         self: &Rc<Self>,
         items: Vec<MarkerItem>,
@@ -185,7 +184,7 @@ impl<S: ShardSys> Coordination<S> {
         }
     }
 
-    /// Writes a marker, or waits for the one that it repeats.
+    /// Writes a marker, or waits for the same marker of an earlier attempt.
     async fn write_marker_by(self: &Rc<Self>, item: MarkerItem, deadline: Monotonic) -> Result<(), ErrorCode> {
         let log = self.shard.partitions.served(item.partition)?;
         log.check_leads().map_err(|error| error.code)?;
@@ -218,7 +217,7 @@ impl<S: ShardSys> Coordination<S> {
         }
     }
 
-    /// The marker takes its place in the partition's queue with this call.
+    /// Queues the marker in the partition at once, before the future is polled.
     fn write_marker(self: &Rc<Self>, item: MarkerItem) -> impl Future<Output = Result<(), ErrorCode>> + use<S> {
         let appended =
             self.shard.partitions.served(item.partition).and_then(|log| match item.incoming(self.shard.sys.wall()) {
@@ -236,7 +235,7 @@ impl<S: ShardSys> Coordination<S> {
         }
     }
 
-    /// Asks the coordinator of a transactional id, wherever it is.
+    /// Sends a request to the shard that coordinates a transactional id.
     pub(crate) async fn ask_transaction(self: &Rc<Self>, transactional_id: &str, request: Request) -> Answer {
         let Some((partition, owner)) = self.transaction_coordinator(transactional_id) else {
             return request.refuse(ErrorCode::COORDINATOR_NOT_AVAILABLE);
@@ -245,13 +244,13 @@ impl<S: ShardSys> Coordination<S> {
         *self.shard.call(owner, call).await
     }
 
-    /// The partition that a transactional id maps to, and the shard that coordinates it; none before somebody has asked for
-    /// a coordinator.
+    /// The partition that a transactional id maps to, and the shard that coordinates it. `None` until the first search
+    /// for a coordinator has created the topic.
     pub(crate) fn transaction_coordinator(&self, transactional_id: &str) -> Option<(PartitionIndex, ShardId)> {
         self.shard.coordinator_of(TRANSACTION_TOPIC_NAME, transactional_id)
     }
 
-    /// Whether a partition takes part in a transaction, or, if the client leaves that to us, has it take part.
+    /// Verifies that a partition is in a transaction, or adds it if the client leaves that to the broker (KIP-890).
     pub(crate) async fn verify_partition(
         self: Rc<Self>,
         verification: TransactionVerification,
@@ -266,7 +265,7 @@ impl<S: ShardSys> Coordination<S> {
         }
     }
 
-    /// The same, if the transactional id is coordinated by this broker.
+    /// As [`verify_partition`](Self::verify_partition), for a transactional id that this broker coordinates.
     pub(crate) async fn verify_here(
         self: &Rc<Self>,
         verification: TransactionVerification,
@@ -288,14 +287,14 @@ impl<S: ShardSys> Coordination<S> {
     }
 }
 
-/// What an owner's answer means for the transaction.
+/// Maps the result of a marker write to its meaning for the transaction.
 pub(super) fn marked(result: Result<(), ErrorCode>) -> Marked {
     match result {
         Ok(()) => Marked::Written,
-        // A later generation of the producer has written there, which it can only after this one's end.
+        // A later producer epoch has written there, which is only possible after this transaction has ended.
         Err(ErrorCode::INVALID_PRODUCER_EPOCH) => Marked::Written,
         Err(ErrorCode::TRANSACTION_COORDINATOR_FENCED) => Marked::Fenced,
-        // Its owner may not have opened it yet, too. What is no more, the metadata says.
+        // The owner may not have opened the log yet. Only the metadata shows that a partition is deleted.
         Err(_) => Marked::NotYet,
     }
 }

@@ -1,4 +1,4 @@
-//! How this node is let in by others: it speaks TLS where they want that, and logs in by SASL.
+//! Authenticates this node to other nodes, by TLS and SASL.
 
 use std::io;
 use std::sync::Arc;
@@ -15,17 +15,17 @@ use crate::transport::encrypted::Encrypted;
 
 const LOGGER: &str = "corelane_server::cluster::access";
 
-/// What to do about an error that says that this node's user lacks a right.
+/// The remedy for an authorization error of this node's user.
 pub(crate) const RIGHTS: &str = "allow this node's user ClusterAction on the cluster, and Describe on all topics: \
                                  `kafka-acls --add --allow-principal User:NAME --operation ClusterAction --cluster`, or \
                                  name it in super.users";
 
-/// Whether an error says that this node's user lacks a right.
+/// Whether an error means that this node's user is not authorized.
 pub(crate) fn lacks_right(error: ErrorCode) -> bool {
     matches!(error, ErrorCode::CLUSTER_AUTHORIZATION_FAILED | ErrorCode::TOPIC_AUTHORIZATION_FAILED)
 }
 
-/// What the other nodes of the cluster want of those who connect to them.
+/// The TLS settings and credentials for connections to controllers and to other brokers.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterAccess {
     pub(crate) controllers: NodeAccess,
@@ -36,7 +36,7 @@ impl ClusterAccess {
     /// Reads keys and certificates with `read_file`.
     ///
     /// # Errors
-    /// Which setting or file is wrong, and what to do about it.
+    /// A setting or file is invalid. The error names it and the remedy.
     pub(crate) fn open(
         config: &BrokerConfig,
         read_file: impl Fn(&str) -> io::Result<Vec<u8>>,
@@ -60,11 +60,10 @@ impl ClusterAccess {
     }
 }
 
-/// What one kind of nodes wants.
+/// The TLS settings and credentials for one kind of node.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodeAccess {
     tls: Option<TlsConnector>,
-    /// As whom this node logs in.
     pub(crate) credentials: Option<Arc<Credentials>>,
 }
 
@@ -79,12 +78,12 @@ impl NodeAccess {
         }
     }
 
-    /// Whether a connection takes more than to be opened.
+    /// Whether a connection needs a TLS handshake or a login.
     pub(crate) fn is_secured(&self) -> bool {
         self.tls.is_some() || self.credentials.is_some()
     }
 
-    /// Begins TLS on a new connection to `host`, if there is to be any.
+    /// Performs the TLS handshake on a new connection to `host`, if TLS is configured.
     pub(crate) async fn begin_tls<S: Sys>(
         &self,
         sys: &S,
@@ -109,7 +108,7 @@ impl NodeAccess {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
             }
             session.has_received(incoming);
-            // A signature takes longer than a shard may be held.
+            // Signing would block the shard for too long.
             let (continued, outcome) = sys
                 .spawn_blocking(move || {
                     let outcome = session.decrypt(&mut BytesMut::new(), 0);
@@ -118,7 +117,7 @@ impl NodeAccess {
                 .await;
             session = continued;
             if let Err(error) = outcome {
-                // The alert, for the log of the other side. It is of no use to wait for it.
+                // Send the alert for the other node's log. A failure to send it does not matter.
                 let _ = sys.send(connection, vec![session.take_outgoing()]).await;
                 return Err(io::Error::new(io::ErrorKind::InvalidData, connector.explain(host, &error)));
             }
@@ -143,7 +142,7 @@ impl Secured {
         missing_bytes: usize,
     ) -> (io::Result<usize>, BytesMut) {
         let (received, buffer) = self.records.receive(sys, connection, buffer, missing_bytes).await;
-        // Since TLS 1.3, a node says only here that it refuses our certificate.
+        // In TLS 1.3, the rejection of our certificate arrives only after the handshake.
         let explained =
             received.map_err(|error| match error.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>()) {
                 Some(of_tls) => io::Error::new(error.kind(), self.connector.explain(&self.host, of_tls)),

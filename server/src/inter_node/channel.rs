@@ -1,7 +1,6 @@
-//! A connection to another node of the cluster, on which one request follows the other.
+//! A connection to another node of the cluster, with one request in flight.
 //!
-//! Where the other node wants TLS or a login, both are done when the connection is opened. On a plain one the bytes go as they
-//! are.
+//! The TLS handshake and the SASL login, if required, happen when the connection is opened.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -31,21 +30,21 @@ pub(crate) struct Channel<S: Sys> {
     sys: S,
     connection: S::Connection,
     tls: Option<Box<Secured>>,
-    /// As whom this node logs in, if it has to.
+    /// The SASL credentials, if a login is required.
     credentials: Option<Arc<Credentials>>,
     /// When the next login is due, if the session has an end.
     renewal_at: Option<Monotonic>,
     client_id: KafkaString,
     next_correlation_id: i32,
     received: BytesMut,
-    /// What the other side serves, by API key; empty if it was not asked.
+    /// The other node's API versions, by API key. Empty before [`negotiate`](Self::negotiate).
     versions: BTreeMap<i16, RangeInclusive<i16>>,
 }
 
-/// Bounds a future by time.
+/// Runs a future with a timeout.
 ///
 /// # Errors
-/// Its own, and [`io::ErrorKind::TimedOut`].
+/// The future's error, or [`io::ErrorKind::TimedOut`].
 pub(crate) async fn within<S: Sys, T>(
     sys: &S,
     timeout_ms: u64,
@@ -57,8 +56,8 @@ pub(crate) async fn within<S: Sys, T>(
     }
 }
 
-/// Connects to the first address that answers. An address that drops packets would use up the caller's time, so the next one is
-/// tried beside it after a moment.
+/// Connects to the first address that answers. An address that drops packets would use up the caller's time, so the
+/// next one is tried beside it after a moment.
 async fn connect_to_any<S: Sys>(sys: &S, addresses: Vec<SocketAddr>) -> io::Result<S::Connection> {
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
     let mut untried = addresses.into_iter();
@@ -92,10 +91,10 @@ async fn connect_to_any<S: Sys>(sys: &S, addresses: Vec<SocketAddr>) -> io::Resu
 }
 
 impl<S: Sys> Channel<S> {
-    /// Connects to the first address of a host that answers, and is let in there.
+    /// Connects to the first address of a host that answers, and authenticates.
     ///
     /// # Errors
-    /// Nobody answers, or one side does not trust the other: the cause and the remedy.
+    /// No address answers, or authentication fails. The error names the cause and the remedy.
     pub(crate) async fn open(
         sys: &S,
         host: &str,
@@ -119,7 +118,7 @@ impl<S: Sys> Channel<S> {
         Ok(channel)
     }
 
-    /// Logs in, if the other side wants that.
+    /// Logs in by SASL, if there are credentials.
     async fn log_in(&mut self) -> io::Result<()> {
         let Some(credentials) = &self.credentials else { return Ok(()) };
         let refused = |why| io::Error::new(io::ErrorKind::PermissionDenied, why);
@@ -129,7 +128,7 @@ impl<S: Sys> Channel<S> {
         let mut request = login.begin(&answer).map_err(refused)?;
         loop {
             let answer = self.exchange(AUTHENTICATE_VERSION, &request).await?;
-            // To hash a password takes longer than a shard may be held.
+            // Hashing a password would block the shard for too long.
             let stepped = self.sys.spawn_blocking(move || {
                 let step = login.step(answer);
                 (login, step)
@@ -146,7 +145,7 @@ impl<S: Sys> Channel<S> {
         }
     }
 
-    /// Asks which versions the other side serves.
+    /// Fetches the other node's API versions.
     pub(crate) async fn negotiate(&mut self) -> io::Result<()> {
         const VERSION: i16 = 3;
         let request = ApiVersionsRequest {
@@ -161,7 +160,7 @@ impl<S: Sys> Channel<S> {
         Ok(())
     }
 
-    /// What the other side serves, by API key.
+    /// The other node's API versions, by API key.
     pub(crate) fn versions(&self) -> &BTreeMap<i16, RangeInclusive<i16>> {
         &self.versions
     }
@@ -230,7 +229,7 @@ impl<S: Sys> Channel<S> {
             };
             self.received = buffer;
             if count? == 0 {
-                // What a listener with TLS or logins does to those who begin in another way.
+                // A TLS or SASL listener closes the connection if the first bytes are of another protocol.
                 let hint = if self.next_correlation_id <= 1 { "; compare the protocol of its listener" } else { "" };
                 let why = format!("the node closed the connection{hint}");
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));

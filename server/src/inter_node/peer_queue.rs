@@ -1,16 +1,16 @@
 //! Decides which of the requests for one broker are sent next, and which of them together.
 //!
-//! A broker answers a marker when all in-sync replicas have it, and answers the requests of a connection in order. So one slow
-//! follower would delay everything that shares a request or a connection with a marker of its partitions: briefly if the leader
-//! runs Corelane, and until the request times out if it runs Apache Kafka. Requests therefore wait in lanes, one for each set of
-//! replicas, and a batch never mixes lanes.
+//! A broker answers a marker when all in-sync replicas have it, and answers the requests of a connection in order. So
+//! one slow follower would delay everything that shares a request or a connection with a marker of its partitions:
+//! briefly if the leader runs Corelane, and until the request times out if it runs Apache Kafka. Requests therefore
+//! wait in lanes, one for each set of replicas, and a batch never mixes lanes.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use corelane_core::base::{Monotonic, NodeId};
 use corelane_core::limits::{PEER_ANSWER_MS_MAX, PEER_BATCH_MAX, PEER_CONNECTIONS_MAX, PEER_LANE_REQUESTS_MAX};
 
-/// The brokers that the answer to a request waits for, in ascending order.
+/// The brokers on which a request's response depends, in ascending order.
 pub(crate) type Replicas = Vec<NodeId>;
 
 /// The requests for one broker that are not sent yet.
@@ -21,7 +21,7 @@ pub(crate) struct PeerQueue<T> {
 }
 
 struct Lane<T> {
-    /// Each with the time at which it came.
+    /// Requests with their arrival times.
     waiting: VecDeque<(Monotonic, T)>,
     in_flight: usize,
 }
@@ -38,8 +38,8 @@ impl<T> PeerQueue<T> {
         lane.waiting.push_back((now, request));
     }
 
-    /// Takes out a batch that may be sent now; [`finished`](Self::finished) must follow. `joins` adds a request to the batch or
-    /// leaves it for a later one. It must take the first.
+    /// Takes a batch that may be sent now; [`finished`](Self::finished) must follow. `joins` returns true to add a
+    /// request to the batch, and false to leave it queued. It must accept the first request.
     pub(crate) fn next_batch(&mut self, mut joins: impl FnMut(&T) -> bool) -> Option<(Replicas, Vec<T>)> {
         // Half of the connections are kept for lanes that have none, so that slow lanes cannot take them all.
         let lane_max = match self.in_flight {
@@ -91,7 +91,7 @@ mod tests {
         vec![NodeId(0), NodeId(i32::try_from(follower).unwrap())]
     }
 
-    /// Queues a request, and gives the batch that may be sent then.
+    /// Queues a request, and returns the batch that may be sent then.
     fn offer(queue: &mut PeerQueue<usize>, follower: usize, request: usize) -> Option<Vec<usize>> {
         queue.push(lane(follower), NOW, request);
         queue.next_batch(|_| true).map(|(_, batch)| batch)

@@ -1,9 +1,9 @@
 //! Requests to the other brokers of a cluster, apart from those that fetch replicas.
 //!
 //! A shard has separate connections for each broker and each kind of request, with one request in flight on each.
-//! [`peer_queue`](super::peer_queue) decides which requests are merged into one. A request fails if it is not sent within
-//! [`PEER_ANSWER_MS_MAX`], or not answered within as much again. It fails at once when the controllers fence its broker: one that
-//! has fallen silent closes no connection.
+//! [`peer_queue`](super::peer_queue) decides which requests are merged into one. A request fails if it is not sent
+//! within [`PEER_ANSWER_MS_MAX`], or not answered within as much again. It fails at once when the controllers fence its
+//! broker, because an unresponsive broker closes no connection.
 //!
 //! Each queued request has a transaction or a producer's batch waiting for it, which bounds the queues.
 
@@ -28,12 +28,12 @@ pub(crate) type Address = (KafkaString, u16);
 
 /// A request of which several can be sent as one.
 pub(crate) trait Merge: Request + Default + 'static {
-    /// Adds the parts of another request, unless the response could not tell them from those that are here. An empty request
-    /// takes any.
+    /// Adds the parts of another request. Returns false if their results could not be distinguished in the response. An
+    /// empty request accepts any other.
     fn merge(&mut self, other: &Self) -> bool;
 }
 
-/// The response to a merged request, in which each sender finds its own part, or why there is none.
+/// The response to a merged request, or its error. All senders share it, and each finds its own part.
 pub(crate) type Answer<R> = Result<Rc<<R as Request>::Response>, Rc<PeerError>>;
 
 /// The reason why a request to another broker got no response.
@@ -50,7 +50,7 @@ pub(crate) enum PeerError {
 /// A request, and the slot for its answer.
 type Queued<R> = (R, Rc<Slot<Answer<R>>>);
 
-/// How a shard reaches another broker, by the metadata of now.
+/// The route from a shard to another broker, according to the current metadata.
 pub(crate) struct Route {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
@@ -70,11 +70,11 @@ struct Peer<S: Sys, R: Merge> {
     client_id: KafkaString,
     access: RefCell<NodeAccess>,
     queue: RefCell<PeerQueue<Queued<R>>>,
-    /// A task is about to look at the queue.
+    /// A task is about to dispatch the queue.
     is_dispatch_due: Cell<bool>,
-    /// Connections without a request, and since when. The last was used last.
+    /// Idle connections, each with the time of its last use. The most recent one is last.
     idle: RefCell<Vec<(Monotonic, Channel<S>)>>,
-    /// The broker was fenced, or has registered anew.
+    /// The broker was fenced, or has registered again.
     is_gone: Cell<bool>,
     /// One for each request in flight, raised when the broker is gone.
     interrupts: RefCell<Vec<Rc<Signal>>>,
@@ -87,10 +87,10 @@ impl<S: Sys, R: Merge> Default for Peers<S, R> {
 }
 
 impl<S: Sys, R: Merge> Peers<S, R> {
-    /// Asks a broker, whose answer waits for these replicas.
+    /// Sends a request to a broker. `replicas` are the brokers on which the response depends.
     ///
     /// # Errors
-    /// It cannot be reached, does not serve the request, or gives no answer in time.
+    /// The broker is unreachable, does not serve the request, or does not respond in time.
     pub(crate) async fn call(&self, sys: &S, route: Route, replicas: Replicas, request: R) -> Answer<R> {
         let peer = self.peer(sys, route);
         let answer = Rc::new(Slot::default());
@@ -120,7 +120,7 @@ impl<S: Sys, R: Merge> Peers<S, R> {
         Rc::clone(peer)
     }
 
-    /// Gives up the connections and requests to brokers that are fenced, or have registered anew.
+    /// Drops the connections and fails the requests to brokers that are fenced, or have registered again.
     pub(crate) fn metadata_changed(&self, image: &MetadataImage) {
         self.0.borrow_mut().retain(|id, peer| {
             let stays = image.broker(*id).is_some_and(|it| !it.fenced && it.broker_epoch == peer.broker_epoch);
@@ -134,7 +134,8 @@ impl<S: Sys, R: Merge> Peers<S, R> {
 }
 
 impl<S: Sys, R: Merge> Peer<S, R> {
-    /// Sends what may be sent, after the shard's other tasks have had their turn: a Produce asks about many partitions at once.
+    /// Dispatches the queue after the shard's other tasks have run, so that the verifications of one Produce are
+    /// merged.
     fn dispatch_soon(self: &Rc<Self>) {
         if self.is_dispatch_due.replace(true) {
             return;

@@ -1,8 +1,8 @@
 //! Prepares the data directories when the metadata is known for the first time, before any partition is opened.
 //!
-//! A broker of a cluster may wait long for that, and may be stopped meanwhile. Its record of a clean stop stays until then, so
-//! that the controllers can still elect it after the next start. Strays are found here because no log is open yet: later, a
-//! directory may belong to a topic that the catalog does not list yet.
+//! A broker of a cluster may wait long for that, and may be stopped meanwhile. Its clean shutdown file stays until
+//! then, so that the controllers can still elect it after the next start. Stray partitions are detected here because no
+//! log is open yet: later, a directory may belong to a topic that the catalog does not list yet.
 
 use std::io;
 use std::path::Path;
@@ -18,7 +18,7 @@ use crate::storage::files::run_file::CLEAN_SHUTDOWN;
 
 const LOGGER: &str = "corelane_server::node::first_publication";
 
-/// Puts the strays of all data directories aside.
+/// Renames the stray partitions of all data directories.
 pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog) {
     for root in shard.settings.directories() {
         // A stray that stays does no harm: a new topic of its name finds the other topic id in it.
@@ -29,8 +29,8 @@ pub(crate) async fn prepare_directories<S: ShardSys>(shard: &Shard<S>, catalog: 
     }
 }
 
-/// Renames directories of partitions that the metadata does not know, as Kafka does: a topic whose deletion was recorded
-/// and not finished before a crash, or something that was copied here. They are kept for a person to look at.
+/// Renames the directories of partitions that the metadata does not know, as Kafka does. They come from a deletion that
+/// a crash interrupted, or were copied here. They are kept for the operator to inspect.
 async fn put_strays_aside<S: ShardSys>(sys: &S, catalog: &Catalog, root: &Path) -> io::Result<()> {
     for entry in sys.list(root.to_owned()).await? {
         let Some(directory) = PartitionDirectory::parse(&entry.name).filter(|_| entry.is_directory) else { continue };

@@ -1,5 +1,4 @@
-//! The topics in which the broker keeps its own state: how many partitions and which settings they get, whoever has them
-//! made.
+//! The partition counts and settings of the internal topics. They apply no matter who requests the creation.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +10,7 @@ use corelane_core::metadata::{
 };
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
-/// The setting that every internal topic has had since it was made, unless it was made like an ordinary topic.
+/// Every internal topic has this setting, unless it was created like an ordinary topic.
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// Partitions and settings of an internal topic, as in Kafka; `None` for other topics.
@@ -44,7 +43,7 @@ fn internal<'a>(config: &'a BrokerConfig, name: &str) -> Option<(i32, Vec<(&'a s
 /// Number of partitions, number of replicas, and settings.
 type Shape<'a> = (i32, i16, Vec<(&'a str, &'a str)>);
 
-/// With which a broker of a cluster has an internal topic made; `None` for other topics.
+/// The shape that a broker of a cluster requests for an internal topic; `None` for other topics.
 pub(crate) fn of_cluster<'a>(config: &'a BrokerConfig, name: &str) -> Option<Shape<'a>> {
     let (partitions, mut configs) = internal(config, name)?;
     let replicas = match name {
@@ -58,7 +57,7 @@ pub(crate) fn of_cluster<'a>(config: &'a BrokerConfig, name: &str) -> Option<Sha
     Some((partitions, config.value(replicas)?.parse().ok()?, configs))
 }
 
-/// Gives an internal topic what the request does not say.
+/// Fills in the partition count and settings that the request for an internal topic omits.
 pub(crate) fn complete<'a>(config: &'a BrokerConfig, mut topic: NewTopic<'a>) -> NewTopic<'a> {
     let Some((partitions, mut configs)) = internal(config, topic.name) else { return topic };
     if topic.partition_count == -1 && topic.assignments.is_empty() {
@@ -69,9 +68,9 @@ pub(crate) fn complete<'a>(config: &'a BrokerConfig, mut topic: NewTopic<'a>) ->
     topic
 }
 
-/// Mends an internal topic that an earlier release made like an ordinary one, because a client had named it before there was
-/// a group or a transaction: retention would delete the state in it. Its records are moved to their partitions afterwards
-/// ([`crate::coordination::relocation`]).
+/// Repairs an internal topic that an earlier release created like an ordinary one, because a client had named it before
+/// there was a group or a transaction. Retention would delete the state in it. Its records are moved to their
+/// partitions afterwards ([`crate::coordination::relocation`]).
 pub(crate) fn mend(
     config: &BrokerConfig,
     image: &MetadataImage,

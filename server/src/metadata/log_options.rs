@@ -1,5 +1,5 @@
-//! How the metadata log is opened: by the controller of a single node, which writes it, and by a broker of a cluster, which keeps a
-//! copy.
+//! The options for opening the metadata log. The controller of a single node writes this log, and a broker of a cluster
+//! keeps a copy.
 
 use std::rc::Rc;
 
@@ -15,7 +15,7 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::recovery::open::OpenOptions;
 
-/// The options for the metadata log of this node. It is synced after so many records.
+/// The options for the metadata log of this node. It is synced after every `flush_messages` records.
 pub(crate) fn metadata_log<'a, S: ShardSys>(
     shard: &'a Shard<S>,
     start: &'a StartFacts,
@@ -32,25 +32,24 @@ pub(crate) fn metadata_log<'a, S: ShardSys>(
         leadership,
         node: settings.config.node_id,
         checkpoints: &start.directories.metadata().checkpoints,
-        // A broker of a cluster fetches from the controllers what its copy lacks.
+        // A broker of a cluster fetches missing records from the controllers.
         is_cache: shard.is_in_cluster(),
         // A start reads and checks every batch of this log, wherever its recovery point is.
         lower_entries: Rc::new(|_, _| Box::pin(std::future::ready(Ok(())))),
-        // Its records are nobody's traffic.
+        // Metadata records do not count as topic traffic.
         traffic: Rc::default(),
         stages: Rc::clone(&shard.counters.stages),
         may_use_direct_io: false,
         write_batcher: Rc::clone(&shard.write_batcher),
         open_files: Rc::clone(&shard.open_files),
         notify: Rc::new(|_| {}),
-        // Nobody has transactions there.
+        // The metadata log has no producer transactions.
         verify_with_coordinator: Rc::new(|_, _| Box::pin(std::future::ready(Err(ErrorCode::NOT_COORDINATOR)))),
         on_progress: None,
     }
 }
 
-/// The metadata log's own configuration, as Kafka keeps it: kept whatever its size and age; only a snapshot lets go of what lies
-/// below it.
+/// The settings of the metadata log, as in Kafka. Retention is off: segments are deleted only below a snapshot.
 fn metadata_log_settings(broker: &BrokerConfig, flush_messages: i64) -> LogSettings {
     let overrides = [
         ("flush.messages", flush_messages.to_string()),

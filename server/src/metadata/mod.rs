@@ -1,4 +1,5 @@
-//! The cluster's metadata on this node: where it is decided, what every shard knows of it, and its snapshots.
+//! The parts that a single node's controller and a cluster's broker share: the metadata log's options and snapshots,
+//! the publication of images to the shards, and the settings of internal topics.
 
 pub(crate) mod first_publication;
 pub(crate) mod internal_topics;
@@ -13,7 +14,7 @@ use corelane_core::metadata::{MetadataDelta, MetadataImage, unserved_groups};
 /// The metadata log's partition.
 pub(crate) const METADATA_PARTITION: PartitionIndex = PartitionIndex(0);
 
-/// Says at a start which kinds of groups the cluster has turned on in vain.
+/// Warns at startup of group types that the cluster has enabled and this broker does not serve.
 pub(crate) fn warn_of_unserved_groups(image: &MetadataImage) {
     let kinds = unserved_groups(image);
     if !kinds.is_empty() {
@@ -24,7 +25,7 @@ pub(crate) fn warn_of_unserved_groups(image: &MetadataImage) {
     }
 }
 
-/// Names the topic settings that Kafka's controllers have stored, and that this broker would have refused.
+/// Warns of topic settings that Kafka's controllers have stored and this broker would have refused.
 pub(crate) fn warn_of_ignored_settings(before: &MetadataImage, after: &MetadataImage, delta: &MetadataDelta) {
     for topic in delta.topics.iter().map(|change| &*change.name) {
         let Some(overrides) = after.topic_config(topic) else { continue };

@@ -25,7 +25,7 @@ pub(crate) async fn next_catalog<S: ShardSys>(
         first_publication::prepare_directories(shard, &catalog).await;
     }
     if delta.configs.contains(&broker_resource(shard.settings.config.node_id.to_string())) {
-        // As in Kafka, each change of this broker's settings has it look whether its certificates are renewed.
+        // As in Kafka, each change of this broker's settings reloads its certificates.
         let (listeners, is_accepted) = before.tls.renewed(&shard.sys, &catalog.broker, is_start).await;
         catalog.tls = listeners;
         // A certificate that a listener refuses, for example for its subject, must not be shown to other nodes.

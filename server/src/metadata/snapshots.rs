@@ -1,18 +1,18 @@
-//! Snapshots of the metadata log: read at a start, written when one is due, removed with the log below them.
+//! Reads and writes snapshots of the metadata log, and deletes old snapshots and segments.
 //!
-//! A snapshot holds what is on the device in the log already, so it adds nothing and may be missing; but once it lets
-//! older things go, the newest one and the log behind it are the cluster. The order that keeps this so:
+//! A snapshot holds only records that are already durable in the log, so a new one may be lost without harm. Once older
+//! segments are deleted, the newest snapshot and the log after it are the only copy. This order keeps them safe:
 //!
 //! | step | a crash here leaves |
 //! | --- | --- |
 //! | `….checkpoint.part` is written, then synced | a part, which the next start removes |
-//! | it is renamed to `….checkpoint`, then the directory is synced | the part or the whole snapshot; all it stands for is still there |
-//! | where size or age want it, the log's start is raised to the end of a snapshot, the newest at most | nothing: a start knows it by what is there |
+//! | it is renamed to `….checkpoint`, then the directory is synced | the part or the whole snapshot; its records are still in the log |
+//! | if size or age require it, the log start is raised to the end of a snapshot, the newest at most | nothing: a start derives the log start from the files |
 //! | segments wholly below are removed, the oldest first, the directory synced after each | the log from one of them on, without a gap |
 //! | snapshots below are removed | some of them; they are removed later |
 //!
-//! Encoding happens on a helper thread; writing and removing are a background task, one at a time. Changes of the
-//! metadata go on meanwhile and are not in the snapshot.
+//! A helper thread encodes the snapshot. One background task at a time writes and deletes files. Metadata changes
+//! continue meanwhile, and are not in the snapshot.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -47,27 +47,25 @@ const BEGINNING_BYTES: usize = 64 * 1024;
 pub(crate) struct Snapshots {
     directory: PathBuf,
     rules: SnapshotRules,
-    /// Those that are there, whole and synced.
+    /// The complete, synced snapshots.
     files: RefCell<BTreeMap<(Offset, LeaderEpoch), SnapshotFile>>,
-    /// Bytes of the log behind the newest.
+    /// Bytes appended to the log since the newest snapshot.
     bytes_since: Cell<u64>,
-    /// When the newest was begun, or this run.
+    /// When the newest snapshot was begun, or when the node started.
     begun: Cell<Monotonic>,
-    /// When it was last looked for what can go.
+    /// When the last cleanup began.
     cleaned: Cell<Monotonic>,
-    /// A task writes or removes.
+    /// The background task is running.
     busy: Cell<bool>,
     /// Raised when that task has ended.
     idle: Signal,
-    /// Nothing is begun any more: the node stops.
+    /// The node is stopping, so no task may start.
     closed: Cell<bool>,
 }
 
-/// What a start found beside and in the metadata log.
+/// The result of reading the metadata directory at startup.
 pub(crate) struct ReadMetadata {
-    /// What they say.
     pub(crate) recovered: RecoveredMetadata,
-    /// What there is of snapshots.
     pub(crate) snapshots: FoundSnapshots,
 }
 
@@ -78,14 +76,13 @@ pub(crate) struct FoundSnapshots {
     bytes_since: u64,
 }
 
-/// What a snapshot says: the metadata on the device, and who decides about it.
+/// The contents of a snapshot: the durable metadata and the voters.
 pub(crate) struct Contents {
     pub(crate) image: Arc<MetadataImage>,
     pub(crate) voters: Vec<Voter>,
 }
 
 impl Snapshots {
-    /// Takes over what a start found.
     pub(crate) fn new<S: Sys>(sys: &S, directory: PathBuf, rules: SnapshotRules, found: FoundSnapshots) -> Self {
         Self {
             directory,
@@ -100,12 +97,12 @@ impl Snapshots {
         }
     }
 
-    /// So many bytes more are in the log.
+    /// Counts bytes that were appended to the log.
     pub(crate) fn appended(&self, bytes: u64) {
         self.bytes_since.set(self.bytes_since.get().saturating_add(bytes));
     }
 
-    /// Begins, in the background, what is due. `contents` are those of now; asked for only if a snapshot is written.
+    /// Starts a snapshot or a cleanup in the background if one is due. `contents` is called only for a snapshot.
     pub(crate) fn tend<S: Sys>(self: &Rc<Self>, log: &Rc<PartitionLog<S>>, contents: impl FnOnce() -> Contents) {
         let sys = &log.sys;
         if self.closed.get() || self.busy.get() {
@@ -119,7 +116,7 @@ impl Snapshots {
         }
         let contents = is_due.then(contents);
         if is_due {
-            // Whatever comes of it: one that fails is tried again when the next is due.
+            // Reset even if the write fails: the next attempt comes when the next snapshot is due.
             self.bytes_since.set(0);
             self.begun.set(sys.now());
         }
@@ -140,7 +137,7 @@ impl Snapshots {
         });
     }
 
-    /// Begins nothing any more, and waits for what is in progress.
+    /// Prevents new tasks, and waits for the running one.
     pub(crate) async fn close(&self) {
         self.closed.set(true);
         while self.busy.get() {
@@ -173,7 +170,7 @@ impl Snapshots {
         let path = self.directory.join(metadata_snapshot_name(id.0, id.1));
         let part = path.with_added_extension("part");
         if let Err(error) = write_whole(sys, &part, batches).await {
-            // Nothing of it is needed; what cannot be removed now, the next start removes.
+            // The partial file is useless. If it cannot be removed now, the next start removes it.
             let _ = sys.remove_file(part).await;
             return Err(error);
         }
@@ -186,7 +183,7 @@ impl Snapshots {
         Ok(())
     }
 
-    /// Removes what need not be kept.
+    /// Deletes the segments and snapshots that exceed the retention limits.
     async fn clean<S: Sys>(&self, log: &Rc<PartitionLog<S>>) -> io::Result<()> {
         let snapshots: Vec<SnapshotFile> = self.files.borrow().values().copied().collect();
         let segments: Vec<SnapshottedSegment> = log
@@ -199,7 +196,7 @@ impl Snapshots {
         if let Some(start) = self.rules.log_start(&snapshots, &segments, log.sys.wall()) {
             log.advance_log_start(start).await?;
         }
-        // Also those that an earlier attempt left.
+        // This includes snapshots that an earlier attempt left behind.
         let start = log.machine.borrow().log_start();
         let newest = self.files.borrow().last_key_value().map(|(id, _)| *id);
         let old: Vec<_> =
@@ -228,10 +225,11 @@ async fn remove<S: Sys>(sys: &S, path: PathBuf) -> io::Result<()> {
     }
 }
 
-/// Reads the newest snapshot and what of the log lies behind it.
+/// Reads the newest snapshot and the log after it.
 ///
 /// # Errors
-/// By file and position, what of the log is damaged: it says what the cluster is, and is not cut like another.
+/// The log is damaged; the error names the file and position. Unlike other logs, this one is not truncated there,
+/// because it defines the cluster.
 pub(crate) async fn read<S: Sys>(sys: &S, directory: &Path) -> io::Result<ReadMetadata> {
     let mut replay = Replay::new();
     let snapshots = read_into(sys, directory, &mut replay).await?;
@@ -239,11 +237,12 @@ pub(crate) async fn read<S: Sys>(sys: &S, directory: &Path) -> io::Result<ReadMe
     Ok(ReadMetadata { recovered, snapshots })
 }
 
-/// Takes in a metadata log as it is read from its files.
+/// Receives a metadata log as it is read from its files.
 pub(crate) trait LogReader {
-    /// Takes a snapshot, and gives the offset at which it ends.
+    /// Reads a snapshot, and returns its end offset.
     fn snapshot(&mut self, file: &str, bytes: Bytes) -> io::Result<Offset>;
-    /// Takes a part of the log that begins at or before the end of what was read. `is_last` says that nothing follows.
+    /// Reads a part of the log that begins at or before the end of the previous input. `is_last` means that nothing
+    /// follows.
     fn records(&mut self, file: &str, from: FilePosition, bytes: Bytes, is_last: bool) -> io::Result<()>;
 }
 
@@ -269,7 +268,7 @@ impl LogReader for MetadataFollower {
     }
 }
 
-/// Hands the newest snapshot and what of the log lies behind it to a reader, and removes what a crash left of snapshots.
+/// Passes the newest snapshot and the log after it to a reader, and removes partial snapshots that a crash left.
 pub(crate) async fn read_into<S: Sys>(
     sys: &S,
     directory: &Path,
@@ -294,7 +293,7 @@ pub(crate) async fn read_into<S: Sys>(
         let name = metadata_snapshot_name(file.end_offset, file.epoch);
         let opened = sys.open(directory.join(name), OpenMode::Read).await?;
         let beginning = sys.read_at(&opened, FilePosition(0), BEGINNING_BYTES).await?;
-        // One that cannot be read is as old as can be; if it is the newest, the start is refused below.
+        // An unreadable snapshot counts as very old. If it is the newest, the start fails below.
         file.last_contained = last_contained_timestamp(beginning).unwrap_or(Timestamp(0));
     }
 
@@ -322,8 +321,8 @@ pub(crate) async fn read_into<S: Sys>(
     Ok(FoundSnapshots { files: snapshots, bytes_since })
 }
 
-/// Where in a segment the last batch begins that the index knows of at or below `offset`; the segment's start, if the
-/// index has nothing to say or is not right.
+/// The position of the last indexed batch at or below `offset`. Falls back to the start of the segment if the index is
+/// missing or wrong.
 async fn tail_start<S: Sys>(sys: &S, directory: &Path, base: Offset, offset: Offset) -> io::Result<FilePosition> {
     let path = |kind| directory.join(SegmentFile::live(base, kind).name());
     let Some(index) = sys.read_file(path(SegmentFileKind::OffsetIndex)).await? else { return Ok(FilePosition(0)) };

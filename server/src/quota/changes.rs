@@ -1,7 +1,7 @@
-//! The quota on changes of the metadata (KIP-599): partitions that a client makes or deletes.
+//! The controller mutation quota (KIP-599), which limits the partitions that a client creates or deletes.
 //!
-//! Versions of requests whose clients know the error get it for each topic that is too much. To older clients everything is
-//! granted, and they wait afterwards. In a cluster the controllers decide on this.
+//! Request versions that know the error get it for each topic over the quota. Older clients are granted everything, and
+//! are throttled afterwards. In a cluster the controllers enforce this quota.
 
 use std::collections::BTreeSet;
 
@@ -23,8 +23,8 @@ pub(crate) fn are_limited<S: ShardSys>(quotas: &Quotas<S>, request: &Request) ->
     limit(quotas, request).is_some()
 }
 
-/// Counts changes of topics, each with the number of partitions that come or go. Gives those that may not be made, which only
-/// versions from `strict_since` on are told.
+/// Charges topic changes, each with its number of created or deleted partitions. Returns the rejected topics. Versions
+/// below `strict_since` are never rejected.
 pub(crate) async fn refused<S: ShardSys, T: Ord>(
     quotas: &Quotas<S>,
     request: &Request,
@@ -40,12 +40,12 @@ pub(crate) async fn refused<S: ShardSys, T: Ord>(
     refused.map(|((topic, _), _)| topic).collect()
 }
 
-/// Counts partitions that were made without having been asked for. They may be too many, and the client waits afterwards.
+/// Charges auto-created partitions. They are never rejected, but the client may be throttled afterwards.
 pub(crate) async fn count<S: ShardSys>(quotas: &Quotas<S>, request: &Request, partitions: usize) {
     refused(quotas, request, i16::MAX, vec![((), partitions)]).await;
 }
 
-/// The answer to a change that is too much, in Kafka's words.
+/// The error for a change over the quota, with Kafka's message.
 pub(crate) fn refusal() -> ApiError {
     ApiError::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, "The throttling quota has been exceeded.")
 }

@@ -1,7 +1,7 @@
-//! Decides at shard 0, which accepts all connections, who may connect.
+//! Enforces connection limits on shard 0, which accepts all connections.
 //!
-//! As in Kafka, a listener accepts nothing while the node or the listener has too many connections, or gets them too fast. An
-//! address that is over a limit of its own keeps nobody else waiting.
+//! As in Kafka, a listener accepts nothing while the node or the listener has too many connections, or gets them too
+//! fast. An address that is over a limit of its own keeps nobody else waiting.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -18,7 +18,7 @@ use crate::request::peer::Origin;
 use crate::shard::ShardSys;
 
 impl<S: ShardSys> ConnectionQuotas<S> {
-    /// Names in limits that stand for an address.
+    /// The names by which limits may refer to an address.
     fn names_of(&self, address: IpAddr) -> Vec<String> {
         let hosts = self.hosts.borrow();
         let of_address =
@@ -42,7 +42,7 @@ impl<S: ShardSys> ConnectionQuotas<S> {
         }
     }
 
-    /// Waits until a listener may have one more connection, and then admits the one that came, unless its address is over a
+    /// Waits until a listener may have one more connection. Then admits the new one, unless its address is over a
     /// limit.
     pub(crate) async fn admit(&self, listener: usize, address: IpAddr) -> Admission {
         let window = self.shard.settings.config.quota_window;
@@ -92,12 +92,12 @@ impl<S: ShardSys> ConnectionQuotas<S> {
         self.changed.raise();
     }
 
-    /// Takes new limits over, and looks up the hosts that they name.
+    /// Wakes the waiting listeners after a change of limits, and resolves the hosts that the limits name.
     pub(crate) fn limits_changed(self: &Rc<Self>, catalog: &Catalog) {
         self.changed.raise();
         let named = catalog.broker.connection_limits.of_hosts.iter().map(|(host, _)| host.as_str());
         let with_quota = catalog.image.quotas.of_addresses().filter_map(|(host, _)| host.map(KafkaString::as_str));
-        // An address in its usual form is found by itself.
+        // An address in canonical form matches without a lookup.
         let is_host = |name: &&str| !name.parse::<IpAddr>().is_ok_and(|address| address.to_string() == **name);
         let wanted: BTreeSet<&str> = named.chain(with_quota).filter(is_host).collect();
         self.hosts.borrow_mut().retain(|host, _| wanted.contains(host.as_str()));

@@ -1,10 +1,10 @@
-//! Quotas of clients: what each request costs, and how long its client waits if that was more than it may use.
+//! Client quotas: measures the cost of each request, and throttles clients that exceed their limits.
 //!
-//! As in Kafka, a response leaves at once and says how long the client should wait. For that long the broker reads nothing
-//! more from the connection, because not every client does as it is told.
+//! As in Kafka, a response is sent at once and carries the throttle time. The broker also mutes the connection for that
+//! long, because not every client obeys.
 //!
-//! A limit holds for the whole broker. Each account is kept by one shard, which the others ask after each request of a
-//! client with a quota. Without any quota, the only cost is to look whether there is one.
+//! A limit holds for the whole broker. One shard keeps each account, and the others call it after each request of a
+//! client with a quota. Without any quota, the only cost is one check.
 
 pub(crate) mod changes;
 pub(crate) mod connections;
@@ -26,7 +26,7 @@ use crate::shard::ShardSys;
 use crate::shard::calls::Charge;
 
 impl<S: ShardSys> Quotas<S> {
-    /// Serves a request and counts what it costs.
+    /// Serves a request and charges its cost.
     pub(crate) fn meter(
         self: Rc<Self>,
         mut request: Request,
@@ -50,11 +50,11 @@ impl<S: ShardSys> Quotas<S> {
                 peer.mute(self.shard.sys.now(), meter.owed_ms());
                 return response;
             };
-            // A fetch has been charged before its records were let go. Markers come from brokers.
+            // A fetch was charged before its records were released. Markers come from brokers.
             if !matches!(key, ApiKey::Fetch | ApiKey::WriteTxnMarkers) {
                 self.charge(&meter, QuotaKind::RequestTime, meter.percent(self.shard.sys.now())).await;
             }
-            // Controllers to whom the request went may have a quota for it.
+            // The controllers may have throttled a forwarded request.
             meter.owes(throttle_time::wait_ms(key, version, &pieces));
             let wait_ms = meter.owed_ms();
             if wait_ms == 0 {
@@ -67,7 +67,7 @@ impl<S: ShardSys> Quotas<S> {
         })
     }
 
-    /// Whether the client has a limit on the bytes that it sends or fetches by a request.
+    /// Whether a byte rate quota applies to this Produce or Fetch request.
     pub(crate) fn is_limited(&self, request: &Request) -> bool {
         let kind = match request.key {
             _ if !self.are_set() => return false,
@@ -80,7 +80,7 @@ impl<S: ShardSys> Quotas<S> {
         self.shard.catalog().image.quotas.of_client(kind, &principal.name, client_id).is_some()
     }
 
-    /// How many bytes of records a fetch may bring: no more than a whole window does, or one fetch could never pass.
+    /// The most record bytes that a fetch may return. A fetch above the quota of a whole window could never pass.
     pub(crate) fn fetch_bytes_max(&self, request: &Request) -> usize {
         let Some(meter) = &request.meter else { return usize::MAX };
         let limit = self.shard.catalog().image.quotas.of_client(QuotaKind::Fetch, &meter.user, &meter.client_id);
@@ -88,14 +88,14 @@ impl<S: ShardSys> Quotas<S> {
         limit.map_or(usize::MAX, |limit| (limit.per_second * window_seconds) as usize)
     }
 
-    /// Counts the response to a consumer. Gives whether the client gets no records, because it has to wait first.
+    /// Charges a consumer's fetch response. Returns true if the client is throttled and gets no records.
     pub(crate) async fn holds_back(&self, request: &Request, bytes: usize) -> bool {
         let Some(meter) = &request.meter else { return false };
         self.charge(meter, QuotaKind::RequestTime, meter.percent(self.shard.sys.now())).await;
         meter.owed_ms() > 0 || !self.charge(meter, QuotaKind::Fetch, bytes as f64).await
     }
 
-    /// Counts something against the quota of a client, if it has one. Gives whether the client gets it.
+    /// Charges an amount to a client's quota, if it has one. Returns whether the amount is granted.
     async fn charge(&self, meter: &Meter, kind: QuotaKind, amount: f64) -> bool {
         let limit = self.shard.catalog().image.quotas.of_client(kind, &meter.user, &meter.client_id);
         let Some(limit) = limit else { return true };

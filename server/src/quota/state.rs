@@ -1,4 +1,4 @@
-//! What one shard knows of quotas.
+//! The quota state of one shard.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::task_sync::Signal;
 /// The quotas of clients on one shard.
 pub(crate) struct Quotas<S: ShardSys> {
     pub(super) shard: Rc<Shard<S>>,
-    /// Somebody has a quota.
+    /// The metadata has at least one quota.
     are_set: Cell<bool>,
     /// The accounts that this shard keeps.
     pub(super) accounts: RefCell<Accounts>,
@@ -30,7 +30,7 @@ pub(crate) struct ConnectionQuotas<S: ShardSys> {
     pub(super) hosts: RefCell<BTreeMap<String, Vec<IpAddr>>>,
     /// Refused connections that are kept for a while.
     pub(super) held: Cell<usize>,
-    /// When the log last named a refused one.
+    /// When a refused connection was last logged.
     pub(super) logged_at: Cell<Option<Monotonic>>,
 }
 
@@ -46,12 +46,11 @@ impl<S: ShardSys> Quotas<S> {
         Rc::new(Self { shard: Rc::clone(shard), are_set: Cell::new(false), accounts: RefCell::default() })
     }
 
-    /// Whether anybody has a quota.
+    /// Whether the metadata has any quota.
     pub(crate) fn are_set(&self) -> bool {
         self.are_set.get()
     }
 
-    /// Notes whether the metadata has any.
     pub(crate) fn set(&self, are_set: bool) {
         self.are_set.set(are_set);
     }

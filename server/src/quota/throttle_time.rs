@@ -1,7 +1,7 @@
-//! The field of a response that says how long its client has to wait.
+//! Reads and sets `throttle_time_ms` in an encoded response.
 //!
-//! It is known only after the response has been encoded. In most responses the field comes first, and is written there. The
-//! others are decoded and encoded again, which only clients over their quota have to pay for.
+//! The value is known only after the response has been encoded. In most responses the field comes first, and is
+//! overwritten in place. The others are decoded and encoded again, a cost that only clients over their quota pay.
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::protocol::messages::{
@@ -16,14 +16,14 @@ use crate::request::response::Piece;
 /// The size of the frame and the correlation id.
 const HEAD_BYTES: usize = 8;
 
-/// Where a response has the field, if it comes first.
+/// The byte position of the field, if it is the first of the response.
 fn position(key: ApiKey, version: i16) -> Option<usize> {
-    // A header with tagged fields has none, which takes a byte.
+    // A flexible header has an empty list of tagged fields, which takes one byte.
     let header_bytes = HEAD_BYTES + usize::from(key.response_header_version(version) > 0);
     key.begins_with_throttle_time(version).then_some(header_bytes)
 }
 
-/// The piece that has the field, and where it begins there.
+/// Finds the piece that holds the field, and the position within that piece.
 fn find<F>(pieces: &[Piece<F>], mut position: usize) -> Option<(usize, &Bytes, usize)> {
     for (number, piece) in pieces.iter().enumerate() {
         let Piece::Bytes(bytes) = piece else { return None };
@@ -35,14 +35,14 @@ fn find<F>(pieces: &[Piece<F>], mut position: usize) -> Option<(usize, &Bytes, u
     None
 }
 
-/// How long a response tells its client to wait already.
+/// The throttle time that a response already carries.
 pub(super) fn wait_ms<F>(key: ApiKey, version: i16, pieces: &[Piece<F>]) -> u64 {
     let field = position(key, version).and_then(|position| find(pieces, position));
     let throttle_ms = field.and_then(|(_, bytes, at)| Reader::new(bytes.slice(at..)).i32().ok());
     throttle_ms.and_then(|ms| u64::try_from(ms).ok()).unwrap_or(0)
 }
 
-/// Writes into a response how long its client has to wait, if the version has a field for it.
+/// Sets the throttle time of a response, if its version has the field.
 pub(super) fn set<F>(key: ApiKey, version: i16, mut pieces: Vec<Piece<F>>, wait_ms: u64) -> Vec<Piece<F>> {
     let ms = i32::try_from(wait_ms).unwrap_or(i32::MAX);
     macro_rules! rewrite {
@@ -72,7 +72,8 @@ pub(super) fn set<F>(key: ApiKey, version: i16, mut pieces: Vec<Piece<F>>, wait_
     pieces
 }
 
-/// A response with a changed field. None if it is not one of this version, as that to an unknown version of ApiVersions.
+/// Decodes, changes and re-encodes a response. `None` if it is encoded in another version, like the response to an
+/// unsupported version of ApiVersions.
 fn rewritten<F, M: Message>(
     key: ApiKey,
     version: i16,
@@ -102,7 +103,7 @@ mod tests {
 
     use super::*;
 
-    /// Tells a client to wait, and gives the message as the client reads it.
+    /// Sets a throttle time, and returns the message as the client decodes it.
     fn throttled<M: Message>(key: ApiKey, version: i16, message: &M) -> M {
         let mut writer = Writer::frame();
         let header = ResponseHeader { correlation_id: 7 };

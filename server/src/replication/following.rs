@@ -1,7 +1,7 @@
-//! The partitions of this shard that other brokers lead: one connection to each leader, over which they are fetched.
+//! The follower's side of replication: one connection and one fetch loop for each leader.
 //!
-//! A connection belongs to one registration of its leader, and lasts while that leads a partition here. A broker that vanishes
-//! closes nothing, so only the metadata tell in time that a request will get no answer.
+//! A connection belongs to one registration of its leader, and lasts while that broker leads a partition here. A broker
+//! that vanishes closes no connection, so only the metadata shows in time that a request will get no response.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,7 +25,7 @@ use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{Either, first_of};
 
 impl<S: ShardSys> Following<S> {
-    /// Fetches a partition from its leader from now on. Its log has taken over the leadership.
+    /// Starts fetching a partition from its leader. The log must already be in the new leader epoch.
     pub(crate) fn follow(&self, log: &PartitionLog<S>, leader: NodeId, epoch: LeaderEpoch) {
         let leader = self.leader(leader);
         let topic = KafkaString::copied(&log.topic);
@@ -63,7 +63,7 @@ pub(super) fn fetcher_settings<S: ShardSys>(shard: &Shard<S>) -> FetcherSettings
     }
 }
 
-/// The partitions whose data directory has failed, and when to look again. Their fetches would bring them back into
+/// The partitions whose data directory has failed, and when to check again. Their fetches would bring them back into
 /// the ISR, where they hold up producers until the next heartbeat removes them.
 fn offline_from<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<(BTreeSet<PartitionKey>, Monotonic)> {
     let catalog = shard.catalog();
@@ -94,7 +94,7 @@ async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>, leader: Rc<Leader>) {
     while !shard.stopping.get() {
         let registration = registration_to_follow(&shard, &leader);
         let mut connection = LeaderConnection { client_id: &client_id, channel: None, is_unreachable: false };
-        // Order: the end comes first, so that no request leaves for a run of the leader that is over.
+        // Order: poll `is_over` first, so that no request is sent to an outdated registration of the leader.
         let is_over = leader.until(|| registration_to_follow(&shard, &leader) != registration);
         if let Either::First(()) = first_of(is_over, connection.fetch(&shard, &leader)).await {
             leader.fetcher.borrow_mut().disconnected();
@@ -102,12 +102,12 @@ async fn fetch<S: ShardSys>(shard: Rc<Shard<S>>, leader: Rc<Leader>) {
     }
 }
 
-/// The connection to one run of a leader.
+/// The connection to one registration of a leader.
 struct LeaderConnection<'a, S: ShardSys> {
     client_id: &'a KafkaString,
     /// Open between two requests, unless the last one failed.
     channel: Option<Channel<S>>,
-    /// The broker's log has said that requests fail.
+    /// A failure was logged, and no request has succeeded since.
     is_unreachable: bool,
 }
 
@@ -138,7 +138,7 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
         }
     }
 
-    /// Sends a request, and gives the steps that follow from its response.
+    /// Sends a request, and returns the steps that follow from its response.
     async fn call(
         &mut self,
         shard: &Shard<S>,
@@ -168,11 +168,11 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
     }
 }
 
-/// Waits until there is something to ask of a leader. `None` if the node stops.
+/// Waits for the next request to a leader. Returns `None` if the node stops.
 async fn next_request<S: ShardSys>(shard: &Shard<S>, leader: &Leader) -> Option<ReplicaRequest> {
     let response_bytes =
         usize::try_from(fetcher_settings(shard).bytes_max).unwrap_or(0).max(REPLICA_RESPONSE_BYTES_MIN);
-    // One response may be larger than was asked for. One slow append must not stop the other partitions even then.
+    // One response may exceed the requested size. Even then, one slow append must not stop the other partitions.
     let has_capacity = |(responses, bytes)| responses <= 1 || bytes < REPLICA_UNSTORED_RESPONSES_MAX * response_bytes;
     leader.until(|| has_capacity(leader.unstored.get())).await;
     while !shard.stopping.get() {

@@ -1,4 +1,4 @@
-//! The partitions of this shard that this broker leads, and how far their followers are.
+//! The leader's side of replication: follower progress, the high watermark and ISR changes.
 
 use std::rc::Rc;
 
@@ -21,9 +21,10 @@ use crate::task_sync::{Either, first_of};
 const ALTER_PARTITION_VERSION: i16 = 3;
 
 impl<S: ShardSys> Leading<S> {
-    /// Leads a partition from now on, as this record of the metadata says, or goes on with that.
+    /// Starts or continues to lead a partition, in the state that the metadata gives.
     pub(crate) fn lead(&self, log: &Rc<PartitionLog<S>>, partition: &Partition) {
-        // Order: followers are counted for the state that they have fetched under. Then they have to say again how far they are.
+        // Order: count followers under the state in which they fetched. After that they must report their progress
+        // again.
         log.interrupt_readers();
         let (end, high_watermark) = {
             let machine = log.machine.borrow();
@@ -59,10 +60,11 @@ impl<S: ShardSys> Leading<S> {
         Some(ReplicaRules { min_isr: usize::try_from(min_isr).unwrap_or(1), lag_ms_max })
     }
 
-    /// Takes note of what a follower says by its fetch, once the log was read for it. True if the follower is in sync, so that
-    /// the same fetch would change nothing but its time.
+    /// Records a follower's progress after the log was read for its fetch. Returns true if the follower is in sync, so
+    /// that the same fetch would change only its fetch time.
     ///
-    /// Only a fetch that `is_fresh` brings a follower into the ISR. It may have been taken out while an older one waited.
+    /// Only a fetch that `is_fresh` adds a follower to the ISR. The follower may have been removed while an older fetch
+    /// waited.
     pub(crate) fn followed(
         &self,
         key: PartitionKey,
@@ -86,14 +88,15 @@ impl<S: ShardSys> Leading<S> {
             (noted.map(|()| replicas.isr().contains(&fetch.replica)), is_setback && noted.is_ok())
         };
         if is_setback {
-            // The fetch may be a late one from a connection that the follower has given up. Its next one must be counted.
+            // The fetch may be a late one from a connection that the follower has given up. Its next one must be
+            // counted.
             log.interrupt_readers();
         }
         self.fetched.raise();
         match noted {
             Ok(_) => {
                 self.advance(&log);
-                // The follower learns of it now instead of with its next fetch.
+                // Send the new high watermark now instead of with the next fetch.
                 let machine = log.machine.borrow();
                 result.high_watermark = machine.high_watermark();
                 result.last_stable_offset = machine.last_stable_offset();
@@ -103,7 +106,7 @@ impl<S: ShardSys> Leading<S> {
         noted == Ok(true)
     }
 
-    /// Waits until each live follower has deleted its records below `start` too, and gives the first offset that is left.
+    /// Waits until each live follower has also deleted its records below `start`, and returns the low watermark.
     ///
     /// # Errors
     /// The deadline passed, or another broker leads the partition now.
@@ -132,15 +135,15 @@ impl<S: ShardSys> Leading<S> {
         }
     }
 
-    /// Whether the high watermark of a partition is below the start of this leadership, so that the last leader may have shown
-    /// records which this one does not show yet.
+    /// Whether the high watermark of a partition is below the start of this leadership, so that the last leader may
+    /// have shown records which this one does not show yet.
     pub(crate) fn awaits_followers(&self, key: PartitionKey) -> bool {
         let all = self.replicas.borrow();
         all.get(&key).is_some_and(|replicas| replicas.high_watermark() < replicas.epoch_start())
     }
 
-    /// Looks up an offset. A client gets no answer that the last leader may have contradicted: it would think that records were
-    /// lost.
+    /// Looks up an offset. Returns OFFSET_NOT_AVAILABLE where the previous leader may have reported a higher one,
+    /// because the client would conclude that records were lost.
     pub(crate) async fn list_offset(&self, item: ListItem) -> ListResult {
         let is_behind = !item.is_follower && self.awaits_followers(item.partition);
         let found = read::list_offset(self.shard.partitions.served(item.partition), item).await;
@@ -152,8 +155,8 @@ impl<S: ShardSys> Leading<S> {
         found
     }
 
-    /// Sends a consumer to a follower in its rack in place of the records (KIP-392), unless its read has failed. True if the
-    /// rack has such a follower, even one that lacks the consumer's offset for now.
+    /// Sends a consumer to a follower in its rack in place of the records (KIP-392), unless its read has failed. True
+    /// if the rack has such a follower, even one that lacks the consumer's offset for now.
     pub(crate) fn redirect_to_rack(&self, item: &ReadItem, rack: &str, result: &mut ReadResult<S::File>) -> bool {
         let (catalog, led) = (self.shard.catalog(), self.replicas.borrow());
         let topic = catalog.topic_by_id(item.partition.topic);
@@ -166,7 +169,7 @@ impl<S: ShardSys> Leading<S> {
         catalog.image.replica_in_rack(partition, rack, |_| true).is_some()
     }
 
-    /// Has the controllers change ISRs, until the node stops.
+    /// Sends ISR changes to the controllers until the node stops.
     pub(crate) async fn keep_isr(self: Rc<Self>) {
         let mut check_at = self.shard.sys.now().plus_ms(ISR_LOOK_MS);
         while !self.shard.stopping.get() {
@@ -195,7 +198,7 @@ impl<S: ShardSys> Leading<S> {
         }
     }
 
-    /// Asks for ISRs without the followers that have lagged behind for too long, and follows changes of `min.insync.replicas`.
+    /// Requests the removal of lagging followers from the ISRs, and applies changes of `min.insync.replicas`.
     fn shrink_isrs(&self, now: Monotonic) {
         let led: Vec<PartitionKey> = self.replicas.borrow().keys().copied().collect();
         for key in led {

@@ -1,4 +1,5 @@
-//! The roles of a shard's partitions in the cluster: which it leads and who follows them, and which it fetches from others.
+//! The roles of a shard's partitions in the cluster: which it leads and who follows them, and which it fetches from
+//! others.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,19 +21,19 @@ pub struct IsrChanges {
     pub expands: u64,
 }
 
-/// What a shard knows of the followers of its partitions.
+/// The state of the partitions that a shard leads.
 pub(crate) struct Leading<S: ShardSys> {
     pub(super) shard: Rc<Shard<S>>,
     pub(super) replicas: RefCell<BTreeMap<PartitionKey, LeaderReplicas>>,
     /// Changes of ISRs that the controllers are to make.
     pub(super) requests: RefCell<IsrRequests>,
-    /// Raised when there are more of them.
+    /// Raised when an ISR change is queued.
     pub(super) changed: Signal,
-    /// Raised when a follower has said how far it is, and when the followers of a partition have changed.
+    /// Raised when a follower has reported its progress, and when the followers of a partition have changed.
     pub(super) fetched: Signal,
-    /// How often replicas were asked to leave, and to come back.
+    /// The numbers of requested ISR shrinks and expansions.
     pub(crate) isr_changes: Cell<IsrChanges>,
-    /// Partitions whose logs have not taken over the leadership, because they could not write the epoch or finish a cut.
+    /// Partitions whose leadership change failed, because the log could not write the epoch or finish a truncation.
     pub(crate) delayed: RefCell<BTreeSet<PartitionKey>>,
 }
 
@@ -56,7 +57,8 @@ impl<S: ShardSys> Leading<S> {
         self.isr_changes.set(changes);
     }
 
-    /// Notes that a follower has repeated its last fetch until `at`, which the leader has not heard of one by one.
+    /// Records that a follower has repeated its last fetch until `at`. Its subscription served those fetches without
+    /// this shard.
     pub(crate) fn still_fetched(&self, key: PartitionKey, fetch: FollowerFetch, at: Monotonic) {
         if let Some(replicas) = self.replicas.borrow_mut().get_mut(&key) {
             replicas.still_fetched(fetch, at);
@@ -83,9 +85,9 @@ pub(super) struct Leader {
     pub(super) fetcher: RefCell<Fetcher>,
     /// Raised when its partitions have changed, and when a step that had to wait has ended.
     pub(super) changed: Signal,
-    /// It has said that this broker lacks a right.
+    /// The leader has returned an authorization error.
     pub(super) is_forbidden: Cell<bool>,
-    /// Partitions that make no progress, of which the broker's log has said why.
+    /// Stalled partitions for which a warning was logged.
     pub(super) warned: RefCell<BTreeSet<PartitionKey>>,
     /// The responses that have appends in progress, and their bytes.
     pub(super) unstored: Cell<(usize, usize)>,
@@ -121,7 +123,8 @@ impl<S: ShardSys> Following<S> {
         self.leaders.borrow().values().any(|leader| leader.fetcher.borrow().follows(key))
     }
 
-    /// Has the leader of a partition learn where the log here begins. It sends consumers only to replicas that have their offset.
+    /// Sets the log start offset that the next fetch reports. The leader sends consumers only to replicas that have
+    /// their offset.
     pub(crate) fn set_log_start(&self, key: PartitionKey, start: Offset) {
         for leader in self.leaders.borrow().values() {
             leader.fetcher.borrow_mut().set_log_start(key, start);

@@ -1,7 +1,8 @@
-//! Performs the steps of a fetcher on the logs of this shard: appends, cuts, and offsets that are taken over.
+//! Performs a fetcher's steps on the logs of this shard: appends, truncations and offset updates.
 //!
-//! Most steps end at once. One that has to wait, for a sync or a cut, goes on beside the fetch loop. Its partition is left out
-//! of the requests until then, so the leader learns of nothing that is not stored, and other partitions are not delayed.
+//! Most steps end at once. One that waits for a sync or a truncation continues beside the fetch loop. Its partition is
+//! left out of the requests until then, so the follower acknowledges only stored records, and other partitions are not
+//! delayed.
 
 use std::cell::Cell;
 use std::io;
@@ -57,7 +58,7 @@ enum StoreError {
     Append(AppendError),
 }
 
-/// What the next fetch says of a log.
+/// The state of a log that the next fetch reports.
 pub(super) fn state_of<S: ShardSys>(log: &PartitionLog<S>) -> FollowerLog {
     let machine = log.machine.borrow();
     let last_epoch = machine.epochs().latest().map_or(LeaderEpoch::NONE, |last| last.epoch);
@@ -116,7 +117,7 @@ pub(super) async fn perform_all<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Rc<L
     }
 }
 
-/// Begins some work at once. If it has to wait, a task goes on with it and tells the fetch loop of its end.
+/// Polls `work` once. If it is pending, a task continues it and wakes the fetch loop at the end.
 fn run<S: ShardSys>(shard: &Shard<S>, leader: &Rc<Leader>, work: impl Future<Output = ()> + 'static) {
     let mut work = Box::pin(work);
     if work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
@@ -131,7 +132,7 @@ fn run<S: ShardSys>(shard: &Shard<S>, leader: &Rc<Leader>, work: impl Future<Out
 /// Performs a step on the log of a partition, and reports it to the fetcher.
 async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: FollowerTask) {
     let FollowerTask { partition: key, leader_epoch, step } = task;
-    // Order: a step begins only while the partition is followed. A change of leader then finds its append or its cut.
+    // Order: a step begins only while the partition is followed. A leader change then sees its append or truncation.
     let is_current = |log: &Rc<PartitionLog<S>>| is_followed(log, leader_epoch) && leader.fetcher.borrow().follows(key);
     let Some(log) = shard.partitions.get(key).filter(is_current) else { return };
     let performed = match step {
@@ -201,7 +202,7 @@ async fn append<S: ShardSys>(
     Ok(())
 }
 
-/// Takes over the leader's high watermark and log start.
+/// Applies the leader's high watermark and log start offset.
 fn apply<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
     let offsets = offsets.applied(state_of(log));
     log.set_replicated(offsets.high_watermark);
@@ -210,8 +211,8 @@ fn apply<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
     }
 }
 
-/// Cuts the log to where it agrees with the leader's. A cut that changes nothing fails, because the next fetch would get the same
-/// answer at once.
+/// Truncates the log to where it agrees with the leader's. A truncation that changes nothing fails, because the next
+/// fetch would get the same response at once.
 async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) -> Result<(), StepError> {
     let before = state_of(log);
     let to = {
@@ -228,7 +229,7 @@ async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) 
     Ok(())
 }
 
-/// Says once why a leader refuses a partition, unless that passes by itself.
+/// Logs a leader's error for a partition. Lasting errors get one warning, and transient ones a debug message.
 fn log_fetch_error<S: ShardSys>(leader: &Leader, log: &PartitionLog<S>, error: ErrorCode) {
     let (partition, name) = (&log.name, error.name());
     if lacks_right(error) {
@@ -244,7 +245,7 @@ fn log_fetch_error<S: ShardSys>(leader: &Leader, log: &PartitionLog<S>, error: E
     }
 }
 
-/// What an operator needs to know of a refusal. `None` if one of the two brokers only has older metadata than the other.
+/// Explains a fetch error to the operator. `None` if it only means that one of the two brokers has stale metadata.
 fn explain_fetch_error(error: ErrorCode) -> Option<&'static str> {
     match error {
         ErrorCode::NOT_LEADER_OR_FOLLOWER

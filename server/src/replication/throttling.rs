@@ -1,7 +1,8 @@
-//! The throttle of kafka-reassign-partitions: replicas that are being moved are copied no faster than a rate, so that clients
-//! keep their share of disks and network.
+//! The throttle of kafka-reassign-partitions: replicas that are being moved are copied no faster than a rate, so that
+//! clients keep their share of disks and network.
 //!
-//! As in Kafka, each side has its own rate and its own list of replicas, and a follower that is in sync is never held back.
+//! As in Kafka, each side has its own rate and its own list of replicas, and a follower that is in sync is never held
+//! back.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use crate::catalog::Catalog;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
-/// Whether a follower gets no records now, as this leader has sent enough to throttled replicas.
+/// Whether the leader throttle withholds records from this follower now.
 pub(crate) fn holds_back<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, follower: NodeId) -> bool {
     let catalog = shard.catalog();
     let Some(rate) = catalog.broker.replication_rates.leader else { return false };
@@ -24,7 +25,7 @@ pub(crate) fn holds_back<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, follo
         && catalog.start.throttles.to_followers.closed_until(rate, shard.sys.now()).is_some()
 }
 
-/// Counts what a follower is sent.
+/// Counts the bytes sent to a follower.
 pub(crate) fn count_sent<S: ShardSys>(shard: &Shard<S>, sent: impl Iterator<Item = (PartitionKey, usize)>) {
     let catalog = shard.catalog();
     let Some(rate) = catalog.broker.replication_rates.leader else { return };
@@ -48,7 +49,7 @@ pub(super) fn held_back_from<S: ShardSys>(
     Some((held_back, until))
 }
 
-/// Counts what a leader has sent.
+/// Counts the bytes received from a leader.
 pub(super) fn count_received<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, bytes: usize) {
     let catalog = shard.catalog();
     if let Some(rate) = catalog.broker.replication_rates.follower

@@ -1,10 +1,10 @@
-//! Keeps the keys current by which bearer tokens are checked. Shard 0 does it for all.
+//! Reloads the keys that verify bearer tokens. Shard 0 does this for all shards.
 //!
-//! | when | the keys are read |
+//! | the keys are read | notes |
 //! | --- | --- |
-//! | the start | or there is none |
+//! | at the start | the start fails without them |
 //! | each `sasl.oauthbearer.jwks.endpoint.refresh.ms`, a file every few seconds | the old ones stay if that fails |
-//! | a token names an unknown key | before it is refused, but not all the time |
+//! | when a token names an unknown key | before the token is refused; rate-limited |
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -46,7 +46,7 @@ impl<S: ShardSys> KeyRenewal<S> {
         }
     }
 
-    /// Reads the keys of a listener again now and then, until the node stops.
+    /// Reloads the keys of a listener periodically, until the node stops.
     pub(crate) async fn keep(self: Rc<Self>, listener: usize) {
         let shard = &self.security.shard;
         let Some(source) = shard.settings.config.key_source(listener) else { return };

@@ -1,7 +1,8 @@
-//! What a shard remembers of the rights of its clients.
+//! A shard's cache of authorization decisions.
 //!
-//! A fetch of hundreds of topics, over and over, must not decide anew on each of them. A client is remembered together with
-//! the ACLs that its rights were read from. Images share these until an ACL changes, so a remembered right cannot outlive it.
+//! Repeated fetches of hundreds of topics must not evaluate the ACLs for each topic each time. A client is cached
+//! together with the ACLs that granted its rights. Images share these until an ACL changes, so a cached right cannot
+//! outlive them.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,7 @@ use corelane_core::limits::{KNOWN_CLIENTS_MAX, KNOWN_RIGHTS_MAX, TOPIC_NAME_BYTE
 use corelane_core::security::Principal;
 use corelane_core::security::acl::{Acls, Client, Operation};
 
-/// Who asks: an address, and as whom.
+/// A client's address and principal.
 type Identity = (IpAddr, Arc<Principal>);
 
 /// The clients of a shard.
@@ -23,7 +24,7 @@ pub(crate) struct KnownClients {
     clients: RefCell<BTreeMap<Identity, Rc<KnownClient>>>,
     /// Remembered rights of all clients.
     rights: Rc<Cell<usize>>,
-    /// The beginning of a second, and the refusals since.
+    /// The start of the current one-second window, and the denials in it.
     denials: Cell<(Monotonic, u32)>,
 }
 
@@ -37,7 +38,7 @@ pub(super) struct KnownClient {
 }
 
 impl KnownClients {
-    /// Counts a refusal, and gives how many there were before it in the same second.
+    /// Counts a denial, and returns the number of earlier ones in the same second.
     pub(super) fn count_denial(&self, now: Monotonic) -> u32 {
         let (since, before) = self.denials.get();
         let is_new = now.since_ns(since) >= 1_000_000_000;
@@ -85,7 +86,7 @@ impl KnownClient {
         }
     }
 
-    /// Only what is asked all the time is remembered.
+    /// Only the frequent operations, READ and WRITE, are cached.
     fn topics(&self, operation: Operation) -> Option<&RefCell<BTreeSet<Box<str>>>> {
         let [readable, writable] = &self.topics;
         match operation {

@@ -1,7 +1,7 @@
-//! What the client of a request may do.
+//! Authorizes requests.
 //!
-//! Every handler asks [`Access`] before it looks anything up, so that a client without rights does not learn what there is.
-//! Without an authorizer all is allowed, and nothing is looked at.
+//! Every handler checks [`Access`] before it looks anything up, so that an unauthorized client does not learn which
+//! resources exist. Without an authorizer, everything is allowed and nothing is checked.
 
 pub(crate) mod key_renewal;
 pub(crate) mod known_clients;
@@ -23,7 +23,7 @@ use crate::request::Request;
 use crate::settings::token_keys::TokenKeys;
 use crate::shard::{Shard, ShardSys};
 
-/// Kafka's words for the error codes of [`Access`], in responses that have a message.
+/// Kafka's messages for the error codes of [`Access`].
 pub(crate) fn words(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::TOPIC_AUTHORIZATION_FAILED => "Topic authorization failed.",
@@ -33,7 +33,7 @@ pub(crate) fn words(code: ErrorCode) -> &'static str {
     }
 }
 
-/// What a request names more than once. That is an error of its own, which comes before the question for rights.
+/// Returns duplicate names. They are rejected before authorization.
 pub(crate) fn repeated<T: Ord + Clone>(named: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     named.filter(|name| !seen.insert(name.clone())).collect()
@@ -63,7 +63,7 @@ impl<S: ShardSys> Security<S> {
         Access(self.shard.settings.config.authorizer.as_ref().map(requester))
     }
 
-    /// Whether the log shows what was allowed, so that a request must not rely on the decisions for an earlier one.
+    /// Whether allowed operations are logged. If so, a request must not reuse the decisions for an earlier one.
     pub(crate) fn logs_each_decision(&self) -> bool {
         self.shard.settings.config.authorizer.is_some() && tracing::enabled!(target: AUTHORIZER, tracing::Level::DEBUG)
     }
@@ -72,29 +72,28 @@ impl<S: ShardSys> Security<S> {
 /// The rights of one client, as they are when its request begins.
 pub(crate) struct Access<'a>(Option<Requester<'a>>);
 
-/// A client that is not simply allowed everything.
+/// A client that is subject to ACLs.
 struct Requester<'a> {
     rules: &'a AclRules,
     known: Rc<KnownClient>,
-    /// Those of the shard.
+    /// The shard's cache, which also counts denials.
     clients: &'a KnownClients,
     now: Monotonic,
     api: ApiKey,
 }
 
-/// Whether a decision is news for the log of the authorizer.
+/// Which outcomes of a decision the authorizer logs above trace level.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Logged {
-    /// The client has named the resource.
+    /// Both: the client has named the resource.
     Yes,
-    /// It only matters if it is allowed: there is another way, or the client lists what it may see.
+    /// Only an allowed one: another right may grant access, or the client lists the resources that it may see.
     IfAllowed,
-    /// Nobody gets access by it.
+    /// Neither: the decision grants no access.
     No,
 }
 
 impl Access<'_> {
-    /// Whether anybody is asked at all.
     pub(crate) fn has_authorizer(&self) -> bool {
         self.0.is_some()
     }
@@ -107,7 +106,7 @@ impl Access<'_> {
     /// Whether the client may do something with a topic.
     ///
     /// # Errors
-    /// The error code that says no, whether or not there is such a topic.
+    /// TOPIC_AUTHORIZATION_FAILED, whether or not the topic exists.
     pub(crate) fn topic(&self, operation: Operation, name: &str) -> Result<(), ErrorCode> {
         self.topic_times(operation, name, 1)
     }
@@ -115,10 +114,10 @@ impl Access<'_> {
     /// As [`topic`](Self::topic), for a topic of which the request names several partitions.
     ///
     /// # Errors
-    /// As there.
+    /// TOPIC_AUTHORIZATION_FAILED.
     pub(crate) fn topic_times(&self, operation: Operation, name: &str, count: usize) -> Result<(), ErrorCode> {
         let Some(requester) = &self.0 else { return Ok(()) };
-        // Whoever wants to see what was allowed sees each time.
+        // The debug log shows every allowed operation, so it bypasses the cache.
         let is_news = tracing::enabled!(target: AUTHORIZER, tracing::Level::DEBUG);
         if !is_news && requester.known.may(operation, name) {
             return Ok(());
@@ -133,7 +132,7 @@ impl Access<'_> {
     /// Whether the client may do something with a group.
     ///
     /// # Errors
-    /// The error code that says no.
+    /// GROUP_AUTHORIZATION_FAILED.
     pub(crate) fn group(&self, operation: Operation, id: &str) -> Result<(), ErrorCode> {
         let may = self.may(operation, ResourceType::GROUP, id, 1, Logged::Yes);
         if may { Ok(()) } else { Err(ErrorCode::GROUP_AUTHORIZATION_FAILED) }
@@ -142,7 +141,7 @@ impl Access<'_> {
     /// Whether the client may do something with a transactional id.
     ///
     /// # Errors
-    /// The error code that says no.
+    /// TRANSACTIONAL_ID_AUTHORIZATION_FAILED.
     pub(crate) fn transactional_id(&self, operation: Operation, id: &str) -> Result<(), ErrorCode> {
         let may = self.may(operation, ResourceType::TRANSACTIONAL_ID, id, 1, Logged::Yes);
         if may { Ok(()) } else { Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED) }
@@ -151,13 +150,13 @@ impl Access<'_> {
     /// Whether the client may do something with the cluster.
     ///
     /// # Errors
-    /// The error code that says no.
+    /// CLUSTER_AUTHORIZATION_FAILED.
     pub(crate) fn cluster(&self, operation: Operation) -> Result<(), ErrorCode> {
         let may = self.may(operation, ResourceType::CLUSTER, CLUSTER_NAME, 1, Logged::Yes);
         if may { Ok(()) } else { Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED) }
     }
 
-    /// Whether the client may do something with the whole cluster, which spares the question about single resources.
+    /// Whether the client has a right on the whole cluster, which makes checks of single resources unnecessary.
     pub(crate) fn has_cluster(&self, operation: Operation) -> bool {
         self.may(operation, ResourceType::CLUSTER, CLUSTER_NAME, 1, Logged::IfAllowed)
     }
@@ -167,10 +166,10 @@ impl Access<'_> {
         self.may(Operation::DESCRIBE, resource_type, name, 1, Logged::IfAllowed)
     }
 
-    /// Whether the client may do something with the delegation tokens of a user, who is named with its type.
+    /// Whether the client may do something with the delegation tokens of a user. `user` includes the principal type.
     ///
     /// # Errors
-    /// The error code that says no.
+    /// DELEGATION_TOKEN_AUTHORIZATION_FAILED.
     pub(crate) fn tokens_of(&self, operation: Operation, user: &str) -> Result<(), ErrorCode> {
         let may = self.may(operation, ResourceType::USER, user, 1, Logged::Yes);
         if may { Ok(()) } else { Err(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED) }
@@ -179,7 +178,7 @@ impl Access<'_> {
     /// Whether the client may do something with the settings of a resource. Those of brokers belong to the cluster.
     ///
     /// # Errors
-    /// The error code that says no.
+    /// The authorization error of the resource type.
     pub(crate) fn configs(&self, operation: Operation, kind: ConfigResourceKind, name: &str) -> Result<(), ErrorCode> {
         match kind {
             ConfigResourceKind::TOPIC => self.topic(operation, name),
@@ -193,7 +192,7 @@ impl Access<'_> {
         self.may(Operation::DESCRIBE_CONFIGS, ResourceType::TOPIC, topic, 1, Logged::IfAllowed)
     }
 
-    /// Whether there can be a topic that the client may write to, as idempotent producers need it.
+    /// Whether the client may write to at least one topic, which idempotent producers need.
     pub(crate) fn writes_anywhere(&self) -> bool {
         let Some(requester) = &self.0 else { return true };
         requester.rules.allows_any(
@@ -204,7 +203,7 @@ impl Access<'_> {
         )
     }
 
-    /// Those of the operations that the client may do with a resource. There is a bit for each code (KIP-430).
+    /// The subset of `all` that the client may do with a resource, as one bit for each operation code (KIP-430).
     pub(crate) fn operations(&self, resource_type: ResourceType, name: &str, all: i32) -> i32 {
         if self.0.is_none() {
             return all;
@@ -214,7 +213,7 @@ impl Access<'_> {
         allowed.fold(0, |allowed, code| allowed | (1 << code))
     }
 
-    /// As [`operations`](Self::operations), for the cluster, which not everybody may describe.
+    /// As [`operations`](Self::operations), for the cluster. Returns none unless the client may describe it.
     pub(crate) fn cluster_operations(&self, all: i32) -> i32 {
         if self.cluster(Operation::DESCRIBE).is_err() {
             return 0;
@@ -232,7 +231,7 @@ impl Access<'_> {
 }
 
 impl Requester<'_> {
-    /// Logs a decision in Kafka's words: people look for them.
+    /// Logs a decision in Kafka's format, which operators search for.
     fn log(
         &self,
         rule: &Rule<'_>,

@@ -1,11 +1,11 @@
 //! Writes the checkpoint files, on shard 0, and keeps them from running ahead of a log.
 //!
-//! The files name a partition by its topic's name, so an entry outlives a deleted topic until the next write. If a topic of
-//! that name were created, a start after a crash would apply the old log start to it and hide its records. An entry also lies
-//! beyond its log after a truncation. So a log that was opened or cut takes no records until every entry beyond its end is
-//! lowered:
+//! The files name a partition by its topic's name, so an entry outlives a deleted topic until the next write. If a
+//! topic of that name were created, a start after a crash would apply the old log start to it and hide its records. An
+//! entry also lies beyond its log after a truncation. So a log that was opened or truncated takes no records until
+//! every entry beyond its end is lowered:
 //!
-//! | step | the files on the device | a crash here leaves | who was told |
+//! | step | the files on the device | a crash here leaves | visible to |
 //! | --- | --- | --- | --- |
 //! | a topic is deleted | have its entries | entries without a log, which a start ignores | the client that deleted it |
 //! | a log of that name is opened | the same | an empty log, for which the next start does the same | nobody |
@@ -29,12 +29,12 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{self, CheckpointOffsets, LogName, LowerEntries};
 use crate::task_sync::{GroupCommit, Mutex};
 
-/// What shard 0 knows of the checkpoint files.
+/// The state of the checkpoint files, on shard 0.
 pub(crate) struct CheckpointWriter<S: ShardSys> {
     shard: Rc<Shard<S>>,
     /// One task at a time writes the files.
     pub(crate) mutex: Mutex,
-    /// Shards that ask during a write share the next one.
+    /// Calls that arrive during a write share the next one.
     writes: GroupCommit,
     /// The highest offset that any file may have for a partition; 0 if it is missing.
     highest: RefCell<BTreeMap<LogName, Offset>>,
@@ -58,7 +58,7 @@ impl<S: ShardSys> CheckpointWriter<S> {
         self.highest.borrow().get(name).is_some_and(|highest| *highest > end)
     }
 
-    /// Writes down where all logs stand. When this ends well, what was true when it began is on the device.
+    /// Checkpoints the offsets of all logs. On success, the durable offsets are at least as new as this call.
     pub(crate) async fn write(&self) -> Result<(), CheckpointError> {
         self.writes.share(|| self.gather_and_write()).await
     }
@@ -101,7 +101,7 @@ impl<S: ShardSys> CheckpointWriter<S> {
     }
 }
 
-/// The way in which a log of this shard has shard 0 lower its entries.
+/// Returns the callback with which a log asks shard 0 to lower its checkpoint entries.
 pub(crate) fn lower_entries<S: ShardSys>(shard: &Rc<Shard<S>>) -> LowerEntries {
     let weak = Rc::downgrade(shard);
     Rc::new(move |name, end| {

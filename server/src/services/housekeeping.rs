@@ -1,7 +1,7 @@
-//! The care of logs: what need not be kept is taken away, and what is superseded in compacted ones.
+//! The background tasks for retention and compaction.
 //!
-//! One log of a shard after the other. Nothing here is on the way of a request: files are opened, read where the page cache
-//! does not have them, synced and renamed off the shard, and records are looked at by a helper thread.
+//! Each task handles one log of the shard at a time. Neither blocks requests: opens, uncached reads, syncs and renames
+//! run off the shard, and a helper thread scans the records.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
 use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog};
 
-/// Takes away, now and then, the segments that are too old, too many, or below their log's start.
+/// Periodically deletes segments that exceed the retention limits or lie below the log start offset.
 pub(crate) async fn retain<S: ShardSys>(services: Rc<Services<S>>) {
     let shard = &services.shard;
     let LogCleanupConfig { initial_delay_ms, retention_interval_ms, .. } = shard.settings.config.log_cleanup();
@@ -37,7 +37,7 @@ async fn retain_log<S: ShardSys>(services: &Services<S>, log: &Rc<PartitionLog<S
     services.following.set_log_start(log.key, log.machine.borrow().log_start());
 }
 
-/// Compacts what is to be compacted, the dirtiest log first.
+/// Compacts logs until the node stops, the dirtiest first.
 pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>) {
     let shard = &services.shard;
     while !shard.stopping.get() {
@@ -48,7 +48,7 @@ pub(crate) async fn clean<S: ShardSys>(services: Rc<Services<S>>) {
     }
 }
 
-/// Whether a log was cleaned, so that another may be looked for at once.
+/// Returns whether a log was cleaned. If so, the caller skips the backoff.
 async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, config: &LogCleanupConfig) -> bool {
     let shard = &services.shard;
     if dirtiest(shard).await.is_none() {
@@ -58,7 +58,7 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, config: &LogCleanup
     let _permit = permits.take(&shard.sys).await;
     // The logs may have changed during the wait.
     let Some((log, dirty)) = dirtiest(shard).await else { return false };
-    // A start looks for gaps above the recovery point that it reads; below it they are no loss.
+    // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.
     if let Err(error) = shard.call(CONTROLLER_SHARD, WriteCheckpoints).await {
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log is not cleaned: its recovery point could not be written down");
         return false;
@@ -69,7 +69,7 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, config: &LogCleanup
         bytes_per_second: config.bytes_per_second,
     };
     let cleaned = log.clean(dirty.cleanable.end, limits).await;
-    // Retention passes over a log that is being cleaned.
+    // Retention skips a log while it is being cleaned.
     retain_log(services, &log).await;
     match cleaned {
         Ok(was_cleaned) => was_cleaned,

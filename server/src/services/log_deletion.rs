@@ -1,7 +1,8 @@
 //! Removes the logs that a shard no longer holds: those of deleted topics, and replicas that have moved away.
 //!
-//! The directory is renamed first, and its files are removed in the background. The rename waits for whatever writes to the log. A
-//! publication of metadata waits only [a while](super::slow_logs) for that. Until the rename, no other log of that name is opened.
+//! The directory is renamed first, and its files are removed in the background. The rename waits for pending writes to
+//! the log. A publication of metadata waits only [a while](super::slow_logs) for that. Until the rename, no other log
+//! of that name is opened.
 
 use std::io;
 use std::path::PathBuf;
@@ -32,7 +33,7 @@ enum Files<S: ShardSys> {
 impl<S: ShardSys> Services<S> {
     /// Deletes the logs of partitions that `before` still has.
     pub(crate) async fn delete_logs(self: &Rc<Self>, before: &Catalog, keys: Vec<PartitionKey>) {
-        // Order: all leave before anything waits, so that none gets into the checkpoints after its successor was opened.
+        // Order: remove all logs before the first await, so that none is checkpointed after its successor was opened.
         let gone = keys.into_iter().filter_map(|key| self.begin_deletion(before, key)).collect();
         let this = Rc::clone(self);
         while_progressing(&self.shard.sys, "deletions", gone, move |deletion| Rc::clone(&this).delete(deletion)).await;

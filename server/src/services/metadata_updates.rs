@@ -35,12 +35,12 @@ impl<S: ShardSys> Services<S> {
         self.delete_logs(&self.shard.catalog(), self.gone_and_new(catalog, delta).0).await;
     }
 
-    /// Takes over a new state of the metadata: opens or makes the partitions that are now here, drops those that are
-    /// gone, and only then shows it to requests. Looks at nothing but what `delta` says is different.
+    /// Applies new metadata: opens or creates new partitions, deletes removed ones, and only then publishes the catalog
+    /// to requests. Handles only the changes in `delta`.
     pub(crate) async fn apply(self: &Rc<Self>, catalog: Arc<Catalog>, delta: &Arc<MetadataDelta>) {
         let _guard = self.publishing.lock().await;
         let before = self.shard.catalog();
-        // First what goes, so that a topic made anew under an old name finds the name free.
+        // Delete first, so that a recreated topic finds its name free.
         let (gone, new) = self.gone_and_new(&catalog, delta);
         self.delete_logs(&before, gone).await;
         self.apply_settings(&before, &catalog, delta);
@@ -71,7 +71,7 @@ impl<S: ShardSys> Services<S> {
                 // New producers then get their ids even if the controllers go away.
                 self.coordination.producer_ids.fetch_ahead();
             }
-            // Requests see the new leaders first: they are refused here until the logs have followed.
+            // Requests see the new leaders first, and are refused here until the logs have changed their roles.
             self.change_roles(&roles).await;
         } else {
             new.iter().for_each(|(key, topic)| self.start_coordinator(*key, topic));
@@ -93,7 +93,7 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// The partitions of this shard that are not in the metadata any more, and those that came.
+    /// Returns the removed and the added partitions of this shard.
     fn gone_and_new(
         &self,
         catalog: &Catalog,
@@ -116,7 +116,7 @@ impl<S: ShardSys> Services<S> {
         (gone, new)
     }
 
-    /// Tells the logs of this shard whose topics have other settings now.
+    /// Applies changed topic settings to the logs of this shard.
     fn apply_settings(&self, before: &Catalog, catalog: &Catalog, delta: &MetadataDelta) {
         let apply = |topic: &Arc<Topic>| {
             let Some(known) = before.topic_by_id(topic.image.id) else { return };
@@ -144,8 +144,8 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// Opens or creates the logs of partitions at the same time, and serves them. Requests for a log that cannot be opened are
-    /// refused, and the broker logs the cause.
+    /// Opens or creates the logs of partitions at the same time, and serves them. Requests for a log that cannot be
+    /// opened are refused, and the broker logs the cause.
     async fn open_logs(self: &Rc<Self>, catalog: &Catalog, partitions: &[(PartitionKey, Arc<Topic>)]) {
         let opened = all_of(partitions.iter().map(|(key, topic)| self.open_log(catalog, *key, topic)).collect()).await;
         let mut logs = Vec::new();
@@ -171,7 +171,7 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// An error comes with the place of the data directory.
+    /// An error comes with the index of the data directory.
     async fn open_log(
         self: &Rc<Self>,
         catalog: &Catalog,
@@ -195,7 +195,8 @@ impl<S: ShardSys> Services<S> {
         let (directory, of_shard) = (&directories.0[directory_index], &self.shard.directories[directory_index]);
         let (root, root_syncs) = (&directory.path, &of_shard.syncs);
         let was_tried = self.shard.partitions.open_failure(key).is_some();
-        // It may have been the sync of the new folder's name that failed, and a folder that is found is taken for certain.
+        // The last attempt may have failed to sync the new directory's name, and `open` assumes that an existing one is
+        // durable.
         if was_tried {
             root_syncs
                 .share(|| self.shard.sys.sync_directory(root.clone()))
@@ -245,7 +246,7 @@ impl<S: ShardSys> Services<S> {
             .map_err(|error| (directory_index, error))
     }
 
-    /// Says it once. Unless the log is refused, it is tried again every second.
+    /// Records the failure and logs it once. The open is retried every second, unless the log's content is refused.
     fn log_not_opened(&self, key: PartitionKey, name: &str, directory_index: usize, error: &io::Error) {
         self.shard.open_files.close_files_after(error);
         let cause = match error {
@@ -265,7 +266,7 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// What a log calls when this node has more of it.
+    /// Returns the callback that a log calls when its local end advances.
     fn on_progress(self: &Rc<Self>) -> OnProgress {
         let weak: Weak<Self> = Rc::downgrade(self);
         Rc::new(move |key| {
@@ -277,7 +278,7 @@ impl<S: ShardSys> Services<S> {
         })
     }
 
-    /// Tries again to open what could not be opened.
+    /// Retries the logs that could not be opened.
     pub(crate) async fn open_unopened(self: &Rc<Self>) {
         if self.shard.partitions.open_failures().iter().all(|log| log.cause == OpenFailure::Content) {
             return;
@@ -302,7 +303,7 @@ impl<S: ShardSys> Services<S> {
     }
 
     pub(crate) async fn close_logs(&self) -> Result<Vec<CheckpointOffsets>, CloseError> {
-        // Behind a log that is just being opened.
+        // Wait for logs that are being opened.
         let _guard = self.publishing.lock().await;
         self.shard.partitions.role_changes.all_ended().await;
         self.shard.partitions.deletions.all_ended().await;
@@ -336,7 +337,7 @@ impl<S: ShardSys> Services<S> {
             Availability::Failed => true,
             // A refused log is as the last run left it.
             Availability::Refused if directory.checkpoints.previous == PreviousRun::Stopped => false,
-            // A topic that was tiered from its beginning has no files here.
+            // A topic that was always tiered has no files here.
             Availability::Refused => {
                 let path = directory
                     .path

@@ -21,7 +21,7 @@ use crate::shard::{Shard, ShardSys};
 /// The services that only shard 0 has.
 pub(crate) struct NodeServices<S: ShardSys> {
     shard: Rc<Shard<S>>,
-    /// Decides on the metadata of a single node. Set once it has read its log.
+    /// The controller of a single node. Set once it has read the metadata log.
     pub(crate) controller: OnceCell<Rc<Controller<S>>>,
     /// The membership of a broker in a cluster.
     pub(crate) cluster: Option<Rc<Cluster<S>>>,
@@ -48,7 +48,7 @@ impl<S: ShardSys> NodeServices<S> {
         }
     }
 
-    /// Changes the metadata: by the controllers of the cluster, or by this node's own.
+    /// Changes the metadata, through the cluster's controllers or this node's own.
     pub(crate) async fn change<C: Change<S>>(&self, change: C) -> Changed<C::Outcome> {
         if let Some(cluster) = &self.cluster {
             return change.send_to_controllers(cluster, &self.shard).await;
@@ -75,7 +75,7 @@ impl ConnectionsPerShard {
         ShardId(u16::try_from(shard).expect("as many as shards"))
     }
 
-    /// Counts a new connection for a shard, unless that one has as many as it may.
+    /// Counts a new connection for a shard. Returns false if the shard is at its limit.
     pub(crate) fn accepted_for(&self, shard: ShardId) -> bool {
         let count = &mut self.0.borrow_mut()[usize::from(shard.0)];
         let has_capacity = *count < CONNECTIONS_MAX;
@@ -88,8 +88,7 @@ impl ConnectionsPerShard {
         self.0.borrow_mut()[usize::from(shard.0)] -= 1;
     }
 
-    /// Counts a connection for `to` that `from` has served, and gives the shard that really gets it: `from` again, if
-    /// the other has as many as it may.
+    /// Moves a connection's count from `from` to `to`, unless `to` is at its limit. Returns the shard that gets it.
     pub(crate) fn moved(&self, from: ShardId, to: ShardId) -> ShardId {
         let mut counts = self.0.borrow_mut();
         let to = if counts[usize::from(to.0)] < CONNECTIONS_MAX { to } else { from };

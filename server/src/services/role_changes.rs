@@ -1,9 +1,10 @@
-//! Has the logs of a shard take over their roles in the cluster: led here, or fetched from a leader.
+//! Makes each log of a shard a leader or a follower, as the metadata says.
 //!
-//! A change of role may wait for the disk: for a cut, the file of the leader epochs, or the sync of a strict topic. A publication
-//! of metadata waits only [a while](super::slow_logs) for it. Then the change goes on by itself, and later metadata may overtake it.
+//! A role change may wait for the disk: for a truncation, the leader epoch file, or the sync of a strict topic. A
+//! publication of metadata waits only [a while](super::slow_logs) for it. The change then continues in the background,
+//! and later metadata may overtake it.
 //!
-//! | the partition is | the log | who was told |
+//! | the partition is | the log | visible to |
 //! | --- | --- | --- |
 //! | to be led, and its epoch is not in the file yet | refuses producers, and does not fetch | clients, which get an error and retry |
 //! | led as before, in a new epoch | takes records; its recovery point stays below the epoch until the file has it | nobody |
@@ -29,7 +30,7 @@ use crate::storage::{PartitionKey, PartitionLog};
 const LOGGER: &str = "corelane_server::shard::role_changes";
 
 impl<S: ShardSys> Services<S> {
-    /// The partitions here whose place in the cluster has changed, those that this node leads first.
+    /// Returns the partitions of this shard whose role may have changed, those that this node leads first.
     pub(crate) fn changed_roles(
         &self,
         before: &Catalog,
@@ -58,7 +59,7 @@ impl<S: ShardSys> Services<S> {
         changed
     }
 
-    /// Has these logs take the roles that the shard's catalog gives them. Slow ones do so after this has returned.
+    /// Gives these logs the roles that the shard's catalog assigns. Slow changes finish after this has returned.
     pub(crate) async fn change_roles(self: &Rc<Self>, keys: &[PartitionKey]) {
         let (catalog, mut logs) = (self.shard.catalog(), Vec::new());
         for log in keys.iter().filter_map(|key| self.shard.partitions.get(*key)) {
@@ -70,7 +71,7 @@ impl<S: ShardSys> Services<S> {
                 continue;
             }
             if log.is_being_truncated() {
-                // A cut may read a whole segment.
+                // A truncation may read a whole segment.
                 self.shard.sys.spawn("role after cut", Rc::clone(self).change_role(log));
             } else {
                 logs.push(log);
@@ -87,7 +88,7 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// Gives up if the role changes again meanwhile. Another call follows then.
+    /// Returns early if the role changes again meanwhile. The caller then repeats the call.
     async fn take_role(self: &Rc<Self>, log: &Rc<PartitionLog<S>>) {
         if log.is_refused() {
             return self.give_up_roles(log);
@@ -145,7 +146,7 @@ impl<S: ShardSys> Services<S> {
         catalog.is_registered() && partition.is_some_and(|partition| partition.leader.is_some())
     }
 
-    /// Notes whether a log has taken over a leadership, and says once why it has not.
+    /// Records whether a log has applied a leadership change, and logs the first failure.
     fn note_leadership(&self, log: &PartitionLog<S>, leadership: Leadership, written: io::Result<()>) {
         let is_delayed = log.machine.borrow().leadership() != leadership;
         let mut delayed = self.leading.delayed.borrow_mut();
@@ -157,8 +158,8 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// Tries again to take over each leadership that a log has refused, because it could not write the leader epoch or finish a
-    /// cut. The controllers do not repeat an election.
+    /// Retries the leadership changes that failed because a log could not write the leader epoch or finish a
+    /// truncation. The controllers do not repeat an election.
     pub(crate) async fn lead_delayed(self: &Rc<Self>) {
         if self.leading.delayed.borrow().is_empty() {
             return;
@@ -170,7 +171,7 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// Stops to lead, follow and coordinate a partition.
+    /// Stops leading, following and coordinating a partition.
     pub(crate) fn give_up_roles(&self, log: &PartitionLog<S>) {
         self.stop_coordinating(log);
         self.following.unfollow(log.key);
@@ -178,9 +179,9 @@ impl<S: ShardSys> Services<S> {
         self.leading.delayed.borrow_mut().remove(&log.key);
     }
 
-    /// Has a partition coordinate if it is of an internal topic.
+    /// Starts the coordinator of a partition of an internal topic.
     pub(crate) fn start_coordinator(self: &Rc<Self>, key: PartitionKey, topic: &Arc<Topic>) {
-        // One that could not be opened is tried again.
+        // If the log is not open, `open_unopened` calls this again later.
         let Some(log) = self.shard.partitions.get(key) else { return };
         match &*topic.image.name {
             OFFSETS_TOPIC_NAME => self.coordination.groups.start(&self.coordination, log, topic),

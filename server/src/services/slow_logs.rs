@@ -1,4 +1,4 @@
-//! Work on many logs that new metadata wait for, but not for ever: one log may have a slow disk.
+//! Runs work on many logs while new metadata waits for it. The wait is bounded, because one log may have a slow disk.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -8,8 +8,8 @@ use corelane_core::limits::{LOGS_AT_ONCE_MAX, SLOW_LOG_WAIT_MS_MAX};
 use crate::sys::Sys;
 use crate::task_sync::{Either, all_of, first_of};
 
-/// Does `work` for each item, in order and several at a time. Returns when all have ended, or when none has for
-/// [`SLOW_LOG_WAIT_MS_MAX`]. The rest then goes on as a task.
+/// Runs `work` for each item, in order and several at a time. Returns when all have ended, or when none has ended for
+/// [`SLOW_LOG_WAIT_MS_MAX`]. The rest then continues in a background task.
 pub(crate) async fn while_progressing<S: Sys, T: 'static, F: Future<Output = ()> + 'static>(
     sys: &S,
     name: &'static str,

@@ -1,4 +1,4 @@
-//! What a node was started with.
+//! The settings with which a node was started.
 
 pub(crate) mod token_keys;
 
@@ -17,11 +17,10 @@ pub use crate::inter_node::access::ClusterAccess;
 /// Settings of one node, the same on every shard.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The broker's configuration.
     pub config: BrokerConfig,
     /// The data directory with the metadata log, absolute.
     pub data_directory: PathBuf,
-    /// Those with partitions, absolute: the same one, or also others.
+    /// The data directories with partitions, absolute. They may include `data_directory`.
     pub log_directories: Vec<PathBuf>,
     /// Where to listen: the addresses that each of the configuration's listeners resolved to.
     pub addresses: Vec<Vec<SocketAddr>>,
@@ -29,13 +28,13 @@ pub struct Settings {
     pub tls: TlsListeners,
     /// How the other nodes of a cluster are reached.
     pub access: ClusterAccess,
-    /// The keys by which bearer tokens on the listeners are signed.
+    /// The keys that verify bearer tokens on the listeners.
     pub token_keys: TokenKeys,
-    /// What large requests of all shards together may hold in memory (`queued.max.request.bytes`).
+    /// The memory limit for large requests, over all shards (`queued.max.request.bytes`).
     pub request_memory_bytes_max: usize,
-    /// What answers to fetches of all shards together may hold in memory, beyond a little for each.
+    /// The memory limit for fetch responses, over all shards. Each response may use a little beyond it.
     pub answer_memory_bytes_max: usize,
-    /// What the log shows.
+    /// The log levels.
     pub log: Arc<Logging>,
     /// Names this boot of the machine: if it is the same at the next start, the page cache has survived.
     pub boot_id: String,
@@ -53,8 +52,7 @@ impl Settings {
         usize::try_from(self.config.request_max_bytes).unwrap_or(usize::MAX)
     }
 
-    /// Time after which a connection on which nothing happens is closed, if there is a limit: as with Kafka, a negative one
-    /// is none.
+    /// The idle time after which a connection is closed. As in Kafka, a negative setting means no limit.
     pub(crate) fn connection_idle_ms_max(&self) -> Option<u64> {
         let text = self.config.value("connections.max.idle.ms")?;
         text.trim().parse::<i64>().ok().and_then(|ms| u64::try_from(ms).ok())

@@ -1,4 +1,5 @@
-//! The keys by which bearer tokens are checked on each listener. Every shard has them; `key_renewal` keeps them current.
+//! The keys that verify bearer tokens on each listener. Every shard has them, and [`crate::security::key_renewal`]
+//! keeps them current.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ impl TokenKeys {
     /// Reads the keys of all listeners.
     ///
     /// # Errors
-    /// Which of them cannot be had, and what to do about it.
+    /// A key set cannot be read or parsed. The error names the setting and the remedy.
     pub(crate) fn open(
         config: &BrokerConfig,
         read_file: impl Fn(&str) -> io::Result<Vec<u8>>,
@@ -45,12 +46,12 @@ impl TokenKeys {
         (0..config.security.len()).map(open).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Those of a listener, if its tokens are signed.
+    /// The keys of a listener, if its tokens are signed.
     pub(crate) fn get(&self, listener: usize) -> Option<&Arc<KeySet>> {
         self.0.get(listener)?.as_ref()
     }
 
-    /// Replaces those of a listener.
+    /// Replaces the keys of a listener.
     pub(crate) fn set(&mut self, listener: usize, keys: Arc<KeySet>) {
         if let Some(slot) = self.0.get_mut(listener) {
             *slot = Some(keys);
@@ -58,7 +59,7 @@ impl TokenKeys {
     }
 }
 
-/// The document with the keys, as it is to be fetched.
+/// Describes the download of a JWKS document.
 pub(crate) fn key_download(source: &KeySource, url: &str) -> Download {
     Download {
         url: url.to_owned(),

@@ -1,7 +1,7 @@
 //! The owner's side of a subscription: reads logs, watches them, and sends notices.
 //!
-//! A watch fires once. The feed then reads from where it expects the reader, and watches again. It stops with that after a few
-//! notices in which the reader has sent no request, so a reader that is slow or gone costs nothing.
+//! A watch fires once. The feed then reads from the reader's expected offset, and watches again. It stops after a few
+//! notices without a new request, so a reader that is slow or gone costs nothing.
 
 use std::rc::Rc;
 use std::task::{Context, Waker};
@@ -84,7 +84,7 @@ impl<S: ShardSys> Fetches<S> {
         }
     }
 
-    /// Tells the leader that a follower has gone on fetching while its result lasted.
+    /// Records the fetches that a follower has repeated while its cached result was valid.
     fn count_idle_fetches(&self, feed: &Feed, entry: &FeedEntry) {
         if let (EntryState::Watched(true), Some(fetch)) = (entry.state, feed.board.reader.follower_fetch(&entry.wanted))
         {
@@ -92,7 +92,8 @@ impl<S: ShardSys> Fetches<S> {
         }
     }
 
-    /// Announces that a watched log has changed. This comes before any producer is told, and reads nothing yet.
+    /// Announces that a watched log has changed. This happens before any producer gets its response, and reads nothing
+    /// yet.
     pub(crate) fn log_changed(&self, watch: WatchId) {
         let Some(feed) = self.feeds.get((watch.shard, SubscriptionId(watch.subscription))) else { return };
         {
@@ -126,7 +127,7 @@ impl<S: ShardSys> Fetches<S> {
         }
     }
 
-    /// Sends the notices that no call to append has sent, for ever.
+    /// Runs for ever, and sends the notices that no append has sent.
     pub(crate) async fn keep_feeding(self: Rc<Self>) {
         loop {
             self.send_due_notices();
@@ -134,7 +135,8 @@ impl<S: ShardSys> Fetches<S> {
         }
     }
 
-    /// Sends the news of an active feed. If a read or a full ring has to wait, a task goes on with this feed alone.
+    /// Sends the notices of an active feed. If a read or a full ring has to wait, a separate task continues with this
+    /// feed.
     fn send_notices(self: &Rc<Self>, feed: Rc<Feed>) {
         let this = Rc::clone(self);
         let mut sending = Box::pin(async move {
@@ -150,7 +152,7 @@ impl<S: ShardSys> Fetches<S> {
         }
     }
 
-    /// Reads the partitions of a feed that were asked for or have changed. One task at a time calls this for a feed.
+    /// Reads the requested and the changed partitions of a feed. Only one task at a time calls this for a feed.
     pub(super) async fn collect(&self, feed: &Feed) -> Notice<S::File> {
         let (due, announced, answers) = (feed.due.take(), feed.announced.get(), feed.unanswered.take());
         let mut findings = Vec::with_capacity(due.len());
@@ -166,7 +168,7 @@ impl<S: ShardSys> Fetches<S> {
                 EntryState::Changed(true) if notices < NOTICES_PER_FETCH_MAX && self.has_same_role(&entry) => {
                     entry.notices = (request, notices + 1);
                     let (found, is_stale) = self.read_entry(&feed.board.reader, &entry).await;
-                    // The result may wait for a later request, which must not get what is true for a moment only.
+                    // A later request may use this result, so it must not be a transient one.
                     let is_useful = !is_stale && (found.lasts_at.is_some() || found.result.range.is_some());
                     (is_useful.then_some(found), !is_useful)
                 }
@@ -183,8 +185,8 @@ impl<S: ShardSys> Fetches<S> {
         Notice { id: feed.key.1, announced, answers, findings }
     }
 
-    /// Whether only the offsets of a log have changed since it was watched. After any other change the reader has to ask, because
-    /// a follower's fetch may have to be counted again.
+    /// Whether only the offsets of a log have changed since it was watched. After any other change the reader must send
+    /// a new read, because a follower's fetch may have to be counted again.
     fn has_same_role(&self, entry: &FeedEntry) -> bool {
         let now = self.shard.partitions.get(entry.partition).map(|log| log.view(Interest::HighWatermark));
         now.zip(entry.seen).is_some_and(|(now, seen)| now.has_role_of(&seen))
@@ -221,7 +223,7 @@ impl<S: ShardSys> Fetches<S> {
             log.view(interest) != view
         });
         let mut lasts = !item.is_held_back;
-        // Only a follower's own request says how far it is.
+        // Only a follower's own request reports its progress.
         if let (Some(fetch), EntryState::Requested(is_fresh)) = (follower, entry.state) {
             lasts &= self.leading.followed(partition, fetch, is_fresh, &mut result);
         }
@@ -238,7 +240,7 @@ fn lasting_offset<File>(item: &ReadItem, interest: Interest, result: &ReadResult
     match &result.range {
         _ if !result.error.is_none() || result.diverging.is_some() => None,
         None => Some(item.wanted.offset),
-        // A consumer that gets all there is asks for the end next.
+        // A consumer that gets all available records fetches from the end next.
         Some(range) if interest == Interest::HighWatermark && range.whole_bytes == range.bytes && !result.goes_on => {
             Some(if item.committed_only { result.last_stable_offset } else { result.high_watermark })
         }

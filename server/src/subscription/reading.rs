@@ -37,7 +37,8 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         Self { fetches, peer, subscription }
     }
 
-    /// Leaves the subscription to the connection's next request, if it is worth that and the shard has room for it.
+    /// Keeps the subscription for the connection's next request, if that is worthwhile and the shard has capacity for
+    /// it.
     pub(crate) fn end(self, is_worth_keeping: bool) {
         let (all, subscription) = (&self.fetches.subscriptions, &self.subscription);
         let has_other = self.peer.subscription.get().is_some_and(|id| id != subscription.id && all.get(id).is_some());
@@ -57,8 +58,9 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         }
     }
 
-    /// Gives each partition a result. Waits until they have `bytes_min` or an error, the time is up, or the client closes the
-    /// connection. With `routes_all`, the router is asked about every partition, although the metadata are as they were.
+    /// Gets a result for each partition. Waits until they have `bytes_min` or an error, the deadline passes, or the
+    /// client closes the connection. With `routes_all`, every partition is routed again, even if the metadata has not
+    /// changed.
     pub(crate) async fn find<R: Router<S::File>>(
         &self,
         router: impl Fn() -> R,
@@ -104,7 +106,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         }
     }
 
-    /// Sends the owners what has changed, and waits for the results that the table lacks.
+    /// Sends the changed rows to their owners, and waits for the missing results.
     async fn read_from_owners(&self, is_fresh: bool) {
         let Self { fetches, subscription, .. } = self;
         let changes = subscription.table.borrow_mut().take_changes();
@@ -137,7 +139,8 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             .is_some_and(|feed| feed.has_news())
     }
 
-    /// Takes the news of the partitions that this shard owns. Their feed sends none, so nothing is read that nobody asks for.
+    /// Collects the changes of this shard's own partitions. The local feed sends no notices, so it reads only on
+    /// demand.
     async fn collect_here(&self) {
         let here = self.fetches.shard.sys.shard();
         if let Some(feed) = self.fetches.feeds.get((here, self.subscription.id)).filter(|feed| feed.has_news()) {

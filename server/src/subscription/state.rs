@@ -49,13 +49,13 @@ pub(crate) struct Subscription<File> {
     pub(super) id: SubscriptionId,
     pub(super) board: Arc<Board>,
     pub(crate) table: RefCell<Table<File>>,
-    /// The state of the fetch session whose partitions the table has, and whose responses it has made.
+    /// The version of the fetch session that the table mirrors.
     pub(crate) session: Cell<Option<SessionVersion>>,
     /// The value of [`Subscriptions::routing`] when its partitions were routed.
     pub(super) routing: Cell<u64>,
     /// The shards that have a feed for it.
     pub(super) feeds: RefCell<BTreeSet<ShardId>>,
-    /// For each shard the announcements that its notices have covered.
+    /// For each shard, the number of announcements that its notices have covered.
     pub(super) received: RefCell<Vec<u64>>,
     /// Messages with reads that are not answered yet.
     pub(super) unanswered: Cell<usize>,
@@ -122,7 +122,7 @@ impl<File> Subscriptions<File> {
         self.all.borrow().get(&id).cloned()
     }
 
-    /// Takes a notice of another shard. One for a subscription that has ended is normal.
+    /// Applies a notice from another shard. A notice for an ended subscription is normal, and is ignored.
     pub(crate) fn noticed(&self, from: ShardId, notice: Notice<File>) {
         if let Some(subscription) = self.get(notice.id) {
             subscription.take_notice(from, notice);
@@ -130,7 +130,7 @@ impl<File> Subscriptions<File> {
         }
     }
 
-    /// Has every subscription route its partitions again, before it next asks for them.
+    /// Makes every subscription route its partitions again before its next read.
     pub(crate) fn reroute(&self) {
         self.routing.set(self.routing.get() + 1);
     }
@@ -154,21 +154,21 @@ pub(super) struct FeedEntry {
     /// Its offset is the one from which the reader is expected to go on.
     pub(super) wanted: Wanted,
     pub(super) state: EntryState,
-    /// The log when it was last watched.
+    /// The state of the log when it was last watched.
     pub(super) seen: Option<LogView>,
-    /// A request of the reader, by its number, and the notices with results since it began.
+    /// The number of the reader's request, and the count of notices with results since it began.
     pub(super) notices: (u64, u8),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum EntryState {
-    /// The reader waits for a result. The flag says whether its request has just come.
+    /// The reader waits for a result. The flag is true if its request has just arrived.
     Requested(bool),
-    /// The log is watched. The flag says whether the reader's result lasts, so that a change is worth a new one.
+    /// The log is watched. The flag is true if the reader's result stays valid until the log changes.
     Watched(bool),
-    /// The log has changed. The flag says whether the last result lasted, so that the notice may bring a new one.
+    /// The log has changed. The flag is that of `Watched`; if it is true, the notice may carry a new result.
     Changed(bool),
-    /// The reader knows that it has to ask.
+    /// The reader knows that it must request a new result.
     Stale,
 }
 
@@ -177,7 +177,7 @@ pub(super) struct Feed {
     /// The reader's shard, and the subscription there.
     pub(super) key: (ShardId, SubscriptionId),
     pub(super) board: Arc<Board>,
-    /// By their rows.
+    /// By row number.
     pub(super) entries: RefCell<BTreeMap<u32, FeedEntry>>,
     /// The rows for the next notice.
     pub(super) due: RefCell<Vec<u32>>,

@@ -1,7 +1,7 @@
 //! The partitions of one subscription, and the last result for each.
 //!
-//! A row is *touched* while it may differ from what the last response said. Apart from a full request and its response, all work
-//! here is on touched rows. A row stays touched after a response that has records or an error of it.
+//! A row is *touched* while it may differ from the last response. Apart from a full request and its response, all work
+//! here is on touched rows. A row stays touched after a response that has records or an error for it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::shard::notices::{Change, Finding, Found, RowId};
 use crate::storage::PartitionKey;
 use crate::storage::read::{self, ReadResult};
 
-/// Whether two partitions belong to one topic. A name that they share is not compared, however long it is.
+/// Whether two partitions belong to one topic. A shared name is compared by pointer, so its length does not matter.
 pub(crate) fn is_same_topic((a_name, a): &SessionKey, (b_name, b): &SessionKey) -> bool {
     a.topic == b.topic
         && match (a_name, b_name) {
@@ -24,9 +24,9 @@ pub(crate) fn is_same_topic((a_name, a): &SessionKey, (b_name, b): &SessionKey) 
         }
 }
 
-/// Decides which shard is asked about a partition.
+/// Maps partitions to the shards that own them.
 pub(crate) trait Router<File> {
-    /// The id of the topic of `key`, if the client may read so many partitions of it.
+    /// The id of the topic of `key`, if the client may read it. `count` is the number of requested partitions.
     fn topic(&self, key: &SessionKey, count: usize) -> Result<TopicId, ErrorCode>;
     /// The owner of a partition, or the result that refuses it.
     fn owner(&self, partition: PartitionKey) -> Result<ShardId, Box<ReadResult<File>>>;
@@ -36,7 +36,7 @@ pub(crate) trait Router<File> {
 pub(crate) struct Taken<File> {
     pub(crate) key: SessionKey,
     pub(crate) wanted: Wanted,
-    /// The partition that `key` stands for, if its owner was asked.
+    /// The partition that `key` resolves to, if it has an owner.
     pub(crate) partition: Option<PartitionKey>,
     pub(crate) result: ReadResult<File>,
 }
@@ -51,7 +51,7 @@ struct Row<File> {
     is_stale: bool,
     is_touched: bool,
     state: RowState,
-    /// The last full request that had it, and the row behind it there.
+    /// The last full request that listed this row, and the row that followed it there.
     listed_in: u64,
     successor: u32,
 }
@@ -60,7 +60,7 @@ struct Row<File> {
 enum RowState {
     Free,
     Indexed,
-    /// A full request has named its partition before.
+    /// A duplicate: the same full request has already named this partition.
     Repeated,
 }
 
@@ -84,11 +84,11 @@ pub(crate) struct Table<File> {
     listed: Vec<u32>,
     full_requests: u64,
     stamps: u64,
-    /// For each shard the rows that it serves.
+    /// For each shard, the number of rows that it serves.
     owned: Vec<u32>,
     /// Changes that the owners have not been sent.
     changes: BTreeMap<ShardId, Vec<Change>>,
-    /// The owner must hear of each new offset: it is a follower's acknowledgement.
+    /// The owner must get each new fetch offset, because it is a follower's acknowledgement.
     is_of_follower: bool,
     /// A request has its offsets, and has not taken its results yet.
     is_collecting: bool,
@@ -111,12 +111,12 @@ impl<File> Table<File> {
         }
     }
 
-    /// The partitions that are wanted.
+    /// The number of subscribed partitions.
     pub(crate) fn len(&self) -> usize {
         self.rows.len() - self.free.len()
     }
 
-    /// The rows that take memory, free ones too.
+    /// The number of allocated rows, including free ones.
     pub(crate) fn capacity(&self) -> usize {
         self.rows.len()
     }
@@ -131,7 +131,7 @@ impl<File> Table<File> {
         (0..).zip(&self.owned).filter(|(_, rows)| **rows > 0).map(|(shard, _)| ShardId(shard))
     }
 
-    /// Takes over the partitions of a request that names all of them.
+    /// Replaces the partitions with those of a full request.
     pub(crate) fn set_all(&mut self, wanted: &[(SessionKey, Wanted)]) {
         self.full_requests += 1;
         self.listed.clear();
@@ -163,7 +163,7 @@ impl<File> Table<File> {
         }
     }
 
-    /// Takes over the changes of an incremental request.
+    /// Applies the changes of an incremental request.
     pub(crate) fn change(&mut self, forgotten: &[SessionKey], wanted: &[(SessionKey, Wanted)]) {
         for key in forgotten {
             if let Some(row) = self.index.get(key).copied() {
@@ -177,7 +177,7 @@ impl<File> Table<File> {
         }
     }
 
-    /// Has the next response consider every partition, because it is not known what the client was told.
+    /// Makes the next response consider every partition, because the client's state is unknown.
     pub(crate) fn touch_all(&mut self) {
         self.numbers().for_each(|row| self.touch(row));
     }
@@ -234,7 +234,7 @@ impl<File> Table<File> {
         self.touch(number);
     }
 
-    /// Has another shard serve a row, or none. The row loses its result.
+    /// Sets or clears the owner of a row. The row loses its result.
     fn set_source(&mut self, number: u32, source: Option<(ShardId, PartitionKey)>) {
         let row = &mut self.rows[number as usize];
         (row.found, row.is_stale, row.stamp) = (None, false, 0);
@@ -262,7 +262,8 @@ impl<File> Table<File> {
         self.touched_rows().any(|row| row.source.is_none() && row.lacks_result())
     }
 
-    /// Finds the owners of the rows that have none. With `again` it checks those of all rows, as after a change of the metadata.
+    /// Finds the owners of the rows that have none. With `again` it checks those of all rows, as after a change of the
+    /// metadata.
     pub(crate) fn route(&mut self, router: &impl Router<File>, again: bool) {
         let mut numbers = if again { self.numbers().collect() } else { self.touched.clone() };
         numbers.retain(|number| {
@@ -298,7 +299,7 @@ impl<File> Table<File> {
         self.touch(number);
     }
 
-    /// The messages that give every row a result for its offset. All rows are routed.
+    /// Returns the messages that request the missing results. All rows must be routed.
     pub(crate) fn take_changes(&mut self) -> BTreeMap<ShardId, Vec<Change>> {
         self.is_collecting = true;
         for number in &self.touched {
@@ -312,15 +313,15 @@ impl<File> Table<File> {
         std::mem::take(&mut self.changes)
     }
 
-    /// Takes over the news of a partition, unless they answer an older question.
+    /// Applies a partition's new result, unless it belongs to an older read.
     pub(crate) fn note(&mut self, Finding { id, found, is_stale }: Finding<File>) {
         let Some(row) = self.rows.get_mut(id.row as usize).filter(|row| row.stamp == id.stamp) else { return };
         match found {
-            // The owner has gone on behind records that this request has not taken yet.
+            // The owner has read past records that this request has not taken yet.
             Some(found) if self.is_collecting && found.offset != row.wanted.offset => row.is_stale = true,
             Some(found) => (row.found, row.is_stale) = (Some(found), is_stale),
             None if self.is_collecting => row.is_stale = true,
-            // A plan keeps its file open.
+            // Drop the old result, because its plan keeps a file open.
             None => (row.found, row.is_stale) = (None, true),
         }
         self.touch(id.row);
@@ -337,7 +338,8 @@ impl<File> Table<File> {
         read::is_enough(results, self.len(), bytes_min)
     }
 
-    /// Takes the results for a response: of all partitions in the order of the last full request, or of the touched ones.
+    /// Takes the results for a response: of all partitions in the order of the last full request, or of the touched
+    /// ones.
     pub(crate) fn take<T>(&mut self, is_full: bool, make: impl Fn(Taken<File>) -> T) -> Vec<T> {
         self.is_collecting = false;
         let numbers = if is_full { &self.listed } else { &self.touched };

@@ -1,4 +1,4 @@
-//! What one listener shows its clients and asks of them, as its settings say.
+//! The TLS configuration of one listener: its certificate and its client authentication.
 
 use std::io;
 use std::sync::Arc;
@@ -37,11 +37,11 @@ pub(crate) enum PrincipalError {
 #[derive(Debug)]
 pub(crate) struct TlsListener {
     config: Arc<ServerConfig>,
-    /// How certificates name clients; `None` where they log in by SASL.
+    /// Maps certificates to principals. `None` if clients log in by SASL.
     names: Option<MappingRules>,
-    /// Its own certificate and those that vouch for it.
+    /// The listener's certificate chain.
     chain: Certificates,
-    /// The certificates that clients are checked by; `None` if nobody is asked for one.
+    /// The trust store. `None` if the listener requests no client certificate.
     trusted: Option<Certificates>,
     security: ListenerSecurity,
 }
@@ -72,12 +72,12 @@ impl TlsListener {
         Ok(Self { config: Arc::new(config), names, chain, trusted, security: security.clone() })
     }
 
-    /// Whether the stores of another have the same contents.
+    /// Whether both listeners have the same key store and trust store contents.
     pub(super) fn has_same_stores(&self, other: &Self) -> bool {
         self.chain == other.chain && self.trusted == other.trusted
     }
 
-    /// Checks that clients may meet `next` instead of this.
+    /// Checks that `next` is a valid replacement for this listener's stores.
     pub(super) fn check_next(&self, next: &Self) -> Result<(), ConfigError> {
         let error = |name, why: &str| Err(next.security.error(name, why));
         let has_trust_store =
@@ -106,12 +106,11 @@ impl TlsListener {
         check_renewal(old, new, allowed).or_else(|why| error(key_setting(&next.security), &why.to_string()))
     }
 
-    /// For the next connection.
     pub(crate) fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.config)
     }
 
-    /// As whom a client acts that has shown its certificate, or none. The error is the reason why it must be sent away.
+    /// The principal of a client, by its certificate or anonymous. After an error, the connection must be closed.
     pub(crate) fn principal(&self, session: &Session) -> Result<Principal, PrincipalError> {
         let (Some(rules), Some(certificate)) = (&self.names, session.peer_certificates().first()) else {
             return Ok(Principal::anonymous());
@@ -123,7 +122,7 @@ impl TlsListener {
     }
 }
 
-/// Checks the certificates of clients, and by which others it does so, if it asks for any.
+/// Builds the verifier of client certificates. Also returns the trusted certificates, if client authentication is on.
 fn client_verifier(
     security: &ListenerSecurity,
     provider: &Arc<CryptoProvider>,

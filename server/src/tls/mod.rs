@@ -1,8 +1,7 @@
-//! TLS of the listeners: what each shows and asks of its clients.
+//! TLS for the listeners: their certificates and client authentication.
 //!
-//! The engine of a connection is in `corelane_tls`. Only this module, `connection::transport` and the downloads of `sys`
-//! name rustls. Nothing here
-//! does I/O: the transport moves the bytes, and the start of the node and `renewal` read the files.
+//! The TLS engine of a connection is in `corelane_tls`. Only this module, `transport` and the downloads of `sys` name
+//! rustls. `transport` moves the bytes. The start of the node and `renewal` read the files.
 
 mod listener;
 mod renewal;
@@ -24,7 +23,7 @@ impl TlsListeners {
     /// Reads keys and certificates with `read_file`.
     ///
     /// # Errors
-    /// Which setting or file is wrong, and what to do about it.
+    /// A setting or file is invalid. The error names it and the remedy.
     pub(crate) fn open(
         config: &BrokerConfig,
         read_file: impl Fn(&str) -> io::Result<Vec<u8>>,
@@ -35,7 +34,7 @@ impl TlsListeners {
         all.collect::<Result<_, _>>().map(Self)
     }
 
-    /// That of a listener, if it has TLS.
+    /// The TLS configuration of a listener, if it has TLS.
     pub(crate) fn get(&self, listener: usize) -> Option<&Arc<TlsListener>> {
         self.0.get(listener)?.as_ref()
     }

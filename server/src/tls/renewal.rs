@@ -1,6 +1,6 @@
 //! Reads the key store and the trust store of a listener again while the broker runs.
 //!
-//! Connections that are open keep the session that they have. New ones get what the listener has by then.
+//! Open connections keep their sessions. New connections use the new stores.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,15 +19,15 @@ use crate::sys::{OpenMode, Sys};
 /// The settings that name files.
 const LOCATIONS: [&str; 2] = ["ssl.keystore.location", "ssl.truststore.location"];
 
-/// What was found in the files that settings name.
+/// The contents of the store files, by path.
 type Files = BTreeMap<String, io::Result<Bytes>>;
 
 impl TlsListeners {
-    /// Opens the stores of a listener as `config` names them now, and checks that they may follow the present ones. None if they
-    /// are the present ones.
+    /// Opens the stores of a listener that `config` names now, and checks that they may replace the current ones.
+    /// Returns `None` if they are unchanged.
     ///
     /// # Errors
-    /// Which setting or file is wrong, and what to do about it.
+    /// A setting or file is invalid. The error names it and the remedy.
     pub(crate) async fn reopen<S: Sys>(
         &self,
         sys: &S,
@@ -45,7 +45,7 @@ impl TlsListeners {
     /// Returns the listeners with the stores that `config` names now, and whether all of them accepted their stores. A
     /// listener whose new stores cannot be used keeps the old ones.
     ///
-    /// `is_start`: nobody has been served yet, and so nothing can be inconsistent with what clients know.
+    /// With `is_start`, the stores are not compared with the old ones, because no client has seen those.
     pub(crate) async fn renewed<S: Sys>(&self, sys: &S, config: &BrokerConfig, is_start: bool) -> (Self, bool) {
         let (mut all, mut is_accepted) = (self.clone(), true);
         for (listener, slot) in all.0.iter_mut().enumerate() {

@@ -1,7 +1,8 @@
 //! Checks the certificates of clients.
 //!
-//! A certificate counts if an authority in the trust store vouches for it, or if it is itself in the trust store. In the second
-//! case its extensions do not matter: `openssl req -x509` makes such ones with CA:TRUE, and Kafka takes them.
+//! A certificate is accepted if an authority in the trust store has signed it, or if it is itself in the trust store.
+//! In the second case its extensions do not matter: `openssl req -x509` creates such certificates with CA:TRUE, and
+//! Kafka accepts them.
 
 use std::sync::Arc;
 
@@ -35,7 +36,7 @@ pub(super) struct TrustStoreVerifier {
 
 impl TrustStoreVerifier {
     /// # Errors
-    /// What is wrong with one of the certificates.
+    /// A certificate in the trust store is invalid.
     pub(super) fn new(
         trusted: Vec<Vec<u8>>,
         is_required: bool,
