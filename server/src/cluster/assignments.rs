@@ -1,10 +1,11 @@
-//! Tells the controllers in which data directory the log of each partition is.
+//! Reports the data directory of each partition to the controllers.
 //!
-//! They elect no replica whose directory, as far as they know, is not online. They know it by themselves only if the broker has a
-//! single directory, and had the same one when the partition was made: not after a disk was replaced.
+//! The controllers elect a replica only if they believe its directory to be online. They infer the directory only if
+//! the broker has a single one, and had the same one when the partition was created. That does not hold after a disk
+//! was replaced.
 //!
-//! A log that is [refused](crate::storage::recovery::refusal) is assigned to the directory that stands for lost ones (KIP-858). The
-//! controllers then take this one replica out of the in-sync replicas, and elect another.
+//! A log that is [refused](crate::storage::recovery::refusal) is assigned to the directory that stands for lost ones
+//! (KIP-858). The controllers then take this one replica out of the in-sync replicas, and elect another.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -22,7 +23,7 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::Availability;
 use crate::task_sync::first_of;
 
-/// Logs of which the metadata name no directory or another one: by directory, then by topic.
+/// Logs whose directory is missing or wrong in the metadata: by directory, then by topic.
 type Misplaced = BTreeMap<Uuid, BTreeMap<TopicId, Vec<PartitionIndex>>>;
 
 /// Reports assignments until the node stops.
@@ -32,10 +33,12 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
     while !shard.stopping.get() {
         let published = cluster.published.next();
         let image = Arc::clone(&shard.catalog().image);
-        let refusals = start.refused_logs.changes();
+        let refused_changes = start.refused_logs.changes();
         // New partitions of a broker with one directory are assigned by the controllers themselves.
-        let ignores_image = refusals == 0 && start.directories.of_partitions().count() == 1;
-        if looked_at.as_ref().is_some_and(|(seen, at)| *at == refusals && (ignores_image || Arc::ptr_eq(seen, &image)))
+        let ignores_image = refused_changes == 0 && start.directories.of_partitions().count() == 1;
+        if looked_at
+            .as_ref()
+            .is_some_and(|(seen, at)| *at == refused_changes && (ignores_image || Arc::ptr_eq(seen, &image)))
         {
             first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
             continue;
@@ -43,20 +46,20 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
         let begun = shard.sys.now();
         let misplaced = misplaced(&shard).await;
         if misplaced.is_empty() {
-            looked_at = Some((image, refusals));
-            // The metadata may change all the time, and a look at all logs must not take a large part of that.
+            looked_at = Some((image, refused_changes));
+            // The metadata may change constantly. Pause, so that scans of all logs take a small share of the time.
             let now = shard.sys.now();
             shard.sys.sleep_until(now.plus_ms((now.since_ns(begun) / 50_000).min(ASSIGNMENT_RETRY_MS))).await;
             continue;
         }
         let request = request(&shard, &cluster, misplaced);
-        let asked = cluster.requests.ask(&request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
-        match asked.map(|response| response.error_code) {
+        let response = cluster.requests.call(&request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code).await;
+        match response.map(|response| response.error_code) {
             Ok(ErrorCode::NONE) => {}
             Ok(error) => tracing::info!(%error, "the controllers do not take the data directories of partitions yet"),
             Err(error) => tracing::info!(%error, "the controllers do not know the data directories of partitions yet"),
         }
-        // What they took comes back as records. The rest is told again.
+        // Accepted assignments come back as metadata records. The others are sent again.
         first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
     }
 }
@@ -72,7 +75,8 @@ async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
         let replica = partition.replicas.iter().position(|replica| *replica == node)?;
         let directory = match checkpoint_offsets.availability {
             Availability::Refused if partition.isr.contains(&node) && has_successor(partition, node) => directory::LOST,
-            // The last replica that may lead must stay electable: its repaired log is the only one that has all records.
+            // The last replica that may lead must stay electable: its repaired log is the only one that has all
+            // records.
             Availability::Refused => return None,
             Availability::Open | Availability::Failed => {
                 catalog.start.directories.0.get(checkpoint_offsets.directory)?.id
@@ -94,7 +98,7 @@ async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
 fn has_successor(partition: &Partition, node: NodeId) -> bool {
     let may_lead = |id| partition.isr.contains(id) || partition.eligible_leader_replicas.contains(id);
     let mut replicas = partition.replicas.iter().zip(&partition.directories);
-    replicas.any(|(id, place)| *id != node && *place != directory::LOST && may_lead(id))
+    replicas.any(|(id, assigned)| *id != node && *assigned != directory::LOST && may_lead(id))
 }
 
 fn request<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>, misplaced: Misplaced) -> AssignReplicasToDirsRequest {

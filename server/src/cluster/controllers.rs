@@ -1,11 +1,11 @@
-//! Requests to the controller that leads the cluster.
+//! Requests to the active controller.
 //!
-//! Each kind of request has a connection of its own, so that a slow one delays no heartbeat. A request that got no answer, or
-//! met a controller that no longer leads, is sent again until its time is up. So each of them may be carried out twice: the
-//! epochs in them, or the controller's own state, make the second time harmless.
+//! Each kind of request has its own connection, so that a slow one delays no heartbeat. A request is retried until its
+//! deadline if it gets no response or NOT_CONTROLLER. So it may be executed twice. Its epochs, or the controller's own
+//! state, make that harmless.
 //!
-//! A request's time includes its wait behind others, so none is sent long after its client has given up. A request in flight is
-//! given up when another controller takes over: one that has fallen silent closes no connection.
+//! The deadline includes the wait behind other requests, so none is sent long after its client has given up. A request
+//! in flight is aborted when the active controller changes, because an unresponsive one closes no connection.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ use crate::inter_node::channel::{Channel, within};
 use crate::sys::Sys;
 use crate::task_sync::{Either, Mutex, Signal, first_of};
 
-/// The controller that leads, as the metadata log's answers say.
+/// The active controller, according to the responses to metadata fetches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ActiveController {
     pub(crate) id: NodeId,
@@ -32,7 +32,7 @@ pub(crate) struct ActiveController {
     pub(crate) port: u16,
 }
 
-/// What the copy of the metadata log has found out about the leader of the controllers.
+/// The leader of the controller quorum, as far as the metadata follower knows it.
 #[derive(Default)]
 pub(crate) struct QuorumLeader {
     active: RefCell<Option<ActiveController>>,
@@ -59,21 +59,21 @@ impl QuorumLeader {
         })
     }
 
-    /// Resolves when another controller than this one leads.
-    async fn replaced(&self, asked: &ActiveController) {
-        while self.active.borrow().as_ref().is_none_or(|active| active == asked) {
+    /// Resolves when a controller other than `previous` is active.
+    async fn replaced(&self, previous: &ActiveController) {
+        while self.active.borrow().as_ref().is_none_or(|active| active == previous) {
             self.updated.next().await;
         }
     }
 }
 
-/// One connection to the controller that leads, whoever that is.
+/// One connection that follows the active controller.
 pub(crate) struct ControllerChannel<S: Sys> {
     sys: S,
     client_id: KafkaString,
     leader: Rc<QuorumLeader>,
     access: Rc<RefCell<NodeAccess>>,
-    /// The connection, and where it leads to.
+    /// The connection and its controller.
     open: RefCell<Option<(ActiveController, Channel<S>)>>,
     /// One request at a time.
     mutex: Mutex,
@@ -91,26 +91,26 @@ impl<S: Sys> ControllerChannel<S> {
         }
     }
 
-    /// Asks the controller that leads, again and again for `patience_ms` from now. `error_of` finds the error code that the whole answer
-    /// has.
+    /// Sends a request to the active controller, and retries for up to `patience_ms`. `error_of` extracts the top-level
+    /// error code of a response.
     ///
     /// # Errors
-    /// Nobody answered in time.
-    pub(crate) async fn ask<R: Request>(
+    /// No active controller responded in time.
+    pub(crate) async fn call<R: Request>(
         &self,
         request: &R,
         patience_ms: u64,
         error_of: impl Fn(&R::Response) -> ErrorCode,
     ) -> io::Result<R::Response> {
         let deadline = self.sys.now().plus_ms(patience_ms);
-        let turn = first_of(self.mutex.lock(), self.sys.sleep_until(deadline)).await;
-        if matches!(turn, Either::Second(())) || self.sys.now() > deadline {
+        let guard = first_of(self.mutex.lock(), self.sys.sleep_until(deadline)).await;
+        if matches!(guard, Either::Second(())) || self.sys.now() > deadline {
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the controllers have not answered earlier requests"));
         }
         let mut backoff_ms = CONTROLLER_BACKOFF_MS_MIN;
         loop {
             let left_ms = deadline.since_ns(self.sys.now()) / 1_000_000;
-            // A heartbeat has little patience, and to begin TLS and log in may take longer. It would never get in.
+            // A heartbeat's timeout may be too short for a TLS handshake and a login, so that it would never connect.
             let begins_session = self.access.borrow().is_secured() && self.open.borrow().is_none();
             let least_ms = if begins_session { CONTROLLER_LOGIN_MS_MIN } else { 1 };
             let failure = match self.try_once(request, left_ms.clamp(least_ms, CONTROLLER_TIMEOUT_MS)).await {
@@ -129,15 +129,15 @@ impl<S: Sys> ControllerChannel<S> {
         }
     }
 
-    /// What the controller serves that was asked last, by API key.
+    /// The API versions of the connected controller, by API key.
     pub(crate) fn versions(&self) -> Option<BTreeMap<i16, RangeInclusive<i16>>> {
         self.open.borrow().as_ref().map(|(_, channel)| channel.versions().clone())
     }
 
     async fn try_once<R: Request>(&self, request: &R, timeout_ms: u64) -> io::Result<R::Response> {
         let leader = self.leader.get()?;
-        let asked = within(&self.sys, timeout_ms, self.exchange(&leader, request));
-        let answered = match first_of(asked, self.leader.replaced(&leader)).await {
+        let exchange = within(&self.sys, timeout_ms, self.exchange(&leader, request));
+        let answered = match first_of(exchange, self.leader.replaced(&leader)).await {
             Either::First(answered) => answered,
             Either::Second(()) => Err(io::Error::other("another controller leads now")),
         };
@@ -146,7 +146,7 @@ impl<S: Sys> ControllerChannel<S> {
     }
 
     async fn exchange<R: Request>(&self, leader: &ActiveController, request: &R) -> io::Result<R::Response> {
-        // Taken out meanwhile: if the time is up in the middle, the connection is of no more use.
+        // Take the connection out, so that a timeout in mid-request drops it.
         let known = self.open.take().filter(|(to, _)| to == leader);
         let mut channel = match known {
             Some((_, channel)) => channel,
@@ -158,7 +158,7 @@ impl<S: Sys> ControllerChannel<S> {
                 channel
             }
         };
-        let response = channel.ask(request).await?;
+        let response = channel.call(request).await?;
         *self.open.borrow_mut() = Some((leader.clone(), channel));
         Ok(response)
     }
@@ -191,8 +191,8 @@ mod tests {
     fn the_wait_behind_other_requests_counts_as_the_time_of_a_request() {
         let ran = run_shards(&[0], ShardOptions::default(), |sys: TokioSys<()>| async move {
             let (channel, request) = (channel(&sys), EnvelopeRequest::default());
-            let ask = |patience_ms| channel.ask(&request, patience_ms, |response| response.error_code);
-            let Either::Second(behind) = first_of(ask(HOUR_MS), ask(10)).await else { panic!("nobody answers") };
+            let call = |patience_ms| channel.call(&request, patience_ms, |response| response.error_code);
+            let Either::Second(behind) = first_of(call(HOUR_MS), call(10)).await else { panic!("nobody answers") };
             assert_eq!(behind.unwrap_err().kind(), io::ErrorKind::TimedOut);
         });
         ran.unwrap();

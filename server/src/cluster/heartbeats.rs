@@ -1,4 +1,4 @@
-//! Heartbeats: they keep the broker's session with the controllers, and carry what it wishes.
+//! Heartbeats keep the broker's session with the controllers alive, and carry its desired state.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -26,7 +26,7 @@ pub(super) async fn send<S: ShardSys>(
     // Its own connection: nothing else may delay a heartbeat.
     let channel = ControllerChannel::new(&shard.sys, shard.settings.config.node_id, &cluster.leader, &cluster.access);
     let mut is_unregistered = false;
-    // Data directories that the controllers take for offline.
+    // Data directories that the controllers consider offline.
     let mut known_offline = BTreeSet::new();
     while !shard.stopping.get() {
         let changed = cluster.lifecycle.changed.next();
@@ -35,19 +35,19 @@ pub(super) async fn send<S: ShardSys>(
         let request = BrokerHeartbeatRequest {
             broker_id: shard.settings.config.node_id,
             broker_epoch: cluster.broker_epoch.get(),
-            // The last offset that every shard has taken over: controllers unfence a broker by it, and let leaders go.
+            // The last offset that every shard has applied. Unfencing and controlled shutdown wait for it.
             current_metadata_offset: cluster.published_end.get().0 - 1,
             want_fence: desired == DesiredState::Fenced,
             want_shut_down: desired == DesiredState::ShutDown,
             offline_log_dirs: offline.iter().copied().collect(),
-            // Controllers that know the field want to hear that there are none.
+            // Controllers that know the field expect an empty list.
             cordoned_log_dirs: (shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS)
                 .then(Vec::new),
         };
-        match channel.ask(&request, interval_ms, |response| response.error_code).await {
+        match channel.call(&request, interval_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
                 ErrorCode::NONE => {
-                    cluster.lifecycle.heard(desired, &response);
+                    cluster.lifecycle.on_heartbeat_response(desired, &response);
                     known_offline.extend(&offline);
                 }
                 ErrorCode::STALE_BROKER_EPOCH if !std::mem::replace(&mut is_unregistered, true) => tracing::error!(
@@ -62,7 +62,7 @@ pub(super) async fn send<S: ShardSys>(
             // A heartbeat cannot say that a directory works again. The new registration keeps the epoch of the old one.
             let mut working = registration.clone();
             working.log_dirs.retain(|id| !offline.contains(id));
-            match channel.ask(&working, interval_ms, |response| response.error_code).await {
+            match channel.call(&working, interval_ms, |response| response.error_code).await {
                 Ok(response) if response.error_code.is_none() => {
                     tracing::info!("a data directory that had failed takes records again");
                     known_offline = offline;
@@ -71,7 +71,7 @@ pub(super) async fn send<S: ShardSys>(
                 Err(error) => tracing::debug!(%error, "registration not answered"),
             }
         }
-        // Until a wish is granted, everybody waits for the next answer.
+        // Startup or shutdown waits until the desired state is granted.
         let is_urgent = desired != DesiredState::Fenced && !cluster.lifecycle.is_granted.get();
         let pause_ms = if is_urgent { HEARTBEAT_URGENT_MS } else { interval_ms };
         first_of(changed, shard.sys.sleep_until(shard.sys.now().plus_ms(pause_ms))).await;

@@ -1,6 +1,7 @@
-//! A broker among others: it registers with the controllers, follows their metadata log, and shows that it is alive.
+//! Membership in a cluster: the broker registers with the controllers, follows their metadata log and sends heartbeats.
 //!
-//! All of this runs on shard 0, apart from the connections to other brokers. A single node has none of it.
+//! All of this runs on shard 0. A single node has none of it. Connections to other brokers are in
+//! [`crate::inter_node`].
 //!
 //! | state | this broker | the controllers |
 //! | --- | --- | --- |
@@ -8,11 +9,11 @@
 //! | registered | finds its own registration in the metadata, and follows leaders | know it as fenced: it leads nothing |
 //! | ready | has applied the metadata and recovered its logs, and asks to be unfenced | may elect it from now on |
 //! | running | serves clients | |
-//! | stopping | goes on serving, and asks for leave to go | move its leaderships away, then let it go |
+//! | stopping | goes on serving, and requests a controlled shutdown | move its leaderships away, then allow the shutdown |
 //!
-//! A registration carries the epoch of the one before if the broker stopped cleanly. Controllers take that as a promise that
-//! nothing was lost, and may elect the broker alone on the strength of it. So the epoch is written last of all at a stop, and
-//! removed before anything is changed at a start.
+//! After a clean stop, a registration carries the previous broker epoch. The controllers take that as proof that no
+//! data was lost, and may elect the broker on that basis alone. So a stop writes the epoch last, and a start removes it
+//! before it changes anything.
 
 mod assignments;
 pub(crate) mod controllers;
@@ -43,11 +44,12 @@ use crate::inter_node::access::lacks_right;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 
-/// Joins the cluster: returns when controllers may elect this broker. `cleanly_stopped` is the epoch of its last registration,
-/// if nothing was lost since.
+/// Joins the cluster: returns when controllers may elect this broker. `cleanly_stopped` is the epoch of its last
+/// registration, if nothing was lost since.
 ///
 /// # Errors
-/// The controllers refuse it for good, or did not take it within `initial.broker.registration.timeout.ms`.
+/// The controllers reject the broker permanently, or do not register it within
+/// `initial.broker.registration.timeout.ms`.
 pub(crate) async fn join<S: ShardSys>(
     shard: &Rc<Shard<S>>,
     cluster: Rc<Cluster<S>>,
@@ -81,7 +83,7 @@ pub(crate) async fn join<S: ShardSys>(
         shard.sys.spawn("heartbeats", heartbeats::send(Rc::clone(shard), Rc::clone(&cluster), registration));
         // The registration is a record of the metadata log, at the offset that is its epoch.
         cluster.published_beyond(Offset(epoch.0)).await;
-        cluster.lifecycle.ask_for(DesiredState::Unfenced);
+        cluster.lifecycle.request(DesiredState::Unfenced);
         cluster.lifecycle.granted().await;
         Ok(())
     };
@@ -95,9 +97,9 @@ pub(crate) async fn join<S: ShardSys>(
     }
 }
 
-/// Has the controllers move this broker's leaderships to others, before it stops.
+/// Performs a controlled shutdown: waits until the controllers have moved this broker's leaderships to others.
 pub(crate) async fn leave<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
-    cluster.lifecycle.ask_for(DesiredState::ShutDown);
+    cluster.lifecycle.request(DesiredState::ShutDown);
     let deadline = shard.sys.now().plus_ms(CONTROLLED_SHUTDOWN_MS_MAX);
     if let Either::Second(()) = first_of(cluster.lifecycle.granted(), shard.sys.sleep_until(deadline)).await {
         tracing::warn!("the controllers did not let this broker go in time; it stops all the same");
@@ -133,7 +135,7 @@ fn registration<S: ShardSys>(
     }
 }
 
-/// Registers, and waits where that helps.
+/// Registers the broker, and retries after errors that may pass.
 async fn register<S: ShardSys>(
     shard: &Shard<S>,
     cluster: &Cluster<S>,
@@ -141,17 +143,17 @@ async fn register<S: ShardSys>(
 ) -> Result<BrokerEpoch, StartError> {
     let (node, config) = (registration.broker_id, &cluster.config);
     let deadline = shard.sys.now().plus_ms(config.registration_timeout_ms);
-    let mut told = None;
+    let mut last_reason = None;
     loop {
         let left_ms = deadline.since_ns(shard.sys.now()) / 1_000_000;
         if left_ms == 0 {
             return Err(StartError(format!(
                 "the controllers did not register this broker within {} ms (initial.broker.registration.timeout.ms): {}",
                 config.registration_timeout_ms,
-                told.unwrap_or_else(|| "none of them answered".to_owned())
+                last_reason.unwrap_or_else(|| "none of them answered".to_owned())
             )));
         }
-        let why = match cluster.requests.ask(registration, left_ms, |response| response.error_code).await {
+        let why = match cluster.requests.call(registration, left_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
                 ErrorCode::NONE => return Ok(response.broker_epoch),
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION => format!(
@@ -183,14 +185,14 @@ async fn register<S: ShardSys>(
             },
             Err(error) => error.to_string(),
         };
-        if told.as_ref() != Some(&why) {
+        if last_reason.as_ref() != Some(&why) {
             tracing::warn!(%why, "not registered yet");
-            told = Some(why);
+            last_reason = Some(why);
         }
         shard.sys.sleep_until(shard.sys.now().plus_ms(config.heartbeat_interval_ms.min(REGISTRATION_RETRY_MS))).await;
     }
 }
 
-/// Milliseconds between two attempts to register. Kafka waits for a whole heartbeat interval; a session that ends is noticed
-/// sooner this way.
+/// Milliseconds between two attempts to register. Kafka waits for a whole heartbeat interval. A shorter pause notices
+/// sooner that the previous session has expired.
 const REGISTRATION_RETRY_MS: u64 = 500;

@@ -1,19 +1,22 @@
-//! Performs the steps of a fetcher on the logs of this shard: appends, cuts, and offsets that are taken over.
+//! Performs a fetcher's steps on the logs of this shard: appends, truncations and offset updates.
 //!
-//! Most steps end at once. One that has to wait, for a sync or a cut, goes on beside the fetch loop. Its partition is left out
-//! of the requests until then, so the leader learns of nothing that is not stored, and other partitions are not delayed.
+//! Most steps end at once. One that waits for a sync or a truncation continues beside the fetch loop. Its partition is
+//! left out of the requests until then, so the follower acknowledges only stored records, and other partitions are not
+//! delayed.
 
 use std::cell::Cell;
+use std::io;
 use std::rc::Rc;
 use std::task::{Context, Waker};
 
-use corelane_core::base::LeaderEpoch;
+use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::limits::{REPLICA_STEP_WAIT_MS_MAX, TASK_BUDGET_US};
 use corelane_core::log::epochs::EpochEnd;
 use corelane_core::partition::Leadership;
 use corelane_core::protocol::ErrorCode;
+use corelane_core::record::AppendError;
 use corelane_core::replication::{
-    FollowerLog, FollowerStep, FollowerTask, LeaderOffsets, split_records, truncation_point,
+    FollowerLog, FollowerStep, FollowerTask, LeaderOffsets, RecordsFault, split_records, truncation_point,
 };
 
 use super::following::fetcher_settings;
@@ -25,7 +28,37 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::{PartitionLog, State};
 use crate::task_sync::first_of;
 
-/// What the next fetch says of a log.
+/// The reason why a follower's step failed.
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    #[error("fetched records could not be stored: {0}")]
+    Store(#[from] StoreError),
+    #[error("the log could not begin anew at offset {offset}: {source}")]
+    Reset { offset: Offset, source: io::Error },
+    #[error("the log could not be cut at offset {offset}: {source}")]
+    Truncate { offset: Offset, source: io::Error },
+    #[error(
+        "the leader asks for a truncated that changes nothing: its epoch {} ends at offset {}, and this log ends \
+         at offset {} in epoch {}",
+        leader_end.epoch, leader_end.end_offset, log.end, log.last_epoch
+    )]
+    NothingToTruncate { leader_end: EpochEnd, log: FollowerLog },
+}
+
+/// The reason why fetched records were not appended.
+#[derive(Debug, thiserror::Error)]
+enum StoreError {
+    #[error("the log ends at offset {end}, and was fetched from {from}")]
+    OffsetMismatch { end: Offset, from: Offset },
+    #[error(transparent)]
+    Records(#[from] RecordsFault),
+    #[error(transparent)]
+    Reset(io::Error),
+    #[error("{}", .0.message)]
+    Append(AppendError),
+}
+
+/// The state of a log that the next fetch reports.
 pub(super) fn state_of<S: ShardSys>(log: &PartitionLog<S>) -> FollowerLog {
     let machine = log.machine.borrow();
     let last_epoch = machine.epochs().latest().map_or(LeaderEpoch::NONE, |last| last.epoch);
@@ -84,7 +117,7 @@ pub(super) async fn perform_all<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Rc<L
     }
 }
 
-/// Begins some work at once. If it has to wait, a task goes on with it and tells the fetch loop of its end.
+/// Polls `work` once. If it is pending, a task continues it and wakes the fetch loop at the end.
 fn run<S: ShardSys>(shard: &Shard<S>, leader: &Rc<Leader>, work: impl Future<Output = ()> + 'static) {
     let mut work = Box::pin(work);
     if work.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending() {
@@ -99,7 +132,7 @@ fn run<S: ShardSys>(shard: &Shard<S>, leader: &Rc<Leader>, work: impl Future<Out
 /// Performs a step on the log of a partition, and reports it to the fetcher.
 async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: FollowerTask) {
     let FollowerTask { partition: key, leader_epoch, step } = task;
-    // Order: a step begins only while the partition is followed. A change of leader then finds its append or its cut.
+    // Order: a step begins only while the partition is followed. A leader change then sees its append or truncation.
     let is_current = |log: &Rc<PartitionLog<S>>| is_followed(log, leader_epoch) && leader.fetcher.borrow().follows(key);
     let Some(log) = shard.partitions.get(key).filter(is_current) else { return };
     let performed = match step {
@@ -109,9 +142,9 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
             let appended = if from == end {
                 append(shard, &log, leader_epoch, records, offsets).await
             } else {
-                Err(format!("the log ends at offset {end}, and was fetched from {from}"))
+                Err(StoreError::OffsetMismatch { end, from })
             };
-            appended.map_err(|why| format!("fetched records could not be stored: {why}"))
+            appended.map_err(StepError::Store)
         }
         FollowerStep::ApplyOffsets(offsets) => {
             apply(&log, offsets);
@@ -121,9 +154,9 @@ async fn perform<S: ShardSys>(shard: &Rc<Shard<S>>, leader: &Leader, task: Follo
         FollowerStep::TruncateFullyAndStartAt(offset) => {
             tracing::info!(partition = %log.name, %offset, "begun anew: the leader has nothing before that any more");
             let begun = log.truncate_fully_and_start_at(offset).await;
-            begun.map_err(|error| format!("the log could not begin anew at offset {offset}: {error}"))
+            begun.map_err(|source| StepError::Reset { offset, source })
         }
-        FollowerStep::Refused(error) => return note_refusal(leader, &log, error),
+        FollowerStep::Refused(error) => return log_fetch_error(leader, &log, error),
     };
     let mut fetcher = leader.fetcher.borrow_mut();
     fetcher.performed(key, leader_epoch, state_of(&log));
@@ -154,13 +187,13 @@ async fn append<S: ShardSys>(
     leader_epoch: LeaderEpoch,
     records: bytes::Bytes,
     offsets: LeaderOffsets,
-) -> Result<(), String> {
-    let records = split_records(records, offsets, state_of(log), leader_epoch).map_err(|fault| fault.to_string())?;
-    if let Some(offset) = records.restart_at {
-        log.truncate_fully_and_start_at(offset).await.map_err(|error| error.to_string())?;
+) -> Result<(), StoreError> {
+    let records = split_records(records, offsets, state_of(log), leader_epoch)?;
+    if let Some(offset) = records.truncate_fully_and_start_at {
+        log.truncate_fully_and_start_at(offset).await.map_err(StoreError::Reset)?;
     }
     let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();
-    log.append_replicated(records.batches).await.map_err(|error| error.message)?;
+    log.append_replicated(records.batches).await.map_err(StoreError::Append)?;
     count_received(shard, log.key, bytes);
     log.traffic.add(|it| &it.replication_bytes_in, bytes as u64);
     if is_followed(log, leader_epoch) {
@@ -169,7 +202,7 @@ async fn append<S: ShardSys>(
     Ok(())
 }
 
-/// Takes over the leader's high watermark and log start.
+/// Applies the leader's high watermark and log start offset.
 fn apply<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
     let offsets = offsets.applied(state_of(log));
     log.set_replicated(offsets.high_watermark);
@@ -178,36 +211,32 @@ fn apply<S: ShardSys>(log: &Rc<PartitionLog<S>>, offsets: LeaderOffsets) {
     }
 }
 
-/// Cuts the log to where it agrees with the leader's. A cut that changes nothing fails, because the next fetch would get the same
-/// answer at once.
-async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) -> Result<(), String> {
+/// Truncates the log to where it agrees with the leader's. A truncation that changes nothing fails, because the next
+/// fetch would get the same response at once.
+async fn truncate<S: ShardSys>(log: &Rc<PartitionLog<S>>, leader_end: EpochEnd) -> Result<(), StepError> {
     let before = state_of(log);
     let to = {
         let machine = log.machine.borrow();
         truncation_point(machine.epochs(), machine.log_end(), leader_end)
     };
     tracing::info!(partition = %log.name, offset = %to, end = %before.end, "cut back to where the leader's log agrees");
-    let cut = if to < before.start { log.truncate_fully_and_start_at(to).await } else { log.truncate_to(to).await };
-    cut.map_err(|error| format!("the log could not be cut at offset {to}: {error}"))?;
+    let truncated =
+        if to < before.start { log.truncate_fully_and_start_at(to).await } else { log.truncate_to(to).await };
+    truncated.map_err(|source| StepError::Truncate { offset: to, source })?;
     if state_of(log) == before {
-        let EpochEnd { epoch, end_offset } = leader_end;
-        return Err(format!(
-            "the leader asks for a cut that changes nothing: its epoch {epoch} ends at offset {end_offset}, and this log ends \
-             at offset {} in epoch {}",
-            before.end, before.last_epoch
-        ));
+        return Err(StepError::NothingToTruncate { leader_end, log: before });
     }
     Ok(())
 }
 
-/// Says once why a leader refuses a partition, unless that passes by itself.
-fn note_refusal<S: ShardSys>(leader: &Leader, log: &PartitionLog<S>, error: ErrorCode) {
+/// Logs a leader's error for a partition. Lasting errors get one warning, and transient ones a debug message.
+fn log_fetch_error<S: ShardSys>(leader: &Leader, log: &PartitionLog<S>, error: ErrorCode) {
     let (partition, name) = (&log.name, error.name());
     if lacks_right(error) {
         if !leader.is_forbidden.replace(true) {
             tracing::warn!(%partition, leader = %leader.id, error = name, "leader does not let this broker fetch; {RIGHTS}");
         }
-    } else if let Some(why) = explain_refusal(error)
+    } else if let Some(why) = explain_fetch_error(error)
         && leader.warned.borrow_mut().insert(log.key)
     {
         tracing::warn!(%partition, leader = %leader.id, error = name, "replica cannot follow its leader: {why}");
@@ -216,8 +245,8 @@ fn note_refusal<S: ShardSys>(leader: &Leader, log: &PartitionLog<S>, error: Erro
     }
 }
 
-/// What an operator needs to know of a refusal. `None` if one of the two brokers only has older metadata than the other.
-fn explain_refusal(error: ErrorCode) -> Option<&'static str> {
+/// Explains a fetch error to the operator. `None` if it only means that one of the two brokers has stale metadata.
+fn explain_fetch_error(error: ErrorCode) -> Option<&'static str> {
     match error {
         ErrorCode::NOT_LEADER_OR_FOLLOWER
         | ErrorCode::FENCED_LEADER_EPOCH
@@ -238,9 +267,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_lasting_refusals_are_explained() {
-        assert!(explain_refusal(ErrorCode(109)).is_some_and(|why| why.contains("tiered storage")));
-        assert!(explain_refusal(ErrorCode::KAFKA_STORAGE_ERROR).is_some());
-        assert_eq!(explain_refusal(ErrorCode::UNKNOWN_LEADER_EPOCH), None);
+    fn only_lasting_errors_are_explained() {
+        assert!(explain_fetch_error(ErrorCode(109)).is_some_and(|why| why.contains("tiered storage")));
+        assert!(explain_fetch_error(ErrorCode::KAFKA_STORAGE_ERROR).is_some());
+        assert_eq!(explain_fetch_error(ErrorCode::UNKNOWN_LEADER_EPOCH), None);
     }
 }

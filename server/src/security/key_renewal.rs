@@ -1,10 +1,10 @@
-//! Keeps the keys current by which bearer tokens are checked. Shard 0 does it for all.
+//! Reloads the keys that verify bearer tokens. Shard 0 does this for all shards.
 //!
-//! | when | the keys are read |
+//! | the keys are read | notes |
 //! | --- | --- |
-//! | the start | or there is none |
+//! | at the start | the start fails without them |
 //! | each `sasl.oauthbearer.jwks.endpoint.refresh.ms`, a file every few seconds | the old ones stay if that fails |
-//! | a token names an unknown key | before it is refused, but not all the time |
+//! | when a token names an unknown key | before the token is refused; rate-limited |
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -18,7 +18,7 @@ use corelane_core::limits::{KEY_FILE_CHECK_INTERVAL_MS, KEY_RENEWAL_MS_MIN};
 use corelane_core::security::oauth::KeySet;
 
 use super::Security;
-use crate::settings::token_keys::asked;
+use crate::settings::token_keys::key_download;
 use crate::shard::ShardSys;
 use crate::shard::calls::TakeTokenKeys;
 
@@ -46,7 +46,7 @@ impl<S: ShardSys> KeyRenewal<S> {
         }
     }
 
-    /// Reads the keys of a listener again now and then, until the node stops.
+    /// Reloads the keys of a listener periodically, until the node stops.
     pub(crate) async fn keep(self: Rc<Self>, listener: usize) {
         let shard = &self.security.shard;
         let Some(source) = shard.settings.config.key_source(listener) else { return };
@@ -68,7 +68,7 @@ impl<S: ShardSys> KeyRenewal<S> {
                 let read = shard.sys.read_file(PathBuf::from(path)).await;
                 read.and_then(|document| document.ok_or(io::ErrorKind::NotFound.into())).map(Vec::from)
             }
-            KeyLocation::Url(url) => shard.sys.download(asked(source, url)).await,
+            KeyLocation::Url(url) => shard.sys.download(key_download(source, url)).await,
         };
         match document
             .map_err(|error| error.to_string())

@@ -1,4 +1,5 @@
-//! The keys by which bearer tokens are checked on each listener. Every shard has them; `key_renewal` keeps them current.
+//! The keys that verify bearer tokens on each listener. Every shard has them, and [`crate::security::key_renewal`]
+//! keeps them current.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ impl TokenKeys {
     /// Reads the keys of all listeners.
     ///
     /// # Errors
-    /// Which of them cannot be had, and what to do about it.
+    /// A key set cannot be read or parsed. The error names the setting and the remedy.
     pub(crate) fn open(
         config: &BrokerConfig,
         read_file: impl Fn(&str) -> io::Result<Vec<u8>>,
@@ -29,7 +30,7 @@ impl TokenKeys {
             let Some(source) = config.key_source(listener) else { return Ok(None) };
             let document = match &source.location {
                 KeyLocation::File(path) => read_file(path),
-                KeyLocation::Url(url) => download(&asked(source, url)),
+                KeyLocation::Url(url) => download(&key_download(source, url)),
             };
             let keys = document
                 .map_err(|error| error.to_string())
@@ -45,21 +46,21 @@ impl TokenKeys {
         (0..config.security.len()).map(open).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Those of a listener, if its tokens are signed.
+    /// The keys of a listener, if its tokens are signed.
     pub(crate) fn get(&self, listener: usize) -> Option<&Arc<KeySet>> {
         self.0.get(listener)?.as_ref()
     }
 
-    /// Replaces those of a listener.
+    /// Replaces the keys of a listener.
     pub(crate) fn set(&mut self, listener: usize, keys: Arc<KeySet>) {
-        if let Some(place) = self.0.get_mut(listener) {
-            *place = Some(keys);
+        if let Some(slot) = self.0.get_mut(listener) {
+            *slot = Some(keys);
         }
     }
 }
 
-/// The document with the keys, as it is to be fetched.
-pub(crate) fn asked(source: &KeySource, url: &str) -> Download {
+/// Describes the download of a JWKS document.
+pub(crate) fn key_download(source: &KeySource, url: &str) -> Download {
     Download {
         url: url.to_owned(),
         trust_store: source.trust_store.clone(),

@@ -37,7 +37,8 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         Self { fetches, peer, subscription }
     }
 
-    /// Leaves the subscription to the connection's next request, if it is worth that and the shard has room for it.
+    /// Keeps the subscription for the connection's next request, if that is worthwhile and the shard has capacity for
+    /// it.
     pub(crate) fn end(self, is_worth_keeping: bool) {
         let (all, subscription) = (&self.fetches.subscriptions, &self.subscription);
         let has_other = self.peer.subscription.get().is_some_and(|id| id != subscription.id && all.get(id).is_some());
@@ -57,8 +58,9 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         }
     }
 
-    /// Gives each partition a result. Waits until they have `bytes_min` or an error, the time is up, or the client closes the
-    /// connection. With `routes_all`, the router is asked about every partition, although the metadata are as they were.
+    /// Gets a result for each partition. Waits until they have `bytes_min` or an error, the deadline passes, or the
+    /// client closes the connection. With `routes_all`, every partition is routed again, even if the metadata has not
+    /// changed.
     pub(crate) async fn find<R: Router<S::File>>(
         &self,
         router: impl Fn() -> R,
@@ -76,7 +78,7 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             if again || subscription.table.borrow().needs_route() {
                 subscription.table.borrow_mut().route(&router(), again);
             }
-            self.ask_owners(std::mem::take(&mut is_fresh)).await;
+            self.read_from_owners(std::mem::take(&mut is_fresh)).await;
             let may_wait = fetches.shard.sys.now() < deadline && !fetches.shard.stopping.get() && !peer.has_ended();
             if !may_wait || subscription.table.borrow().is_enough(bytes_min) {
                 return;
@@ -104,11 +106,11 @@ impl<'a, S: ShardSys> Lease<'a, S> {
         }
     }
 
-    /// Sends the owners what has changed, and waits for the results that the table lacks.
-    async fn ask_owners(&self, is_fresh: bool) {
+    /// Sends the changed rows to their owners, and waits for the missing results.
+    async fn read_from_owners(&self, is_fresh: bool) {
         let Self { fetches, subscription, .. } = self;
         let changes = subscription.table.borrow_mut().take_changes();
-        let mut is_asked_here = false;
+        let mut has_local_changes = false;
         for (owner, changes) in changes {
             let has_read = changes.iter().any(|change| matches!(change, Change::Read(..)));
             subscription.unanswered.set(subscription.unanswered.get() + usize::from(has_read));
@@ -117,12 +119,12 @@ impl<'a, S: ShardSys> Lease<'a, S> {
                 Subscribe { id: subscription.id, board: Arc::clone(&subscription.board), changes, is_fresh };
             if owner == fetches.shard.sys.shard() {
                 fetches.subscribe(owner, subscribe);
-                is_asked_here = true;
+                has_local_changes = true;
             } else {
                 fetches.shard.outbox.post(owner, Mail::Subscribe(subscribe));
             }
         }
-        if is_asked_here {
+        if has_local_changes {
             self.collect_here().await;
         }
         while subscription.unanswered.get() > 0 {
@@ -137,7 +139,8 @@ impl<'a, S: ShardSys> Lease<'a, S> {
             .is_some_and(|feed| feed.has_news())
     }
 
-    /// Takes the news of the partitions that this shard owns. Their feed sends none, so nothing is read that nobody asks for.
+    /// Collects the changes of this shard's own partitions. The local feed sends no notices, so it reads only on
+    /// demand.
     async fn collect_here(&self) {
         let here = self.fetches.shard.sys.shard();
         if let Some(feed) = self.fetches.feeds.get((here, self.subscription.id)).filter(|feed| feed.has_news()) {

@@ -1,4 +1,4 @@
-//! What one listener shows its clients and asks of them, as its settings say.
+//! The TLS configuration of one listener: its certificate and its client authentication.
 
 use std::io;
 use std::sync::Arc;
@@ -24,15 +24,24 @@ const TRUST_STORES: [&str; 2] = ["ssl.truststore.location", "ssl.truststore.cert
 /// In DER.
 type Certificates = Vec<Vec<u8>>;
 
+/// The reason why a client's certificate maps to no principal.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PrincipalError {
+    #[error("the client's certificate has no readable subject")]
+    NoSubject,
+    #[error("no rule of {MAPPING_RULES} fits the client's certificate: {subject}")]
+    NoRule { subject: String },
+}
+
 /// The TLS side of a listener.
 #[derive(Debug)]
 pub(crate) struct TlsListener {
     config: Arc<ServerConfig>,
-    /// How certificates name clients; `None` where they log in by SASL.
+    /// Maps certificates to principals. `None` if clients log in by SASL.
     names: Option<MappingRules>,
-    /// Its own certificate and those that vouch for it.
+    /// The listener's certificate chain.
     chain: Certificates,
-    /// The certificates that clients are checked by; `None` if nobody is asked for one.
+    /// The trust store. `None` if the listener requests no client certificate.
     trusted: Option<Certificates>,
     security: ListenerSecurity,
 }
@@ -63,12 +72,12 @@ impl TlsListener {
         Ok(Self { config: Arc::new(config), names, chain, trusted, security: security.clone() })
     }
 
-    /// Whether the stores of another have the same contents.
+    /// Whether both listeners have the same key store and trust store contents.
     pub(super) fn has_same_stores(&self, other: &Self) -> bool {
         self.chain == other.chain && self.trusted == other.trusted
     }
 
-    /// Checks that clients may meet `next` instead of this.
+    /// Checks that `next` is a valid replacement for this listener's stores.
     pub(super) fn check_next(&self, next: &Self) -> Result<(), ConfigError> {
         let error = |name, why: &str| Err(next.security.error(name, why));
         let has_trust_store =
@@ -97,33 +106,32 @@ impl TlsListener {
         check_renewal(old, new, allowed).or_else(|why| error(key_setting(&next.security), &why.to_string()))
     }
 
-    /// For the next connection.
     pub(crate) fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.config)
     }
 
-    /// As whom a client acts that has shown its certificate, or none. The error is the reason why it must be sent away.
-    pub(crate) fn principal(&self, session: &Session) -> Result<Principal, String> {
+    /// The principal of a client, by its certificate or anonymous. After an error, the connection must be closed.
+    pub(crate) fn principal(&self, session: &Session) -> Result<Principal, PrincipalError> {
         let (Some(rules), Some(certificate)) = (&self.names, session.peer_certificates().first()) else {
             return Ok(Principal::anonymous());
         };
-        let subject = subject_name(certificate).ok_or("the client's certificate has no readable subject")?;
+        let subject = subject_name(certificate).ok_or(PrincipalError::NoSubject)?;
         let name = rules.apply(&subject);
-        let name =
-            name.ok_or_else(|| format!("no rule of {MAPPING_RULES} fits the client's certificate: {subject}"))?;
+        let name = name.ok_or(PrincipalError::NoRule { subject })?;
         Ok(Principal::user(KafkaString::from(name)))
     }
 }
 
-/// Checks the certificates of clients, and by which others it does so, if it asks for any.
+/// Builds the verifier of client certificates. Also returns the trusted certificates, if client authentication is on.
 fn client_verifier(
     security: &ListenerSecurity,
     provider: &Arc<CryptoProvider>,
     read_file: &dyn Fn(&str) -> io::Result<Vec<u8>>,
 ) -> Result<(Arc<dyn ClientCertVerifier>, Option<Certificates>), ConfigError> {
     // Where clients log in by SASL, only the listener's own setting counts, as in Kafka.
-    let asked = if security.protocol.has_sasl() { security.own(CLIENT_AUTH) } else { security.value(CLIENT_AUTH) };
-    let is_required = match asked.map(|asked| asked.trim().to_ascii_lowercase()).as_deref() {
+    let client_auth =
+        if security.protocol.has_sasl() { security.own(CLIENT_AUTH) } else { security.value(CLIENT_AUTH) };
+    let is_required = match client_auth.map(|client_auth| client_auth.trim().to_ascii_lowercase()).as_deref() {
         Some("required") => true,
         Some("requested") => false,
         _ => return Ok((Arc::new(NoClientAuth {}), None)),
@@ -134,6 +142,6 @@ fn client_verifier(
     })?;
     match TrustStoreVerifier::new(trusted.clone(), is_required, provider) {
         Ok(verifier) => Ok((Arc::new(verifier), Some(trusted))),
-        Err(why) => Err(security.error("ssl.truststore.location", &why)),
+        Err(why) => Err(security.error("ssl.truststore.location", &why.to_string())),
     }
 }
