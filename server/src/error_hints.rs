@@ -4,16 +4,9 @@ use std::path::Path;
 use std::{fmt, io};
 
 /// Why a node could not start: what is wrong, and how to mend it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct StartError(pub String);
-
-impl std::fmt::Display for StartError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for StartError {}
 
 /// Whether an operation failed because the process has as many open files as it may.
 pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {

@@ -60,7 +60,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             Ok(()) => (ErrorCode::NONE, None),
             Err((code, message)) => (code, Some(message.into())),
         },
-        Err(message) => (ErrorCode::INVALID_REQUEST, Some(message.into())),
+        Err(error) => (ErrorCode::INVALID_REQUEST, Some(error.to_string().into())),
     });
     let answers = asked.resources.iter().zip(denied).filter_map(|(resource, denied)| {
         let is_logger = is_logger(resource.resource_type);
@@ -82,21 +82,32 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     request.respond(&IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() })
 }
 
+/// A BROKER_LOGGER resource does not name this node exactly once. The messages are Kafka's.
+#[derive(Debug, thiserror::Error)]
+enum LoggerResourceError {
+    #[error("Node id must be an integer, but it is: {0}")]
+    NotAnInteger(String),
+    #[error("Unexpected node id. Expected {expected}, but received {received}")]
+    OtherNode { expected: String, received: String },
+    #[error("Each resource must appear at most once.")]
+    Duplicate,
+}
+
 /// The changes to the levels of `node`'s loggers. The error says why the resource is not this node.
 fn level_changes<'a>(
     resource: &'a AlterConfigsResource,
     node: &str,
     is_named_twice: bool,
-) -> Result<Vec<LogLevelChange<'a>>, String> {
+) -> Result<Vec<LogLevelChange<'a>>, LoggerResourceError> {
     let name = &*resource.resource_name;
     if name.parse::<i32>().is_err() {
-        return Err(format!("Node id must be an integer, but it is: {name}"));
+        return Err(LoggerResourceError::NotAnInteger(name.to_owned()));
     }
     if *name != *node {
-        return Err(format!("Unexpected node id. Expected {node}, but received {name}"));
+        return Err(LoggerResourceError::OtherNode { expected: node.to_owned(), received: name.to_owned() });
     }
     if is_named_twice {
-        return Err("Each resource must appear at most once.".to_owned());
+        return Err(LoggerResourceError::Duplicate);
     }
     let changes = resource.configs.iter().map(|config| LogLevelChange {
         logger: &config.name,

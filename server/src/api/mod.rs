@@ -91,7 +91,7 @@ use corelane_core::protocol::ApiKey;
 
 use crate::request::peer::Peer;
 use crate::request::response::{Response, Serving};
-use crate::request::{Request, ServeError, response_or_close};
+use crate::request::{HeaderError, Request, ServeError, response_or_close};
 use crate::services::Services;
 use crate::shard::ShardSys;
 
@@ -196,7 +196,7 @@ pub(crate) fn serve<S: ShardSys>(services: Rc<Services<S>>, request: Request) ->
 ///
 /// # Errors
 /// The request is malformed or is not served, so the connection must be closed.
-pub(crate) fn parse(frame: Bytes, peer: &Rc<Peer>, is_in_cluster: bool) -> Result<Request, String> {
+pub(crate) fn parse(frame: Bytes, peer: &Rc<Peer>, is_in_cluster: bool) -> Result<Request, HeaderError> {
     Request::parse(frame, peer, |key| served(is_in_cluster).find_map(|(it, versions)| (it == key).then_some(versions)))
 }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use corelane_core::config::validate_broker_config;
+use corelane_core::config::{ConfigError, InvalidBrokerConfig, validate_broker_config};
 use corelane_core::metadata::{ConfigOperation, ConfigOverrides, ConfigResource, ConfigResourceKind};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
@@ -13,6 +13,17 @@ use crate::shard::ShardSys;
 
 /// What settings of single listeners begin with.
 const OF_LISTENERS: &str = "listener.name.";
+
+/// New stores cannot be used.
+#[derive(Debug, thiserror::Error)]
+enum RenewalError {
+    #[error("Unexpected broker id, expected {expected} or empty string, but received {received}")]
+    OtherBroker { expected: String, received: String },
+    #[error(transparent)]
+    Setting(#[from] InvalidBrokerConfig),
+    #[error("{}", .0.message)]
+    Store(#[from] ConfigError),
+}
 
 /// The error code and message for a resource whose new settings name stores that cannot be used. `is_incremental`: settings
 /// that are not named stay.
@@ -28,7 +39,7 @@ pub(super) async fn refusal<S: ShardSys>(
         return None;
     }
     let checked = check(services, name, operations, is_incremental).await;
-    checked.err().map(|why| (ErrorCode::INVALID_REQUEST, Some(why.into())))
+    checked.err().map(|why| (ErrorCode::INVALID_REQUEST, Some(why.to_string().into())))
 }
 
 async fn check<S: ShardSys>(
@@ -36,18 +47,18 @@ async fn check<S: ShardSys>(
     name: &str,
     operations: &[(&str, ConfigOperation<'_>)],
     is_incremental: bool,
-) -> Result<(), String> {
+) -> Result<(), RenewalError> {
     let (catalog, fixed) = (services.shard.catalog(), &services.shard.settings.config);
     let own = ConfigResource { kind: ConfigResourceKind::BROKER, name: fixed.node_id.to_string() };
     if !name.is_empty() && name != own.name {
-        return Err(format!("Unexpected broker id, expected {} or empty string, but received {name}", own.name));
+        return Err(RenewalError::OtherBroker { expected: own.name, received: name.to_owned() });
     }
     let present = catalog.image.config(&own).filter(|_| is_incremental);
     let mut next: ConfigOverrides = present.map(|settings| (**settings).clone()).unwrap_or_default();
     for (key, operation) in operations {
         if let ConfigOperation::Set(Some(value)) = operation {
             if key.starts_with(OF_LISTENERS) {
-                validate_broker_config(fixed, key, value, name.is_empty()).map_err(|error| error.to_string())?;
+                validate_broker_config(fixed, key, value, name.is_empty())?;
             }
             next.insert((*key).to_owned(), (*value).to_owned());
         } else {
@@ -57,7 +68,7 @@ async fn check<S: ShardSys>(
     let config = fixed.with_dynamic(&next, &Arc::default());
     let is_named = |listener| operations.iter().any(|(key, _)| fixed.listener_of_store(key) == Some(listener));
     for listener in (0..fixed.listeners.len()).filter(|listener| is_named(*listener)) {
-        catalog.tls.reopen(&services.shard.sys, &config, listener).await.map_err(|error| error.message)?;
+        catalog.tls.reopen(&services.shard.sys, &config, listener).await?;
     }
     Ok(())
 }

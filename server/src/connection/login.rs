@@ -306,7 +306,7 @@ impl<S: ShardSys> Login<'_, S> {
         let frame = self.frame(buffer).await?;
         match api::parse(frame, self.peer, self.shard.is_in_cluster()) {
             Ok(request) => Ok(request),
-            Err(why) => Err(self.refuse(why).await),
+            Err(error) => Err(self.refuse(error.to_string()).await),
         }
     }
 

@@ -45,15 +45,14 @@ impl Request {
         frame: Bytes,
         peer: &Rc<Peer>,
         served_versions: impl Fn(ApiKey) -> Option<RangeInclusive<i16>>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, HeaderError> {
         let origin = peer.origin;
         let mut peek = Reader::new(frame.clone());
-        let malformed = |error: DecodeError| format!("malformed request header: {error}");
-        let number = peek.field("request_api_key").i16().map_err(malformed)?;
-        let version = peek.field("request_api_version").i16().map_err(malformed)?;
-        let correlation_id = peek.field("correlation_id").i32().map_err(malformed)?;
-        let key = ApiKey::from_i16(number).ok_or_else(|| format!("unknown api key {number}"))?;
-        let served = served_versions(key).ok_or_else(|| format!("{} ({number}) is not served", key.name()))?;
+        let number = peek.field("request_api_key").i16()?;
+        let version = peek.field("request_api_version").i16()?;
+        let correlation_id = peek.field("correlation_id").i32()?;
+        let key = ApiKey::from_i16(number).ok_or(HeaderError::UnknownApi(number))?;
+        let served = served_versions(key).ok_or(HeaderError::UnsupportedApi(key))?;
         let refused = !served.contains(&version);
         if refused && key == ApiKey::ApiVersions {
             // Only this API responds to versions that are not served. It does not read their body.
@@ -62,10 +61,10 @@ impl Request {
             return Ok(Self { key, version, correlation_id, client_id: None, origin, peer, meter: None, body });
         }
         if refused {
-            return Err(format!("{} version {version} is not served, only {served:?}", key.name()));
+            return Err(HeaderError::UnsupportedVersion { key, version, served });
         }
         let mut body = Reader::new(frame);
-        let header = RequestHeader::decode(&mut body, key.request_header_version(version)).map_err(malformed)?;
+        let header = RequestHeader::decode(&mut body, key.request_header_version(version))?;
         let body = body.with_memory(SERVED_BYTES_FREE, SERVED_PART_BYTES);
         let (client_id, peer) = (header.client_id, Rc::clone(peer));
         Ok(Self { key, version, correlation_id, client_id, origin, peer, meter: None, body })
@@ -117,6 +116,19 @@ impl Request {
         message.encode(&mut writer, version).map_err(ServeError::Encode)?;
         Ok(writer)
     }
+}
+
+/// A request header that the broker does not accept.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HeaderError {
+    #[error("malformed request header: {0}")]
+    Malformed(#[from] DecodeError),
+    #[error("unknown api key {0}")]
+    UnknownApi(i16),
+    #[error("{} ({}) is not served", .0.name(), *.0 as i16)]
+    UnsupportedApi(ApiKey),
+    #[error("{} version {version} is not served, only {served:?}", .key.name())]
+    UnsupportedVersion { key: ApiKey, version: i16, served: RangeInclusive<i16> },
 }
 
 /// The reason why there is no response, and the connection is closed.

@@ -5,6 +5,7 @@
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
+use std::error::Error;
 use std::io;
 use std::sync::Arc;
 
@@ -22,6 +23,18 @@ const LOGGER: &str = "corelane_server::connection::transport::encrypted";
 /// First byte of a record with handshake messages. Each TLS client begins with one.
 const HANDSHAKE_RECORD: u8 = 22;
 
+/// A client could not establish TLS.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HandshakeError {
+    #[error("TLS handshake: {0}")]
+    Io(#[source] io::Error),
+    #[error("TLS handshake: not complete after {} ms", TLS_HANDSHAKE_MS_MAX)]
+    TimedOut,
+    /// The client's certificate maps to no principal.
+    #[error(transparent)]
+    Principal(Box<dyn Error>),
+}
+
 /// The encrypted side of a connection. `E` says whether a client has opened it, or this node.
 pub(crate) struct Encrypted<E = ServerSide> {
     /// `None` once the connection has moved to another shard.
@@ -37,13 +50,11 @@ impl Encrypted {
         sys: &S,
         connection: &S::Connection,
         config: Arc<ServerConfig>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, HandshakeError> {
         let deadline = sys.sleep_until(sys.now().plus_ms(TLS_HANDSHAKE_MS_MAX));
         match first_of(shake_hands(sys, connection, config), deadline).await {
-            Either::First(session) => {
-                session.map(|session| Self::new(Box::new(session))).map_err(|error| format!("TLS handshake: {error}"))
-            }
-            Either::Second(()) => Err(format!("TLS handshake: not complete after {TLS_HANDSHAKE_MS_MAX} ms")),
+            Either::First(session) => session.map(|session| Self::new(Box::new(session))).map_err(HandshakeError::Io),
+            Either::Second(()) => Err(HandshakeError::TimedOut),
         }
     }
 }

@@ -13,7 +13,7 @@ use corelane_core::base::FilePosition;
 use corelane_core::security::Principal;
 use corelane_tls::Session;
 
-use self::encrypted::Encrypted;
+use self::encrypted::{Encrypted, HandshakeError};
 use crate::sys::Sys;
 use crate::tls::TlsListener;
 
@@ -54,11 +54,11 @@ impl<S: Sys> Transport<S> {
 
     /// Has the client begin TLS, before anything else is received or sent. Gives as whom it acts by its certificate, or the
     /// reason why the connection must be closed.
-    pub(crate) async fn begin_tls(&self, listener: &TlsListener) -> Result<Principal, String> {
+    pub(crate) async fn begin_tls(&self, listener: &TlsListener) -> Result<Principal, HandshakeError> {
         let encrypted = Encrypted::begin(&self.sys, &self.connection, listener.config()).await?;
         let principal = listener.principal(&encrypted.session());
         assert!(self.tls.set(Box::new(encrypted)).is_ok(), "TLS begins once");
-        principal
+        principal.map_err(|error| HandshakeError::Principal(error.into()))
     }
 
     /// As [`Sys::receive`](crate::sys::Sys::receive).
