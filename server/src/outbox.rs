@@ -65,7 +65,7 @@ impl<S: Sys> Outbox<S> {
     }
 
     /// Waits until that is so.
-    pub(crate) async fn room(&self) {
+    pub(crate) async fn wait_for_capacity(&self) {
         while let Some(to) = self.blocked() {
             self.flushed(to).await;
             self.sys.capacity_freed(to).await;
@@ -92,7 +92,7 @@ mod tests {
             if sys.shard() == ShardId(0) {
                 let outbox = Outbox::new(sys);
                 (0..MESSAGES).for_each(|number| outbox.post(ShardId(1), number));
-                outbox.room().await;
+                outbox.wait_for_capacity().await;
             } else {
                 for number in 0..MESSAGES {
                     assert_eq!(sys.mail().await, (ShardId(0), number));

@@ -24,17 +24,17 @@ pub(super) type PartitionResults<R> = Vec<(i32, Result<R, ErrorCode>)>;
 pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Output = Vec<R>>>(
     services: &Services<S>,
     request: &Request,
-    may_ask: impl Fn(&str) -> Result<(), ErrorCode>,
+    authorize: impl Fn(&str) -> Result<(), ErrorCode>,
     topics: impl IntoIterator<Item = (&'a KafkaString, impl IntoIterator<Item = (i32, P)>)>,
-    question: impl Fn(Result<PartitionKey, ErrorCode>, P) -> Result<Q, ErrorCode>,
-    ask: impl Fn(ShardId, Vec<Q>) -> F,
+    to_item: impl Fn(Result<PartitionKey, ErrorCode>, P) -> Result<Q, ErrorCode>,
+    call: impl Fn(ShardId, Vec<Q>) -> F,
 ) -> Vec<(&'a KafkaString, PartitionResults<R>)> {
     let catalog = services.shard.catalog();
     let view = services.shard.view(request.origin);
-    let mut questions = ByOwner::new();
+    let mut by_owner = ByOwner::new();
     let mut results: Vec<(&KafkaString, PartitionResults<R>)> = Vec::new();
     for (name, partitions) in topics {
-        let may_ask = may_ask(name);
+        let authorized = authorize(name);
         let topic = catalog.topic_by_name(name);
         let mut of_topic = Vec::new();
         for (index, partition) in partitions {
@@ -42,16 +42,16 @@ pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Outpu
                 .map(|topic| PartitionKey { topic: topic.image.id, index: PartitionIndex(index) })
                 .filter(|key| catalog.has_partition(*key))
                 .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-            let place = (results.len(), of_topic.len());
-            let asked = may_ask
-                .and_then(|()| question(key, partition))
-                .and_then(|question| questions.add(key.and_then(|key| view.route(key)), place, question));
+            let position = (results.len(), of_topic.len());
+            let added = authorized
+                .and_then(|()| to_item(key, partition))
+                .and_then(|item| by_owner.add(key.and_then(|key| view.route(key)), position, item));
             // The owner's result replaces the error of a partition that was asked for.
-            of_topic.push((index, Err(asked.err().unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR))));
+            of_topic.push((index, Err(added.err().unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR))));
         }
         results.push((name, of_topic));
     }
-    for ((topic, partition), result) in questions.ask(ask).await {
+    for ((topic, partition), result) in by_owner.call_all(call).await {
         if let Some((_, slot)) = results.get_mut(topic).and_then(|(_, partitions)| partitions.get_mut(partition)) {
             *slot = Ok(result);
         }
@@ -73,10 +73,10 @@ impl<P, Q> ByOwner<P, Q> {
     ///
     /// # Errors
     /// That of `route`: the client has to ask another broker.
-    pub(super) fn add(&mut self, route: Result<ShardId, ErrorCode>, place: P, question: Q) -> Result<(), ErrorCode> {
-        let (places, questions) = self.owners.entry(route?).or_default();
-        places.push(place);
-        questions.push(question);
+    pub(super) fn add(&mut self, route: Result<ShardId, ErrorCode>, position: P, item: Q) -> Result<(), ErrorCode> {
+        let (positions, items) = self.owners.entry(route?).or_default();
+        positions.push(position);
+        items.push(item);
         Ok(())
     }
 
@@ -87,13 +87,16 @@ impl<P, Q> ByOwner<P, Q> {
 
     /// Asks all owners at the same time, each once. `ask` gives one result for each question. The first polls happen in
     /// the order of the shards, before this waits for any of them.
-    pub(super) async fn ask<R, F: Future<Output = Vec<R>>>(self, ask: impl Fn(ShardId, Vec<Q>) -> F) -> Vec<(P, R)> {
-        let (mut places, mut asked) = (Vec::new(), Vec::new());
-        for (owner, (of_owner, questions)) in self.owners {
-            places.push(of_owner);
-            asked.push(ask(owner, questions));
+    pub(super) async fn call_all<R, F: Future<Output = Vec<R>>>(
+        self,
+        call: impl Fn(ShardId, Vec<Q>) -> F,
+    ) -> Vec<(P, R)> {
+        let (mut positions, mut calls) = (Vec::new(), Vec::new());
+        for (owner, (of_owner, items)) in self.owners {
+            positions.push(of_owner);
+            calls.push(call(owner, items));
         }
-        let results = all_of(asked).await;
-        places.into_iter().zip(results).flat_map(|(places, results)| places.into_iter().zip(results)).collect()
+        let results = all_of(calls).await;
+        positions.into_iter().zip(results).flat_map(|(positions, results)| positions.into_iter().zip(results)).collect()
     }
 }

@@ -69,44 +69,40 @@ pub(super) async fn find<S: ShardSys>(
 }
 
 /// Asks the coordinator of a group, if the client may do something with the group.
-pub(super) async fn ask_as_allowed<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
+pub(super) async fn call_if_authorized<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
     services: &Rc<Services<S>>,
     request: &Request,
     operation: Operation,
     group_id: &str,
-    question: Q,
+    typed: Q,
 ) -> Q::Answer {
     match services.security.access(request).group(operation, group_id) {
-        Ok(()) => ask(services, request, group_id, question).await,
-        Err(code) => refuse(request, question, code),
+        Ok(()) => call(services, request, group_id, typed).await,
+        Err(code) => refuse(request, typed, code),
     }
 }
 
 /// The answer to a question that no coordinator is asked.
-pub(super) fn refuse<Q: TypedRequest<GroupRequest, Answer>>(
-    request: &Request,
-    question: Q,
-    code: ErrorCode,
-) -> Q::Answer {
-    Q::response_from(question.into_request().refuse(request.version, code))
+pub(super) fn refuse<Q: TypedRequest<GroupRequest, Answer>>(request: &Request, typed: Q, code: ErrorCode) -> Q::Answer {
+    Q::response_from(typed.into_request().refuse(request.version, code))
 }
 
 /// Asks the coordinator of a group.
-pub(super) async fn ask<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
+pub(super) async fn call<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
     services: &Rc<Services<S>>,
     request: &Request,
     group_id: &str,
-    question: Q,
+    typed: Q,
 ) -> Q::Answer {
-    let asked = question.into_request();
+    let body = typed.into_request();
     let Some((partition, owner)) = coordinator_of(services, group_id) else {
-        return Q::response_from(asked.refuse(request.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
+        return Q::response_from(body.refuse(request.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
     };
     if !services.shard.view(request.origin).reaches(owner) {
-        return Q::response_from(asked.refuse(request.version, ErrorCode::NOT_COORDINATOR));
+        return Q::response_from(body.refuse(request.version, ErrorCode::NOT_COORDINATOR));
     }
-    let call = GroupCall { partition, context: context(services, request), request: asked };
-    Q::response_from(*services.shard.call(owner, Group(Box::new(call))).await)
+    let group_call = GroupCall { partition, context: context(services, request), request: body };
+    Q::response_from(*services.shard.call(owner, Group(Box::new(group_call))).await)
 }
 
 /// Adds the topics that a handler has refused to the coordinator's answer. `join` moves the partitions of a topic that is there
@@ -120,15 +116,15 @@ pub(super) fn add_topics<T, K: Ord>(
     if more.is_empty() {
         return;
     }
-    let mut places = BTreeMap::new();
-    for (place, topic) in topics.iter().enumerate() {
-        places.entry(key(topic)).or_insert(place);
+    let mut indexes = BTreeMap::new();
+    for (index, topic) in topics.iter().enumerate() {
+        indexes.entry(key(topic)).or_insert(index);
     }
     for topic in more {
-        match places.entry(key(&topic)) {
-            Entry::Occupied(place) => join(&mut topics[*place.get()], topic),
-            Entry::Vacant(place) => {
-                place.insert(topics.len());
+        match indexes.entry(key(&topic)) {
+            Entry::Occupied(entry) => join(&mut topics[*entry.get()], topic),
+            Entry::Vacant(entry) => {
+                entry.insert(topics.len());
                 topics.push(topic);
             }
         }

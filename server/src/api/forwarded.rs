@@ -71,7 +71,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 ///
 /// # Errors
 /// The controllers have not answered.
-pub(super) async fn ask<S: ShardSys, R: RequestMessage>(
+pub(super) async fn send<S: ShardSys, R: RequestMessage>(
     services: &Rc<Services<S>>,
     request: &Request,
     body: &R,

@@ -49,24 +49,24 @@ const VERSION_WITH_ADDING: i16 = 12;
 const VERSION_WITH_TOPIC_IDS: i16 = 13;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ProduceRequest = request.decode()?;
-    let acks = asked.acks;
+    let body: ProduceRequest = request.decode()?;
+    let acks = body.acks;
     let version = request.version;
-    let timeout_ms = u64::try_from(asked.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
+    let timeout_ms = u64::try_from(body.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
     // As in Kafka, the timeout counts only for clients that wait for all replicas.
     let deadline = (acks == -1).then(|| services.shard.sys.now().plus_ms(timeout_ms));
-    let (mut response, appends) = check_batches(services, request, asked);
+    let (mut response, appends) = check_batches(services, request, body);
     request.peer.affinity.note(appends.owners());
     // The first poll of each call puts the batches into the queues of their partitions, or into the rings to their
     // owners. This keeps the order of requests.
-    let results = appends.ask(|owner, items| services.append_on(owner, Append(items, deadline))).await;
-    for (place, result) in results {
+    let results = appends.call_all(|owner, items| services.append_on(owner, Append(items, deadline))).await;
+    for (position, result) in results {
         if let Err(error) = &result {
-            place.count_refused(error.code);
+            position.count_refused(error.code);
         }
-        let topic = response.responses.get_mut(place.topic).expect("placed by this request");
-        *topic.partition_responses.get_mut(place.partition).expect("placed by this request") =
-            partition_response(place.index, result.map_err(|error| known_to(version, error)));
+        let topic = response.responses.get_mut(position.topic).expect("placed by this request");
+        *topic.partition_responses.get_mut(position.partition).expect("placed by this request") =
+            partition_response(position.index, result.map_err(|error| known_to(version, error)));
     }
     if acks != 0 {
         if request.version >= VERSION_WITH_LEADER_HINTS {
@@ -108,7 +108,7 @@ fn name_leaders<S: ShardSys>(services: &Services<S>, request: &Request, response
 }
 
 /// The place of a result in the response.
-struct ResultPlace {
+struct ResultPosition {
     topic: usize,
     partition: usize,
     index: i32,
@@ -117,7 +117,7 @@ struct ResultPlace {
     traffic: Option<Rc<TopicTraffic>>,
 }
 
-impl ResultPlace {
+impl ResultPosition {
     fn count_refused(&self, code: ErrorCode) {
         if let Some(traffic) = &self.traffic {
             traffic.refused(code, self.bytes);
@@ -130,12 +130,12 @@ impl ResultPlace {
 fn check_batches<S: ShardSys>(
     services: &Rc<Services<S>>,
     request: &Request,
-    asked: ProduceRequest,
-) -> (ProduceResponse, ByOwner<ResultPlace, AppendItem>) {
+    body: ProduceRequest,
+) -> (ProduceResponse, ByOwner<ResultPosition, AppendItem>) {
     let catalog = services.shard.catalog();
     let view = services.shard.view(request.origin);
     let mut appends = ByOwner::new();
-    let ProduceRequest { acks, topic_data, transactional_id, .. } = asked;
+    let ProduceRequest { acks, topic_data, transactional_id, .. } = body;
     let mut lacks_transactional_id = false;
     let access = services.security.access(request);
     let may_use_id = OnceCell::new();
@@ -157,19 +157,19 @@ fn check_batches<S: ShardSys>(
         for PartitionProduceData { index, records, .. } in partition_data {
             let records = records.unwrap_or_default();
             let (bytes, traffic) = (records.len(), traffic.clone());
-            let place =
-                ResultPlace { topic: responses.len(), partition: partition_responses.len(), index, bytes, traffic };
+            let position =
+                ResultPosition { topic: responses.len(), partition: partition_responses.len(), index, bytes, traffic };
             let records = ProducedRecords::new(records, request.version);
             lacks_transactional_id |= produce.lacks_transactional_id(&records);
             partition_responses.push(match produce.check(topic, index, records) {
                 // Kafka 3.9 accepts no records at all from old clients. Later versions of the request need a batch.
                 Ok(None) => PartitionProduceResponse { index, base_offset: Offset(-1), ..Default::default() },
-                Ok(Some(item)) => match appends.add(view.route(item.partition), place, item) {
+                Ok(Some(item)) => match appends.add(view.route(item.partition), position, item) {
                     Ok(()) => PartitionProduceResponse::default(),
                     Err(code) => partition_response(index, Err(AppendError::new(code, ""))),
                 },
                 Err(error) => {
-                    place.count_refused(error.code);
+                    position.count_refused(error.code);
                     partition_response(index, Err(error))
                 }
             });

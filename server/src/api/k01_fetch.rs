@@ -31,24 +31,24 @@ const VERSION_WITH_TOPIC_IDS: i16 = 13;
 const VERSION_WITH_ANY_REPLICA: i16 = 11;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: FetchRequest = request.decode()?;
-    let (now, is_of_follower) = (services.shard.sys.now(), replica(&asked).is_some());
+    let mut body: FetchRequest = request.decode()?;
+    let (now, is_of_follower) = (services.shard.sys.now(), replica(&body).is_some());
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
-    let is_privileged = is_of_follower && asked.session_epoch == 0 && services.security.access(request).may_follow();
-    let begun = k01_session::begin(&mut services.fetches.sessions.borrow_mut(), &asked, by_id, is_privileged, now);
+    let is_privileged = is_of_follower && body.session_epoch == 0 && services.security.access(request).may_follow();
+    let begun = k01_session::begin(&mut services.fetches.sessions.borrow_mut(), &body, by_id, is_privileged, now);
     let mut fetch = match begun {
         Ok(fetch) => fetch,
         Err(code) => return request.respond(&FetchResponse { error_code: code, ..Default::default() }),
     };
-    let has_long_name = k01_session::has_long_name(&asked);
-    asked.topics = Vec::new();
+    let has_long_name = k01_session::has_long_name(&body);
+    body.topics = Vec::new();
 
-    let deadline = now.plus_ms(u64::try_from(asked.max_wait_ms).unwrap_or(0));
+    let deadline = now.plus_ms(u64::try_from(body.max_wait_ms).unwrap_or(0));
     let quota_bytes = if is_of_follower { usize::MAX } else { services.quotas.fetch_bytes_max(request) };
     let bytes_max =
-        usize::try_from(asked.max_bytes).unwrap_or(0).min(services.shard.settings.fetch_bytes_max()).min(quota_bytes);
-    let bytes_min = u64::try_from(asked.min_bytes).unwrap_or(0).min(bytes_max as u64);
-    let lease = Lease::take(&services.fetches, &request.peer, reader(services, request, &asked, bytes_max));
+        usize::try_from(body.max_bytes).unwrap_or(0).min(services.shard.settings.fetch_bytes_max()).min(quota_bytes);
+    let bytes_min = u64::try_from(body.min_bytes).unwrap_or(0).min(bytes_max as u64);
+    let lease = Lease::take(&services.fetches, &request.peer, reader(services, request, &body, bytes_max));
     let router = || FetchRouter::new(services, request, is_of_follower);
     let (mut read, reservation) = loop {
         subscribe(services, &lease.subscription, &fetch);
@@ -68,38 +68,38 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     if !is_of_follower && request.meter.is_some() && services.quotas.holds_back(request, response_bytes(&read)).await {
         lease.end(is_worth_keeping);
         // As in Kafka, the session stays as it was, and none begins.
-        let session_id = if fetch.is_full() { 0 } else { asked.session_id };
+        let session_id = if fetch.is_full() { 0 } else { body.session_id };
         return request.respond(&FetchResponse { session_id, ..Default::default() });
     }
     count(services, request, &read, is_of_follower);
     let session_id = finish(services, &lease.subscription, &fetch, &mut read);
     lease.end(is_worth_keeping);
     request.peer.fetch_session.set(session_id);
-    respond(services, request, session_id, asked.isolation_level == READ_COMMITTED, read, reservation)
+    respond(services, request, session_id, body.isolation_level == READ_COMMITTED, read, reservation)
 }
 
-fn reader<S: ShardSys>(services: &Services<S>, request: &Request, asked: &FetchRequest, bytes_max: usize) -> Reader {
-    let replica = replica(asked);
+fn reader<S: ShardSys>(services: &Services<S>, request: &Request, body: &FetchRequest, bytes_max: usize) -> Reader {
+    let replica = replica(body);
     let reads_by_rack = services.shard.settings.config.cluster.as_ref().is_some_and(|cluster| cluster.reads_by_rack);
-    let has_rack = reads_by_rack && replica.is_none() && !asked.rack_id.is_empty();
+    let has_rack = reads_by_rack && replica.is_none() && !body.rack_id.is_empty();
     Reader {
         version: request.version,
-        committed_only: asked.isolation_level == READ_COMMITTED,
+        committed_only: body.isolation_level == READ_COMMITTED,
         from_any_replica: replica.is_none() && request.version >= VERSION_WITH_ANY_REPLICA,
         replica,
-        rack: has_rack.then(|| KafkaString::copied(&asked.rack_id)),
+        rack: has_rack.then(|| KafkaString::copied(&body.rack_id)),
         bytes_max: i32::try_from(bytes_max).unwrap_or(i32::MAX),
     }
 }
 
 /// The broker that a request comes from, unless that is a consumer.
-fn replica(asked: &FetchRequest) -> Option<(NodeId, Option<BrokerEpoch>)> {
-    let state = &asked.replica_state;
+fn replica(body: &FetchRequest) -> Option<(NodeId, Option<BrokerEpoch>)> {
+    let state = &body.replica_state;
     if state.replica_id >= 0 {
         let epoch = Some(state.replica_epoch).filter(|epoch| *epoch >= 0);
         return Some((NodeId(state.replica_id), epoch.map(BrokerEpoch)));
     }
-    (asked.replica_id >= 0).then_some((NodeId(asked.replica_id), None))
+    (body.replica_id >= 0).then_some((NodeId(body.replica_id), None))
 }
 
 /// Gives a subscription the partitions of a request, or of its session.
@@ -161,9 +161,9 @@ fn finish<S: ShardSys>(
     fetch: &SessionFetch<SessionKey>,
     read: &mut Vec<ReadPartition<S::File>>,
 ) -> i32 {
-    let told = read.iter().map(|partition| (&partition.taken.key, outcome(partition)));
+    let outcomes = read.iter().map(|partition| (&partition.taken.key, outcome(partition)));
     let random_id = i32::try_from(services.shard.sys.random() >> 33).unwrap_or(1);
-    let finished = services.fetches.sessions.borrow_mut().finish(fetch, told, services.shard.sys.now(), random_id);
+    let finished = services.fetches.sessions.borrow_mut().finish(fetch, outcomes, services.shard.sys.now(), random_id);
     subscription.session.set(finished.version.filter(|_| !subscription.table.borrow().has_repetitions()));
     let mut mentioned = finished.mentioned.into_iter();
     read.retain(|_| mentioned.next() == Some(true));

@@ -68,7 +68,7 @@ impl<S: ShardSys> Router<S::File> for FetchRouter<'_, S> {
         if !self.catalog.has_partition(partition) {
             return Err(Box::new(ReadResult::failed(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)));
         }
-        let refusal = |code| Box::new(ReadResult { leader: self.view.leader(partition), ..ReadResult::failed(code) });
-        self.view.route(partition).map_err(refusal)
+        let failed = |code| Box::new(ReadResult { leader: self.view.leader(partition), ..ReadResult::failed(code) });
+        self.view.route(partition).map_err(failed)
     }
 }

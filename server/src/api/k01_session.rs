@@ -20,22 +20,22 @@ const SESSIONLESS: i32 = -1;
 /// Opens or continues the session of a request. The error is that of the whole response.
 pub(super) fn begin(
     sessions: &mut SessionCache<SessionKey>,
-    asked: &FetchRequest,
+    body: &FetchRequest,
     by_id: bool,
     is_of_follower: bool,
     now: Monotonic,
 ) -> Result<SessionFetch<SessionKey>, ErrorCode> {
-    let mut epoch = asked.session_epoch;
-    if has_long_name(asked) {
+    let mut epoch = body.session_epoch;
+    if has_long_name(body) {
         if epoch > 0 {
             // The client repeats it as a full fetch, which gets an error for each such partition.
-            sessions.end(asked.session_id);
+            sessions.end(body.session_id);
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
         }
         epoch = SESSIONLESS;
     }
-    let mut wanted = Vec::with_capacity(asked.topics.iter().map(|topic| topic.partitions.len()).sum());
-    for topic in &asked.topics {
+    let mut wanted = Vec::with_capacity(body.topics.iter().map(|topic| topic.partitions.len()).sum());
+    for topic in &body.topics {
         let key = keys_of(&topic.topic, topic.topic_id, by_id);
         wanted.extend(topic.partitions.iter().map(|partition| {
             let options = Wanted {
@@ -49,15 +49,15 @@ pub(super) fn begin(
         }));
     }
     let mut forgotten = Vec::new();
-    for topic in asked.forgotten_topics_data.iter().filter(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX) {
+    for topic in body.forgotten_topics_data.iter().filter(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX) {
         forgotten.extend(topic.partitions.iter().copied().map(keys_of(&topic.topic, topic.topic_id, by_id)));
     }
-    sessions.begin(SessionRequest { id: asked.session_id, epoch, by_id, is_of_follower, wanted, forgotten }, now)
+    sessions.begin(SessionRequest { id: body.session_id, epoch, by_id, is_of_follower, wanted, forgotten }, now)
 }
 
 /// Whether a request has a name that is longer than a topic's can be.
-pub(super) fn has_long_name(asked: &FetchRequest) -> bool {
-    asked.topics.iter().any(|topic| topic.topic.len() > TOPIC_NAME_BYTES_MAX)
+pub(super) fn has_long_name(body: &FetchRequest) -> bool {
+    body.topics.iter().any(|topic| topic.topic.len() > TOPIC_NAME_BYTES_MAX)
 }
 
 /// Makes the keys of a topic's partitions. A key has no name if the client uses topic ids, and the id zero otherwise.

@@ -35,12 +35,12 @@ const VERSION_WITH_EPOCHS: i16 = 4;
 const VERSION_WITH_NOT_AVAILABLE: i16 = 5;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ListOffsetsRequest = request.decode()?;
+    let body: ListOffsetsRequest = request.decode()?;
     if request.version == 0 {
-        return serve_by_segments(services, request, &asked).await;
+        return serve_by_segments(services, request, &body).await;
     }
-    let committed_only = asked.isolation_level == READ_COMMITTED;
-    let question = |key: Result<PartitionKey, ErrorCode>, (partition, is_repeated): (&ListOffsetsPartition, bool)| {
+    let committed_only = body.isolation_level == READ_COMMITTED;
+    let to_item = |key: Result<PartitionKey, ErrorCode>, (partition, is_repeated): (&ListOffsetsPartition, bool)| {
         if is_repeated {
             return Err(ErrorCode::INVALID_REQUEST);
         }
@@ -49,17 +49,17 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             target: target(partition.timestamp, request.version)?,
             current_epoch: LeaderEpoch(partition.current_leader_epoch),
             committed_only,
-            is_follower: asked.replica_id >= 0,
+            is_follower: body.replica_id >= 0,
         })
     };
-    let named = each_once(&asked.topics).into_iter().map(|(name, partitions)| {
+    let named = each_once(&body.topics).into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter();
         (name, partitions.map(|(partition, is_repeated)| (partition.partition_index, (partition, is_repeated))))
     });
-    let ask = |owner, items| services.shard.call(owner, List(items));
+    let call = |owner, items| services.shard.call(owner, List(items));
     let access = services.security.access(request);
     let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
-    let found = for_each_partition(services, request, may_see, named, question, ask).await;
+    let found = for_each_partition(services, request, may_see, named, to_item, call).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter();
         let partitions = partitions.map(|(index, result)| partition_response(request.version, index, result));
@@ -87,16 +87,16 @@ fn target(timestamp: i64, version: i16) -> Result<ListTarget, ErrorCode> {
 /// partition once, with an error.
 fn each_once(topics: &[ListOffsetsTopic]) -> Vec<(&KafkaString, Vec<(&ListOffsetsPartition, bool)>)> {
     let mut found = Vec::new();
-    let mut places = BTreeMap::new();
+    let mut positions = BTreeMap::new();
     for topic in topics {
-        let (place, seen) = places.entry(&topic.name).or_insert_with(|| {
+        let (position, seen) = positions.entry(&topic.name).or_insert_with(|| {
             found.push((&topic.name, Vec::new()));
             (found.len() - 1, BTreeMap::new())
         });
-        let Some((_, partitions)) = found.get_mut(*place) else { continue };
+        let Some((_, partitions)) = found.get_mut(*position) else { continue };
         for partition in &topic.partitions {
-            let place = *seen.entry(partition.partition_index).or_insert(partitions.len());
-            match partitions.get_mut(place) {
+            let position = *seen.entry(partition.partition_index).or_insert(partitions.len());
+            match partitions.get_mut(position) {
                 Some((_, is_repeated)) => *is_repeated = true,
                 None => partitions.push((partition, false)),
             }
@@ -109,9 +109,9 @@ fn each_once(topics: &[ListOffsetsTopic]) -> Vec<(&KafkaString, Vec<(&ListOffset
 async fn serve_by_segments<S: ShardSys>(
     services: &Rc<Services<S>>,
     request: &Request,
-    asked: &ListOffsetsRequest,
+    body: &ListOffsetsRequest,
 ) -> HandlerResult<S> {
-    let question = |key: Result<PartitionKey, ErrorCode>, partition: &ListOffsetsPartition| {
+    let to_item = |key: Result<PartitionKey, ErrorCode>, partition: &ListOffsetsPartition| {
         let time = match partition.timestamp {
             -1 => SegmentTime::Latest,
             -2 => SegmentTime::Earliest,
@@ -121,14 +121,14 @@ async fn serve_by_segments<S: ShardSys>(
         let count_max = usize::try_from(partition.max_num_offsets).unwrap_or(0);
         Ok(SegmentsItem { partition: key?, time, count_max })
     };
-    let named = asked
+    let named = body
         .topics
         .iter()
         .map(|topic| (&topic.name, topic.partitions.iter().map(|partition| (partition.partition_index, partition))));
-    let ask = |owner, items| services.shard.call(owner, Segments(items));
+    let call = |owner, items| services.shard.call(owner, Segments(items));
     let access = services.security.access(request);
     let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
-    let found = for_each_partition(services, request, may_see, named, question, ask).await;
+    let found = for_each_partition(services, request, may_see, named, to_item, call).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(partition_index, offsets)| {
             let (offsets, error) = match offsets.flatten() {

@@ -38,8 +38,8 @@ const NO_OPERATIONS: i32 = i32::MIN;
 pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: MetadataRequest = request.decode()?;
-    let wanted = match &asked.topics {
+    let body: MetadataRequest = request.decode()?;
+    let wanted = match &body.topics {
         None => None,
         Some(topics) if topics.is_empty() && request.version < VERSION_WITH_NULL_TOPICS => None,
         Some(topics) => Some(topics.as_slice()),
@@ -52,7 +52,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let access = services.security.access(request);
     let mut uncreatable = BTreeSet::new();
     if let Some(wanted) = wanted.filter(|wanted| !wanted.iter().any(has_id))
-        && may_create(services, request, &asked)
+        && may_create(services, request, &body)
     {
         uncreatable = create_missing(services, request, &access, wanted).await;
     }
@@ -69,7 +69,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             once_each(wanted).map(find).collect()
         }
     };
-    let operations = asked.include_topic_authorized_operations && request.version >= 8;
+    let operations = body.include_topic_authorized_operations && request.version >= 8;
     for topic in &mut topics {
         let name = topic.name.as_deref().filter(|_| operations && topic.error_code.is_none());
         let allowed = name.map(|name| access.operations(ResourceType::TOPIC, name, TOPIC_OPERATIONS));
@@ -82,7 +82,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         cluster_id: Some(services.shard.cluster_id().to_string().into()),
         controller_id: view.this_broker(),
         topics,
-        cluster_authorized_operations: if asked.include_cluster_authorized_operations
+        cluster_authorized_operations: if body.include_cluster_authorized_operations
             && (8..=10).contains(&request.version)
         {
             access.cluster_operations(super::k60_describe_cluster::CLUSTER_OPERATIONS)
@@ -124,8 +124,8 @@ fn refused(wanted: &[MetadataRequestTopic]) -> MetadataResponse {
     MetadataResponse { topics: refused.collect(), ..Default::default() }
 }
 
-fn may_create<S: ShardSys>(services: &Services<S>, request: &Request, asked: &MetadataRequest) -> bool {
-    let allowed = request.version < VERSION_WITH_AUTO_CREATE_FLAG || asked.allow_auto_topic_creation;
+fn may_create<S: ShardSys>(services: &Services<S>, request: &Request, body: &MetadataRequest) -> bool {
+    let allowed = request.version < VERSION_WITH_AUTO_CREATE_FLAG || body.allow_auto_topic_creation;
     allowed && services.shard.settings.config.auto_create_topics
 }
 

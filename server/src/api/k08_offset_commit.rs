@@ -19,15 +19,15 @@ use crate::shard::ShardSys;
 const VERSION_WITH_TOPIC_IDS: i16 = 10;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: OffsetCommitRequest = request.decode()?;
+    let mut body: OffsetCommitRequest = request.decode()?;
     let access = services.security.access(request);
-    if let Err(code) = access.group(Operation::READ, &asked.group_id) {
-        return request.respond(&coordinator::refuse(request, asked, code));
+    if let Err(code) = access.group(Operation::READ, &body.group_id) {
+        return request.respond(&coordinator::refuse(request, body, code));
     }
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
     let catalog = services.shard.catalog();
     let mut unknown = Vec::new();
-    for topic in &mut asked.topics {
+    for topic in &mut body.topics {
         let known = if by_id { catalog.topic_by_id(topic.topic_id) } else { catalog.topic_by_name(&topic.name) };
         let id = known.map(|known| known.image.id);
         if let Some(known) = known {
@@ -59,13 +59,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             });
         }
     }
-    let nothing = !asked.topics.is_empty() && asked.topics.iter().all(|topic| topic.partitions.is_empty());
-    asked.topics.retain(|topic| !topic.partitions.is_empty());
+    let nothing = !body.topics.is_empty() && body.topics.iter().all(|topic| topic.partitions.is_empty());
+    body.topics.retain(|topic| !topic.partitions.is_empty());
     let mut response = if nothing {
         OffsetCommitResponse::default()
     } else {
-        let group_id = asked.group_id.clone();
-        coordinator::ask(services, request, &group_id, asked).await
+        let group_id = body.group_id.clone();
+        coordinator::call(services, request, &group_id, body).await
     };
     coordinator::add_topics(
         &mut response.topics,

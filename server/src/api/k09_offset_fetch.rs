@@ -23,11 +23,11 @@ use crate::task_sync::each_of;
 const VERSION_WITH_TOPIC_IDS: i16 = 10;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: OffsetFetchRequest = request.decode()?;
-    let require_stable = asked.require_stable;
+    let body: OffsetFetchRequest = request.decode()?;
+    let require_stable = body.require_stable;
     let mut seen = BTreeSet::new();
     // Groups of which all offsets are wanted have one answer each, as `distinct` says.
-    let groups = offset_fetch_groups(&asked, request.version).into_iter();
+    let groups = offset_fetch_groups(&body, request.version).into_iter();
     let groups = groups.filter(|group| group.topics.is_some() || seen.insert(group.group_id.clone()));
     let fetched = each_of(groups.map(|group| fetch(services, request, group, require_stable))).await;
     request.respond(&offset_fetch_response(fetched, request.version))
@@ -50,7 +50,7 @@ async fn fetch<S: ShardSys>(
     unknown.extend(denied.map(|topic| without_offsets(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED)));
     let all = group.topics.is_none();
     let group_id = group.group_id.clone();
-    let mut found = coordinator::ask(services, request, &group_id, OffsetFetch { group, require_stable }).await;
+    let mut found = coordinator::call(services, request, &group_id, OffsetFetch { group, require_stable }).await;
     if all {
         found.topics.retain(|topic| access.lists(ResourceType::TOPIC, &topic.name));
     }

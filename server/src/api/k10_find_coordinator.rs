@@ -25,15 +25,15 @@ const SHARE: i8 = 2;
 const VERSION_WITH_KEYS: i16 = 4;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: FindCoordinatorRequest = request.decode()?;
+    let body: FindCoordinatorRequest = request.decode()?;
     let mut found = Vec::new();
     if request.version >= VERSION_WITH_KEYS {
-        for key in asked.coordinator_keys {
-            found.push(find(services, request, asked.key_type, key).await);
+        for key in body.coordinator_keys {
+            found.push(find(services, request, body.key_type, key).await);
         }
         return request.respond(&FindCoordinatorResponse { coordinators: found, ..Default::default() });
     }
-    let one = find(services, request, asked.key_type, asked.key).await;
+    let one = find(services, request, body.key_type, body.key).await;
     let is_found = one.error_code.is_none();
     request.respond(&FindCoordinatorResponse {
         error_code: one.error_code,

@@ -11,7 +11,7 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: LeaveGroupRequest = request.decode()?;
-    let group_id = asked.group_id.clone();
-    request.respond(&coordinator::ask_as_allowed(services, request, Operation::READ, &group_id, asked).await)
+    let body: LeaveGroupRequest = request.decode()?;
+    let group_id = body.group_id.clone();
+    request.respond(&coordinator::call_if_authorized(services, request, Operation::READ, &group_id, body).await)
 }

@@ -16,13 +16,13 @@ use crate::task_sync::each_of;
 const VERSION_WITH_OPERATIONS: i16 = 3;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeGroupsRequest = request.decode()?;
-    let described = answered(asked.groups).map(async |group_id| {
-        let question = DescribeGroup(group_id.clone());
-        coordinator::ask_as_allowed(services, request, Operation::DESCRIBE, &group_id, question).await
+    let body: DescribeGroupsRequest = request.decode()?;
+    let described = answered(body.groups).map(async |group_id| {
+        let typed = DescribeGroup(group_id.clone());
+        coordinator::call_if_authorized(services, request, Operation::DESCRIBE, &group_id, typed).await
     });
     let mut groups = each_of(described).await;
-    if request.version >= VERSION_WITH_OPERATIONS && asked.include_authorized_operations {
+    if request.version >= VERSION_WITH_OPERATIONS && body.include_authorized_operations {
         let access = services.security.access(request);
         for group in groups.iter_mut().filter(|group| group.error_code.is_none()) {
             group.authorized_operations =

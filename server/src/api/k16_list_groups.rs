@@ -14,13 +14,13 @@ use crate::shard::calls::ListGroups;
 use crate::task_sync::all_of;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: ListGroupsRequest = request.decode()?;
-    for filter in [&mut asked.states_filter, &mut asked.types_filter] {
+    let mut body: ListGroupsRequest = request.decode()?;
+    for filter in [&mut body.states_filter, &mut body.types_filter] {
         *filter = short_list_filter(filter);
     }
     let view = services.shard.view(request.origin);
     let context = || Box::new(coordinator::context(services, request));
-    let lists = view.shards().map(|to| services.shard.call(to, ListGroups(context(), asked.clone())));
+    let lists = view.shards().map(|to| services.shard.call(to, ListGroups(context(), body.clone())));
     let mut response = ListGroupsResponse::default();
     for list in all_of(lists.collect()).await.into_iter().flatten() {
         if response.error_code.is_none() {

@@ -15,15 +15,15 @@ use crate::request::{Request, ServeError};
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(_shard: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(_services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     mechanism(request)?;
     answer(request, ErrorCode::ILLEGAL_SASL_STATE, std::iter::empty())
 }
 
 /// The mechanism that the client asks for.
 pub(crate) fn mechanism(request: &Request) -> Result<KafkaString, ServeError> {
-    let asked: SaslHandshakeRequest = request.decode()?;
-    Ok(asked.mechanism)
+    let body: SaslHandshakeRequest = request.decode()?;
+    Ok(body.mechanism)
 }
 
 /// The response, with the mechanisms that the client may choose from.

@@ -32,13 +32,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         };
         return request.respond_in(0, &response);
     }
-    let asked: ApiVersionsRequest = request.decode()?;
+    let body: ApiVersionsRequest = request.decode()?;
     if request.version >= 3
-        && !(is_software_name(&asked.client_software_name) && is_software_name(&asked.client_software_version))
+        && !(is_software_name(&body.client_software_name) && is_software_name(&body.client_software_version))
     {
         return request.respond(&ApiVersionsResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() });
     }
-    let (name, version) = (&asked.client_software_name, &asked.client_software_version);
+    let (name, version) = (&body.client_software_name, &body.client_software_version);
     let has_telemetry = services.metrics.telemetry().is_some();
     if has_telemetry && request.version >= 3 && name.len().max(version.len()) <= SOFTWARE_NAME_BYTES_MAX {
         request

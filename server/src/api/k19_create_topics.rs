@@ -31,21 +31,21 @@ const VERSION_WITH_QUOTA: i16 = 6;
 const VERSION_WITH_DETAILS: i16 = 5;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: CreateTopicsRequest = request.decode()?;
+    let mut body: CreateTopicsRequest = request.decode()?;
     let view = services.shard.view(request.origin);
-    for assignment in asked.topics.iter_mut().flat_map(|topic| &mut topic.assignments) {
+    for assignment in body.topics.iter_mut().flat_map(|topic| &mut topic.assignments) {
         assignment.broker_ids.iter_mut().for_each(|id| *id = view.node(*id));
     }
     let access = services.security.access(request);
-    let mut refusals = take_denied(&access, &mut asked);
-    refusals.extend(take_over_quota(services, request, &mut asked).await);
-    let mut topics = match services.shard.call(CONTROLLER_SHARD, CreateTopics(asked.clone())).await {
+    let mut rejected = take_denied(&access, &mut body);
+    rejected.extend(take_throttled(services, request, &mut body).await);
+    let mut topics = match services.shard.call(CONTROLLER_SHARD, CreateTopics(body.clone())).await {
         Ok(answers) => {
-            let by_name: BTreeMap<&str, _> = asked.topics.iter().map(|topic| (&*topic.name, topic)).collect();
+            let by_name: BTreeMap<&str, _> = body.topics.iter().map(|topic| (&*topic.name, topic)).collect();
             let mut topics = Vec::with_capacity(answers.len());
             for (name, outcome) in answers {
                 let unopened = match &outcome {
-                    Ok(created) if !asked.validate_only => unopened_logs(services, created.id).await,
+                    Ok(created) if !body.validate_only => unopened_logs(services, created.id).await,
                     _ => 0,
                 };
                 topics.push(match outcome {
@@ -94,13 +94,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                             ..Default::default()
                         }
                     }
-                    Err(refusal) => refused(name, &refusal),
+                    Err(error) => refused(name, &error),
                 });
             }
             topics
         }
         Err(why) => {
-            let failed = asked.topics.iter().map(|topic| CreatableTopicResult {
+            let failed = body.topics.iter().map(|topic| CreatableTopicResult {
                 name: topic.name.clone(),
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR,
                 error_message: Some(why.to_string().into()),
@@ -109,41 +109,41 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             failed.collect()
         }
     };
-    topics.extend(refusals);
+    topics.extend(rejected);
     request.respond(&CreateTopicsResponse { topics, ..Default::default() })
 }
 
 /// Takes out the topics that the client may not create, and gives their part of the response.
-fn take_denied(access: &Access<'_>, asked: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
+fn take_denied(access: &Access<'_>, body: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
     if !access.has_authorizer() || access.has_cluster(Operation::CREATE) {
         return Vec::new();
     }
     // A topic that is named twice, or whose name is the metadata log's, gets its own error.
-    let repeated = repeated(asked.topics.iter().map(|topic| topic.name.clone()));
-    let denied = asked.topics.extract_if(.., |topic| {
+    let repeated = repeated(body.topics.iter().map(|topic| topic.name.clone()));
+    let denied = body.topics.extract_if(.., |topic| {
         let is_odd = *topic.name == *METADATA_TOPIC_NAME || repeated.contains(&topic.name);
         !is_odd && access.topic(Operation::CREATE, &topic.name).is_err()
     });
-    let refusal = ApiError::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, "Authorization failed.");
-    denied.map(|topic| refused(topic.name.to_string(), &refusal)).collect()
+    let error = ApiError::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, "Authorization failed.");
+    denied.map(|topic| refused(topic.name.to_string(), &error)).collect()
 }
 
 /// Takes out the topics that are too much for the client's quota, and gives their part of the response. Topics that cannot be
 /// made do not count.
-async fn take_over_quota<S: ShardSys>(
+async fn take_throttled<S: ShardSys>(
     services: &Rc<Services<S>>,
     request: &Request,
-    asked: &mut CreateTopicsRequest,
+    body: &mut CreateTopicsRequest,
 ) -> Vec<CreatableTopicResult> {
     if !changes::are_limited(&services.quotas, request) {
         return Vec::new();
     }
-    let tried = CreateTopicsRequest { validate_only: true, ..asked.clone() };
+    let tried = CreateTopicsRequest { validate_only: true, ..body.clone() };
     let Ok(answers) = services.shard.call(CONTROLLER_SHARD, CreateTopics(tried)).await else { return Vec::new() };
     let partitions = |created: CreatedTopic| usize::try_from(created.partition_count).unwrap_or(0);
     let possible = answers.into_iter().filter_map(|(name, outcome)| Some((name, partitions(outcome.ok()?)))).collect();
     let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, possible).await;
-    asked.topics.retain(|topic| !too_much.contains(&*topic.name));
+    body.topics.retain(|topic| !too_much.contains(&*topic.name));
     too_much.into_iter().map(|name| refused(name, &changes::refusal())).collect()
 }
 
@@ -164,11 +164,11 @@ async fn unopened_logs<S: ShardSys>(services: &Rc<Services<S>>, topic: TopicId) 
     unopened
 }
 
-fn refused(name: String, refusal: &ApiError) -> CreatableTopicResult {
+fn refused(name: String, error: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.into(),
-        error_code: refusal.code,
-        error_message: Some(refusal.message.clone().into()),
+        error_code: error.code,
+        error_message: Some(error.message.clone().into()),
         num_partitions: -1,
         replication_factor: -1,
         configs: Some(Vec::new()),

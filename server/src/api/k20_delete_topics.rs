@@ -25,16 +25,16 @@ const VERSION_WITH_QUOTA: i16 = 5;
 const VERSION_WITH_DISABLED: i16 = 3;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DeleteTopicsRequest = request.decode()?;
+    let body: DeleteTopicsRequest = request.decode()?;
     let mut unwanted: Vec<(Option<String>, Uuid)> = if request.version >= VERSION_WITH_IDS {
-        asked.topics.iter().map(|topic| (topic.name.as_ref().map(ToString::to_string), topic.topic_id)).collect()
+        body.topics.iter().map(|topic| (topic.name.as_ref().map(ToString::to_string), topic.topic_id)).collect()
     } else {
-        asked.topic_names.iter().map(|name| (Some(name.to_string()), Uuid::ZERO)).collect()
+        body.topic_names.iter().map(|name| (Some(name.to_string()), Uuid::ZERO)).collect()
     };
-    let mut refusals = Vec::new();
+    let mut rejected = Vec::new();
     if services.shard.settings.config.delete_topics {
-        refusals = take_denied(services, request, &mut unwanted);
-        refusals.extend(take_over_quota(services, request, &mut unwanted).await);
+        rejected = take_denied(services, request, &mut unwanted);
+        rejected.extend(take_throttled(services, request, &mut unwanted).await);
     }
     let failed = |code: ErrorCode, why: &str| {
         let results = unwanted.iter().map(|(name, id)| DeletableTopicResult {
@@ -56,14 +56,14 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                 .map(|deletion| DeletableTopicResult {
                     name: deletion.name.map(Into::into),
                     topic_id: deletion.id,
-                    error_code: deletion.outcome.as_ref().err().map_or(ErrorCode::NONE, |refusal| refusal.code),
-                    error_message: deletion.outcome.err().map(|refusal| refusal.message.into()),
+                    error_code: deletion.outcome.as_ref().err().map_or(ErrorCode::NONE, |error| error.code),
+                    error_message: deletion.outcome.err().map(|error| error.message.into()),
                 })
                 .collect(),
             Err(why) => failed(ErrorCode::KAFKA_STORAGE_ERROR, &why.to_string()),
         }
     };
-    responses.extend(refusals);
+    responses.extend(rejected);
     request.respond(&DeleteTopicsResponse { responses, ..Default::default() })
 }
 
@@ -102,7 +102,7 @@ fn take_denied<S: ShardSys>(
 }
 
 /// Takes out the topics whose deletion is too much for the client's quota, and gives their part of the response.
-async fn take_over_quota<S: ShardSys>(
+async fn take_throttled<S: ShardSys>(
     services: &Rc<Services<S>>,
     request: &Request,
     unwanted: &mut Vec<(Option<String>, Uuid)>,
@@ -118,12 +118,12 @@ async fn take_over_quota<S: ShardSys>(
     let known = unwanted.iter().filter_map(|topic| Some((topic.clone(), partitions(topic)?)));
     let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, known.collect()).await;
     unwanted.retain(|topic| !too_much.contains(topic));
-    let refusal = changes::refusal();
+    let error = changes::refusal();
     let refused = too_much.into_iter().map(|(name, topic_id)| DeletableTopicResult {
         name: name.map(Into::into),
         topic_id,
-        error_code: refusal.code,
-        error_message: Some(refusal.message.clone().into()),
+        error_code: error.code,
+        error_message: Some(error.message.clone().into()),
     });
     refused.collect()
 }

@@ -29,23 +29,23 @@ use crate::storage::cleanup::retention::DeleteRecordsItem;
 const HIGH_WATERMARK: i64 = -1;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DeleteRecordsRequest = request.decode()?;
+    let body: DeleteRecordsRequest = request.decode()?;
     let catalog = services.shard.catalog();
-    let deadline = services.shard.sys.now().plus_ms(u64::try_from(asked.timeout_ms).unwrap_or(0));
-    let named = asked.topics.iter().map(|topic| {
+    let deadline = services.shard.sys.now().plus_ms(u64::try_from(body.timeout_ms).unwrap_or(0));
+    let named = body.topics.iter().map(|topic| {
         let may_delete = may_delete(&catalog, &topic.name);
         let partitions = topic.partitions.iter();
         (&topic.name, partitions.map(move |partition| (partition.partition_index, (may_delete, partition.offset))))
     });
-    let question = |key: Result<PartitionKey, ErrorCode>, (may_delete, offset): (Result<(), ErrorCode>, i64)| {
+    let to_item = |key: Result<PartitionKey, ErrorCode>, (may_delete, offset): (Result<(), ErrorCode>, i64)| {
         may_delete?;
         let before = (offset != HIGH_WATERMARK).then_some(Offset(offset));
         Ok(DeleteRecordsItem { partition: key?, before, deadline })
     };
-    let ask = |owner, items| services.shard.call(owner, DeleteRecords(items));
+    let call = |owner, items| services.shard.call(owner, DeleteRecords(items));
     let access = services.security.access(request);
     let is_allowed = |topic: &str| access.topic(Operation::DELETE, topic);
-    let found = for_each_partition(services, request, is_allowed, named, question, ask).await;
+    let found = for_each_partition(services, request, is_allowed, named, to_item, call).await;
     let is_any_deleted =
         found.iter().flat_map(|(_, partitions)| partitions).any(|(_, start)| matches!(start, Ok(Ok(_))));
     let written = if is_any_deleted { write_checkpoints(services).await } else { Ok(()) };

@@ -20,27 +20,27 @@ use crate::shard::ShardSys;
 const VERSION_WITH_FENCE: i16 = 4;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: InitProducerIdRequest = request.decode()?;
-    let known = (asked.producer_id, asked.producer_epoch);
+    let body: InitProducerIdRequest = request.decode()?;
+    let known = (body.producer_id, body.producer_epoch);
     let access = services.security.access(request);
-    let allowed = match &asked.transactional_id {
+    let allowed = match &body.transactional_id {
         Some(id) => access.transactional_id(Operation::WRITE, id),
         None if access.has_cluster(Operation::IDEMPOTENT_WRITE) || access.writes_anywhere() => Ok(()),
         None => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
     };
-    let answer = match (allowed, &asked.transactional_id) {
+    let answer = match (allowed, &body.transactional_id) {
         (Err(code), _) => Err(code),
         // Id and epoch come together or not at all.
         _ if (known.0 == -1) != (known.1 == -1) => Err(ErrorCode::INVALID_REQUEST),
         (Ok(()), Some(id)) => {
             let initialization = InitProducerId {
                 transactional_id: id.clone(),
-                timeout_ms: asked.transaction_timeout_ms,
-                two_phase: asked.enable_2pc,
-                keep_prepared: asked.keep_prepared_txn,
+                timeout_ms: body.transaction_timeout_ms,
+                two_phase: body.enable_2pc,
+                keep_prepared: body.keep_prepared_txn,
                 expected: (known != (-1, -1)).then(|| transactions::producer(known.0, known.1)),
             };
-            transactions::ask(services, request, id, initialization).await
+            transactions::call(services, request, id, initialization).await
         }
         (Ok(()), None) => match services.coordination.producer_ids.next().await {
             Some(id) => Ok(transactions::producer(id.0, 0)),

@@ -19,23 +19,23 @@ use crate::storage::PartitionKey;
 use crate::storage::read::{EpochEndItem, EpochEndResult};
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: OffsetForLeaderEpochRequest = request.decode()?;
-    let question = |key: Result<PartitionKey, ErrorCode>, partition: &OffsetForLeaderPartition| {
+    let body: OffsetForLeaderEpochRequest = request.decode()?;
+    let to_item = |key: Result<PartitionKey, ErrorCode>, partition: &OffsetForLeaderPartition| {
         Ok(EpochEndItem {
             partition: key?,
             epoch: LeaderEpoch(partition.leader_epoch),
             current_epoch: LeaderEpoch(partition.current_leader_epoch),
         })
     };
-    let named = asked
+    let named = body
         .topics
         .iter()
         .map(|topic| (&topic.topic, topic.partitions.iter().map(|partition| (partition.partition, partition))));
-    let ask = |owner, items| services.shard.call(owner, EpochEnds(items));
+    let call = |owner, items| services.shard.call(owner, EpochEnds(items));
     let access = services.security.access(request);
     let is_broker = access.has_cluster(Operation::CLUSTER_ACTION);
     let may_see = |topic: &str| if is_broker { Ok(()) } else { access.topic(Operation::DESCRIBE, topic) };
-    let found = for_each_partition(services, request, may_see, named, question, ask).await;
+    let found = for_each_partition(services, request, may_see, named, to_item, call).await;
     let topics = found.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(partition, result)| {
             let EpochEndResult { error, epoch, end } =

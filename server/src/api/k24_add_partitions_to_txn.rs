@@ -32,18 +32,18 @@ const VERSION_WITH_FENCE: i16 = 2;
 const VERSION_OF_BROKERS: i16 = 4;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: AddPartitionsToTxnRequest = request.decode()?;
+    let body: AddPartitionsToTxnRequest = request.decode()?;
     let access = services.security.access(request);
     if request.version >= VERSION_OF_BROKERS {
         if let Err(error_code) = access.cluster(Operation::CLUSTER_ACTION) {
             return request.respond(&AddPartitionsToTxnResponse { error_code, ..Default::default() });
         }
-        let answered = asked.transactions.into_iter().map(|transaction| answer_leader(services, transaction));
+        let answered = body.transactions.into_iter().map(|transaction| serve_leader(services, transaction));
         let results_by_transaction = each_of(answered).await;
         return request.respond(&AddPartitionsToTxnResponse { results_by_transaction, ..Default::default() });
     }
-    let topics = &asked.v3_and_below_topics;
-    if let Err(code) = access.transactional_id(Operation::WRITE, &asked.v3_and_below_transactional_id) {
+    let topics = &body.v3_and_below_topics;
+    if let Err(code) = access.transactional_id(Operation::WRITE, &body.v3_and_below_transactional_id) {
         let results_by_topic_v3_and_below = results(topics, std::iter::repeat(code));
         return request.respond(&AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() });
     }
@@ -53,10 +53,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let catalog = services.shard.catalog();
     // Either all partitions are added, or none.
     let added = if denied.is_empty() && has_all(&catalog, topics) {
-        let producer = transactions::producer(asked.v3_and_below_producer_id, asked.v3_and_below_producer_epoch);
+        let producer = transactions::producer(body.v3_and_below_producer_id, body.v3_and_below_producer_epoch);
         let partitions: BTreeSet<_> =
             named(topics).map(|(topic, index)| transactions::partition(topic, index)).collect();
-        let id = asked.v3_and_below_transactional_id.clone();
+        let id = body.v3_and_below_transactional_id.clone();
         let code = transactions::add(services, request, id, producer, partitions).await;
         transactions::known_fence(code, request.version, VERSION_WITH_FENCE)
     } else {
@@ -78,20 +78,20 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 const MISSING: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
 
 /// Answers the leader of partitions about one of its producers.
-async fn answer_leader<S: ShardSys>(
+async fn serve_leader<S: ShardSys>(
     services: &Rc<Services<S>>,
-    asked: AddPartitionsToTxnTransaction,
+    body: AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
     let catalog = services.shard.catalog();
     // Each claim hashes the transactional id, so a partition that is named again is claimed once.
-    let is_complete = has_all(&catalog, &asked.topics);
-    let claimed: BTreeSet<(&str, i32)> = named(&asked.topics).filter(|_| is_complete).collect();
-    let claims = claimed.into_iter().map(|(topic, index)| {
+    let is_complete = has_all(&catalog, &body.topics);
+    let distinct: BTreeSet<(&str, i32)> = named(&body.topics).filter(|_| is_complete).collect();
+    let verifications = distinct.into_iter().map(|(topic, index)| {
         let verification = TransactionVerification {
-            transactional_id: asked.transactional_id.clone(),
-            producer: ProducerId(asked.producer_id),
-            epoch: ProducerEpoch(asked.producer_epoch),
-            adds: !asked.verify_only,
+            transactional_id: body.transactional_id.clone(),
+            producer: ProducerId(body.producer_id),
+            epoch: ProducerEpoch(body.producer_epoch),
+            adds: !body.verify_only,
         };
         async move {
             (
@@ -100,15 +100,15 @@ async fn answer_leader<S: ShardSys>(
             )
         }
     });
-    let answers: BTreeMap<_, _> = each_of(claims).await.into_iter().collect();
-    let codes = named(&asked.topics).map(|(topic, index)| match answers.get(&(topic, index)) {
+    let answers: BTreeMap<_, _> = each_of(verifications).await.into_iter().collect();
+    let codes = named(&body.topics).map(|(topic, index)| match answers.get(&(topic, index)) {
         Some(answer) => answer.err().unwrap_or(ErrorCode::NONE),
         None if has(&catalog, topic, index) => ErrorCode::OPERATION_NOT_ATTEMPTED,
         None => MISSING,
     });
     AddPartitionsToTxnResult {
-        transactional_id: asked.transactional_id.clone(),
-        topic_results: results(&asked.topics, codes),
+        transactional_id: body.transactional_id.clone(),
+        topic_results: results(&body.topics, codes),
     }
 }
 

@@ -17,18 +17,18 @@ use crate::shard::ShardSys;
 const VERSION_WITH_FENCE: i16 = 2;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: AddOffsetsToTxnRequest = request.decode()?;
+    let body: AddOffsetsToTxnRequest = request.decode()?;
     let access = services.security.access(request);
-    let allowed = access.transactional_id(Operation::WRITE, &asked.transactional_id);
-    if let Err(error_code) = allowed.and_then(|()| access.group(Operation::READ, &asked.group_id)) {
+    let allowed = access.transactional_id(Operation::WRITE, &body.transactional_id);
+    if let Err(error_code) = allowed.and_then(|()| access.group(Operation::READ, &body.group_id)) {
         return request.respond(&AddOffsetsToTxnResponse { error_code, ..Default::default() });
     }
     // Clients look for the coordinator of the group only after this, so `__consumer_offsets` may not exist yet.
-    let code = match coordinator::find(services, OFFSETS_TOPIC_NAME, &asked.group_id).await {
+    let code = match coordinator::find(services, OFFSETS_TOPIC_NAME, &body.group_id).await {
         Ok((index, _)) => {
-            let producer = transactions::producer(asked.producer_id, asked.producer_epoch);
+            let producer = transactions::producer(body.producer_id, body.producer_epoch);
             let partition = transactions::partition(OFFSETS_TOPIC_NAME, index.0);
-            transactions::add(services, request, asked.transactional_id, producer, BTreeSet::from([partition])).await
+            transactions::add(services, request, body.transactional_id, producer, BTreeSet::from([partition])).await
         }
         Err(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
     };

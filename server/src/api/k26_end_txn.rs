@@ -18,16 +18,16 @@ const VERSION_WITH_FENCE: i16 = 2;
 const VERSION_WITH_IDENTITY: i16 = 5;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: EndTxnRequest = request.decode()?;
+    let body: EndTxnRequest = request.decode()?;
     let raises_epoch = request.version >= VERSION_WITH_IDENTITY;
     let end = EndTxn {
-        transactional_id: asked.transactional_id.clone(),
-        producer: transactions::producer(asked.producer_id, asked.producer_epoch),
-        commit: asked.committed,
+        transactional_id: body.transactional_id.clone(),
+        producer: transactions::producer(body.producer_id, body.producer_epoch),
+        commit: body.committed,
         version: if raises_epoch { TransactionVersion::V2 } else { TransactionVersion::V0 },
     };
-    let answer = match services.security.access(request).transactional_id(Operation::WRITE, &asked.transactional_id) {
-        Ok(()) => transactions::ask(services, request, &asked.transactional_id, end).await,
+    let answer = match services.security.access(request).transactional_id(Operation::WRITE, &body.transactional_id) {
+        Ok(()) => transactions::call(services, request, &body.transactional_id, end).await,
         Err(code) => Err(code),
     };
     request.respond(&match answer {

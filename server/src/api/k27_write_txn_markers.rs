@@ -28,8 +28,8 @@ use crate::storage::append::MarkerItem;
 const BROKER_CLIENT_ID_PREFIX: &str = "broker-";
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: WriteTxnMarkersRequest = request.decode()?;
-    let question = |key: Result<PartitionKey, ErrorCode>, marker: &WritableTxnMarker| {
+    let body: WriteTxnMarkersRequest = request.decode()?;
+    let to_item = |key: Result<PartitionKey, ErrorCode>, marker: &WritableTxnMarker| {
         Ok(MarkerItem {
             partition: key?,
             producer: ProducerId(marker.producer_id),
@@ -38,7 +38,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             raises_epoch: TransactionVersion::of_level(marker.transaction_version.into()).raises_epoch(),
         })
     };
-    let named = asked.markers.iter().flat_map(|marker| {
+    let named = body.markers.iter().flat_map(|marker| {
         let topics = marker.topics.iter();
         topics.map(move |topic| (&topic.name, topic.partition_indexes.iter().map(move |index| (*index, marker))))
     });
@@ -46,12 +46,12 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let is_coordinator = request.client_id.as_deref().is_some_and(|id| id.starts_with(BROKER_CLIENT_ID_PREFIX));
     let wait_ms = if is_coordinator { COORDINATOR_MARKER_WAIT_MS } else { MARKER_WAIT_MS_MAX };
     let deadline = services.shard.is_in_cluster().then(|| services.shard.sys.now().plus_ms(wait_ms));
-    let ask = |owner, items| services.shard.call(owner, WriteMarkers(items, deadline));
+    let call = |owner, items| services.shard.call(owner, WriteMarkers(items, deadline));
     let access = services.security.access(request);
     let allowed = if access.has_cluster(Operation::ALTER) { Ok(()) } else { access.cluster(Operation::CLUSTER_ACTION) };
     // The topics of all markers, one after the other.
-    let mut written = for_each_partition(services, request, |_| allowed, named, question, ask).await.into_iter();
-    let markers = asked.markers.iter().map(|marker| {
+    let mut written = for_each_partition(services, request, |_| allowed, named, to_item, call).await.into_iter();
+    let markers = body.markers.iter().map(|marker| {
         let topics = written.by_ref().take(marker.topics.len()).map(|(name, partitions)| {
             let partitions = partitions.into_iter().map(|(partition_index, result)| WritableTxnMarkerPartitionResult {
                 partition_index,

@@ -16,15 +16,15 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: TxnOffsetCommitRequest = request.decode()?;
+    let mut body: TxnOffsetCommitRequest = request.decode()?;
     let access = services.security.access(request);
-    let allowed = access.transactional_id(Operation::WRITE, &asked.transactional_id);
-    if let Err(code) = allowed.and_then(|()| access.group(Operation::READ, &asked.group_id)) {
-        return request.respond(&coordinator::refuse(request, asked, code));
+    let allowed = access.transactional_id(Operation::WRITE, &body.transactional_id);
+    if let Err(code) = allowed.and_then(|()| access.group(Operation::READ, &body.group_id)) {
+        return request.respond(&coordinator::refuse(request, body, code));
     }
     let catalog = services.shard.catalog();
     let mut unknown: Vec<TxnOffsetCommitResponseTopic> = Vec::new();
-    for topic in &mut asked.topics {
+    for topic in &mut body.topics {
         let id = catalog.topic_by_name(&topic.name).map(|known| known.image.id);
         let may_commit = access.topic(Operation::READ, &topic.name);
         let error_code = may_commit.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -40,13 +40,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             unknown.push(TxnOffsetCommitResponseTopic { name: topic.name.clone(), partitions });
         }
     }
-    let nothing = !asked.topics.is_empty() && asked.topics.iter().all(|topic| topic.partitions.is_empty());
-    asked.topics.retain(|topic| !topic.partitions.is_empty());
+    let nothing = !body.topics.is_empty() && body.topics.iter().all(|topic| topic.partitions.is_empty());
+    body.topics.retain(|topic| !topic.partitions.is_empty());
     let mut response = if nothing {
         TxnOffsetCommitResponse::default()
     } else {
-        let group_id = asked.group_id.clone();
-        coordinator::ask(services, request, &group_id, asked).await
+        let group_id = body.group_id.clone();
+        coordinator::call(services, request, &group_id, body).await
     };
     coordinator::add_topics(
         &mut response.topics,

@@ -13,24 +13,24 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeAclsRequest = request.decode()?;
+    let body: DescribeAclsRequest = request.decode()?;
     let refused =
         |(error_code, error_message)| DescribeAclsResponse { error_code, error_message, ..Default::default() };
     let allowed = acls::check(services, request, Operation::DESCRIBE, "No Authorizer is configured on the broker");
-    if let Err(refusal) = allowed {
-        return request.respond(&refused(refusal));
+    if let Err(error) = allowed {
+        return request.respond(&refused(error));
     }
     let filter = AclFilter {
-        resource_type: ResourceType(asked.resource_type_filter),
-        resource_name: asked.resource_name_filter,
-        pattern_type: PatternType(asked.pattern_type_filter),
-        principal: asked.principal_filter,
-        host: asked.host_filter,
-        operation: Operation(asked.operation),
-        permission: Permission(asked.permission_type),
+        resource_type: ResourceType(body.resource_type_filter),
+        resource_name: body.resource_name_filter,
+        pattern_type: PatternType(body.pattern_type_filter),
+        principal: body.principal_filter,
+        host: body.host_filter,
+        operation: Operation(body.operation),
+        permission: Permission(body.permission_type),
     };
-    if let Err(refusal) = filter.check() {
-        return request.respond(&refused((refusal.code, Some(refusal.message.into()))));
+    if let Err(error) = filter.check() {
+        return request.respond(&refused((error.code, Some(error.message.into()))));
     }
     let catalog = services.shard.catalog();
     let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();

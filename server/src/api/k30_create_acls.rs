@@ -20,7 +20,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let result = |(error_code, error_message)| AclCreationResult { error_code, error_message };
     let count = creations.len();
     let results = match acls::check(services, request, Operation::ALTER, "No Authorizer is configured.") {
-        Err(refusal) => vec![result(refusal); count],
+        Err(error) => vec![result(error); count],
         Ok(()) => {
             warn_of_idle_ranges(services, &creations);
             let wanted = creations.into_iter().map(|creation| Acl {
@@ -37,7 +37,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                     .into_iter()
                     .map(|answer| match answer {
                         Ok(()) => AclCreationResult::default(),
-                        Err(refusal) => result((refusal.code, Some(refusal.message.into()))),
+                        Err(error) => result((error.code, Some(error.message.into()))),
                     })
                     .collect(),
                 Err(why) => vec![result((ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into()))); count],

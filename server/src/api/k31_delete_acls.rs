@@ -20,7 +20,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         |(error_code, error_message)| DeleteAclsFilterResult { error_code, error_message, ..Default::default() };
     let count = filters.len();
     let filter_results = match acls::check(services, request, Operation::ALTER, "No Authorizer is configured.") {
-        Err(refusal) => vec![refused(refusal); count],
+        Err(error) => vec![refused(error); count],
         Ok(()) => {
             let filters = filters.into_iter().map(|filter| AclFilter {
                 resource_type: ResourceType(filter.resource_type_filter),
@@ -39,7 +39,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                             matching_acls: acls.into_iter().map(deleted).collect(),
                             ..Default::default()
                         },
-                        Err(refusal) => refused((refusal.code, Some(refusal.message.into()))),
+                        Err(error) => refused((error.code, Some(error.message.into()))),
                     })
                     .collect(),
                 Err(why) => vec![refused((ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into()))); count],

@@ -31,11 +31,11 @@ const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: DescribeConfigsRequest = request.decode()?;
+    let mut body: DescribeConfigsRequest = request.decode()?;
     let mut is_answered = without_repeats();
-    asked.resources.retain(|resource| is_answered((resource.resource_type, resource.resource_name.clone())));
+    body.resources.retain(|resource| is_answered((resource.resource_type, resource.resource_name.clone())));
     let access = services.security.access(request);
-    let results = asked.resources.iter().map(|resource| {
+    let results = body.resources.iter().map(|resource| {
         let (kind, name) = (resource.resource_type, &resource.resource_name);
         if let Err(error_code) = access.configs(Operation::DESCRIBE_CONFIGS, ConfigResourceKind(kind), name) {
             return DescribeConfigsResult {
@@ -58,7 +58,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             error_message: message,
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.clone(),
-            configs: rows.into_iter().map(|row| config(row, asked.include_synonyms, request.version)).collect(),
+            configs: rows.into_iter().map(|row| config(row, body.include_synonyms, request.version)).collect(),
         }
     });
     request.respond(&DescribeConfigsResponse { results: results.collect(), ..Default::default() })
@@ -72,7 +72,7 @@ fn loggers<S: ShardSys>(
 ) -> DescribeConfigsResult {
     let name = &*resource.resource_name;
     let node = services.shard.settings.config.node_id.to_string();
-    let refusal = if name.is_empty() {
+    let problem = if name.is_empty() {
         Some("Broker id must not be empty".to_owned())
     } else if name.parse::<i32>().is_err() {
         Some(format!("Broker id must be an integer, but it is: {name}"))
@@ -86,7 +86,7 @@ fn loggers<S: ShardSys>(
         Some(keys) => keys.iter().any(|key| **key == *logger),
     };
     let levels = services.shard.settings.log.levels();
-    let configs = levels.all().filter(|(logger, _)| refusal.is_none() && is_wanted(logger));
+    let configs = levels.all().filter(|(logger, _)| problem.is_none() && is_wanted(logger));
     let configs = configs.map(|(logger, level)| DescribeConfigsResourceResult {
         name: logger.to_owned().into(),
         value: Some(level.to_string().into()),
@@ -95,8 +95,8 @@ fn loggers<S: ShardSys>(
     });
     DescribeConfigsResult {
         configs: configs.collect(),
-        error_code: if refusal.is_some() { ErrorCode::INVALID_REQUEST } else { ErrorCode::NONE },
-        error_message: Some(refusal.unwrap_or_default().into()),
+        error_code: if problem.is_some() { ErrorCode::INVALID_REQUEST } else { ErrorCode::NONE },
+        error_message: Some(problem.unwrap_or_default().into()),
         resource_type: resource.resource_type,
         resource_name: resource.resource_name.clone(),
     }

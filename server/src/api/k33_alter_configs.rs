@@ -21,15 +21,15 @@ use crate::shard::errors::Changed;
 use crate::shard::topology::CONTROLLER_SHARD;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: AlterConfigsRequest = request.decode()?;
-    let mut denied = denied(services, request, asked.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
-    for (resource, denied) in asked.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
+    let body: AlterConfigsRequest = request.decode()?;
+    let mut denied = denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
+    for (resource, denied) in body.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
         let set = resource.configs.iter().map(|config| (&*config.name, ConfigOperation::Set(config.value.as_deref())));
         let mut name = resource.resource_name.clone();
         name_node(services, request, resource.resource_type, &mut name);
-        *denied = renewal::refusal(services, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
+        *denied = renewal::store_error(services, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
     }
-    let mut command = asked.clone();
+    let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);
     command.resources.retain(|_| !is_denied.next().unwrap_or_default());
     for resource in &mut command.resources {
@@ -39,7 +39,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let mut of_others = match others {
         0 if !denied.is_empty() => Vec::new(),
         _ if services.shard.is_in_cluster() => {
-            let answered = forwarded::ask(services, request, &command).await.map(|response| {
+            let answered = forwarded::send(services, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
                 answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
             });
@@ -48,11 +48,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         _ => outcomes(services.shard.call(CONTROLLER_SHARD, AlterConfigs(command)).await, others),
     }
     .into_iter();
-    let answers = asked.resources.iter().zip(denied);
+    let answers = body.resources.iter().zip(denied);
     let answers: Vec<_> =
         answers.filter_map(|(resource, denied)| Some((resource, denied.or_else(|| of_others.next())?))).collect();
     for (resource, (error, _)) in &answers {
-        if error.is_none() && !asked.validate_only {
+        if error.is_none() && !body.validate_only {
             log_idle(services, resource.resource_type, resource.configs.iter().map(|config| &*config.name));
         }
     }
@@ -114,7 +114,7 @@ pub(super) fn in_order(
     let missing = || (ErrorCode::UNKNOWN_SERVER_ERROR, Some("the controllers have left this resource out".into()));
     let outcomes = resources.map(|resource| match answered {
         Ok(outcomes) => outcomes.get(&resource).cloned().unwrap_or_else(missing),
-        Err(refusal) => (refusal.code, Some(refusal.message.clone().into())),
+        Err(error) => (error.code, Some(error.message.clone().into())),
     });
     outcomes.collect()
 }
@@ -122,16 +122,16 @@ pub(super) fn in_order(
 /// The error code and message for each resource of the request.
 pub(super) fn outcomes(
     outcome: Changed<Vec<Result<(), ApiError>>>,
-    asked: usize,
+    count: usize,
 ) -> Vec<(ErrorCode, Option<KafkaString>)> {
     match outcome {
         Ok(answers) => answers
             .into_iter()
             .map(|answer| match answer {
                 Ok(()) => (ErrorCode::NONE, None),
-                Err(refusal) => (refusal.code, Some(refusal.message.into())),
+                Err(error) => (error.code, Some(error.message.into())),
             })
             .collect(),
-        Err(why) => vec![(ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into())); asked],
+        Err(why) => vec![(ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into())); count],
     }
 }

@@ -19,7 +19,7 @@ use crate::shard::ShardSys;
 use crate::storage::PartitionKey;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: AlterReplicaLogDirsRequest = request.decode()?;
+    let body: AlterReplicaLogDirsRequest = request.decode()?;
     let allowed = services.security.access(request).cluster(Operation::ALTER);
     let catalog = services.shard.catalog();
     let directories = &catalog.start.directories;
@@ -27,27 +27,27 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let has_choice = allowed.is_ok() && directories.0.len() > 1;
     let checkpoint_offsets =
         if has_choice { services.shard.checkpoint_offsets(services.shard.everybody()).await } else { Vec::new() };
-    let places: BTreeMap<_, _> = checkpoint_offsets
+    let locations: BTreeMap<_, _> = checkpoint_offsets
         .iter()
         .map(|checkpoint_offsets| {
             ((checkpoint_offsets.topic.as_str(), checkpoint_offsets.index.0), checkpoint_offsets.directory)
         })
         .collect();
     let is_elsewhere =
-        |topic: &str, index: i32, place: usize| places.get(&(topic, index)).is_some_and(|it| *it != place);
+        |topic: &str, index: i32, target: usize| locations.get(&(topic, index)).is_some_and(|it| *it != target);
     let mut results = Vec::new();
-    for directory in &asked.dirs {
+    for directory in &body.dirs {
         let wanted = Path::new(&*directory.path);
-        let place = directories.of_partitions().find(|(_, known)| known.path == wanted).map(|(place, _)| place);
+        let target = directories.of_partitions().find(|(_, known)| known.path == wanted).map(|(target, _)| target);
         for topic in &directory.topics {
             let known = catalog.topic_by_name(&topic.name);
             let result = |index: &i32| {
                 let key = known.map(|known| PartitionKey { topic: known.image.id, index: PartitionIndex(*index) });
-                let error = match (place, key.filter(|key| catalog.has_partition(*key))) {
+                let error = match (target, key.filter(|key| catalog.has_partition(*key))) {
                     _ if allowed.is_err() => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
                     (None, _) => ErrorCode::LOG_DIR_NOT_FOUND,
                     (Some(_), None) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-                    (Some(place), Some(_)) if is_elsewhere(&topic.name, *index, place) => ErrorCode::INVALID_REQUEST,
+                    (Some(target), Some(_)) if is_elsewhere(&topic.name, *index, target) => ErrorCode::INVALID_REQUEST,
                     (Some(_), Some(_)) => ErrorCode::NONE,
                 };
                 AlterReplicaLogDirPartitionResult { partition_index: *index, error_code: error }

@@ -19,11 +19,11 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeLogDirsRequest = request.decode()?;
+    let body: DescribeLogDirsRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         return request.respond(&DescribeLogDirsResponse { error_code, ..Default::default() });
     }
-    let wanted: Option<BTreeSet<(&str, i32)>> = asked.topics.as_ref().map(|topics| {
+    let wanted: Option<BTreeSet<(&str, i32)>> = body.topics.as_ref().map(|topics| {
         // No topic has a longer name, and each of its partitions would compare it.
         let topics = topics.iter().filter(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX);
         let named = topics.flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index)));

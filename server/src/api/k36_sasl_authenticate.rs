@@ -15,16 +15,16 @@ use crate::request::{Request, ServeError};
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(_shard: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(_services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
     token(request)?;
     let message = "SaslAuthenticate request received after successful authentication";
-    refusal(request, ErrorCode::ILLEGAL_SASL_STATE, message.to_owned())
+    error_response(request, ErrorCode::ILLEGAL_SASL_STATE, message.to_owned())
 }
 
 /// What the client sends in this step.
 pub(crate) fn token(request: &Request) -> Result<Bytes, ServeError> {
-    let asked: SaslAuthenticateRequest = request.decode()?;
-    Ok(asked.auth_bytes)
+    let body: SaslAuthenticateRequest = request.decode()?;
+    Ok(body.auth_bytes)
 }
 
 /// The broker's part of the step. The last one says for how long the client may stay, or 0 if there is no end.
@@ -42,9 +42,9 @@ pub(crate) fn answer<F>(request: &Request, token: Bytes, lifetime_ms: u64) -> Re
 
 /// The response to a login that has failed.
 pub(crate) fn refuse<F>(request: &Request, message: String) -> Result<Response<F>, ServeError> {
-    refusal(request, ErrorCode::SASL_AUTHENTICATION_FAILED, message)
+    error_response(request, ErrorCode::SASL_AUTHENTICATION_FAILED, message)
 }
 
-fn refusal<F>(request: &Request, error_code: ErrorCode, message: String) -> Result<Response<F>, ServeError> {
+fn error_response<F>(request: &Request, error_code: ErrorCode, message: String) -> Result<Response<F>, ServeError> {
     request.respond(&SaslAuthenticateResponse { error_code, error_message: Some(message.into()), ..Default::default() })
 }

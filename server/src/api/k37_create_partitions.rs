@@ -22,28 +22,28 @@ use crate::shard::topology::CONTROLLER_SHARD;
 const VERSION_WITH_QUOTA: i16 = 3;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: CreatePartitionsRequest = request.decode()?;
+    let mut body: CreatePartitionsRequest = request.decode()?;
     let view = services.shard.view(request.origin);
-    for assignment in asked.topics.iter_mut().filter_map(|topic| topic.assignments.as_mut()).flatten() {
+    for assignment in body.topics.iter_mut().filter_map(|topic| topic.assignments.as_mut()).flatten() {
         assignment.broker_ids.iter_mut().for_each(|id| *id = view.node(*id));
     }
-    let denied = take_denied(&services.security.access(request), &mut asked);
-    let too_much = take_over_quota(services, request, &mut asked).await;
+    let denied = take_denied(&services.security.access(request), &mut body);
+    let too_much = take_throttled(services, request, &mut body).await;
     let mut results: Vec<CreatePartitionsTopicResult> =
-        match services.shard.call(CONTROLLER_SHARD, CreatePartitions(asked.clone())).await {
+        match services.shard.call(CONTROLLER_SHARD, CreatePartitions(body.clone())).await {
             Ok(answers) => answers
                 .into_iter()
                 .map(|(name, outcome)| CreatePartitionsTopicResult {
                     name: name.into(),
-                    error_code: outcome.as_ref().err().map_or(ErrorCode::NONE, |refusal| refusal.code),
+                    error_code: outcome.as_ref().err().map_or(ErrorCode::NONE, |error| error.code),
                     // Kafka gives no message for an unknown topic. Clients replace null by their own.
                     error_message: outcome
                         .err()
-                        .filter(|refusal| refusal.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-                        .map(|refusal| refusal.message.into()),
+                        .filter(|error| error.code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+                        .map(|error| error.message.into()),
                 })
                 .collect(),
-            Err(why) => asked
+            Err(why) => body
                 .topics
                 .iter()
                 .map(|topic| CreatePartitionsTopicResult {
@@ -63,44 +63,44 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 }
 
 /// Takes out the topics that the client may not change.
-fn take_denied(access: &Access<'_>, asked: &mut CreatePartitionsRequest) -> Vec<CreatePartitionsTopic> {
+fn take_denied(access: &Access<'_>, body: &mut CreatePartitionsRequest) -> Vec<CreatePartitionsTopic> {
     if !access.has_authorizer() {
         return Vec::new();
     }
     // A topic that is named twice gets its own error.
-    let repeated = repeated(asked.topics.iter().map(|topic| topic.name.clone()));
+    let repeated = repeated(body.topics.iter().map(|topic| topic.name.clone()));
     let is_denied = |topic: &mut CreatePartitionsTopic| {
         !repeated.contains(&topic.name) && access.topic(Operation::ALTER, &topic.name).is_err()
     };
-    asked.topics.extract_if(.., is_denied).collect()
+    body.topics.extract_if(.., is_denied).collect()
 }
 
 /// Takes out the topics whose new partitions are too much for the client's quota, and gives their part of the response.
 /// Topics that cannot get them do not count.
-async fn take_over_quota<S: ShardSys>(
+async fn take_throttled<S: ShardSys>(
     services: &Rc<Services<S>>,
     request: &Request,
-    asked: &mut CreatePartitionsRequest,
+    body: &mut CreatePartitionsRequest,
 ) -> Vec<CreatePartitionsTopicResult> {
     if !changes::are_limited(&services.quotas, request) {
         return Vec::new();
     }
-    let tried = CreatePartitionsRequest { validate_only: true, ..asked.clone() };
+    let tried = CreatePartitionsRequest { validate_only: true, ..body.clone() };
     let Ok(answers) = services.shard.call(CONTROLLER_SHARD, CreatePartitions(tried)).await else { return Vec::new() };
     let catalog = services.shard.catalog();
-    let counts: BTreeMap<&str, i32> = asked.topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
+    let counts: BTreeMap<&str, i32> = body.topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
     let possible = answers.into_iter().filter(|(_, outcome)| outcome.is_ok()).filter_map(|(name, _)| {
         let wanted = *counts.get(&*name)?;
         let before = catalog.topic_by_name(&name)?.image.partition_count();
         Some((name, usize::try_from(wanted).ok()?.saturating_sub(before)))
     });
     let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, possible.collect()).await;
-    asked.topics.retain(|topic| !too_much.contains(&*topic.name));
-    let refusal = changes::refusal();
+    body.topics.retain(|topic| !too_much.contains(&*topic.name));
+    let error = changes::refusal();
     let refused = too_much.into_iter().map(|name| CreatePartitionsTopicResult {
         name: name.into(),
-        error_code: refusal.code,
-        error_message: Some(refusal.message.clone().into()),
+        error_code: error.code,
+        error_message: Some(error.message.clone().into()),
     });
     refused.collect()
 }

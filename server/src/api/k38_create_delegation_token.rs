@@ -17,24 +17,23 @@ use crate::shard::ShardSys;
 const VERSION_WITH_OWNERS: i16 = 3;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: CreateDelegationTokenRequest = request.decode()?;
+    let body: CreateDelegationTokenRequest = request.decode()?;
     let requester = request.peer.principal();
     // Without a named owner, the client is the owner.
     let named =
         |owner: &Option<KafkaString>, default| owner.clone().filter(|owner| !owner.is_empty()).unwrap_or(default);
-    let principal_type = named(&asked.owner_principal_type, USER.into());
-    let principal_name = named(&asked.owner_principal_name, requester.name.clone());
+    let principal_type = named(&body.owner_principal_type, USER.into());
+    let principal_name = named(&body.owner_principal_name, requester.name.clone());
     let owner = format!("{principal_type}:{principal_name}");
-    let created = match check(services, request, &asked, &owner) {
+    let created = match check(services, request, &body, &owner) {
         Ok(()) if services.shard.is_in_cluster() => return forwarded::serve(services, request).await,
         Ok(()) => {
-            let renewers =
-                asked.renewers.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name).into());
+            let renewers = body.renewers.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name).into());
             let create = TokenChange::Create {
                 owner: owner.into(),
                 requester: requester.to_string().into(),
                 renewers: renewers.collect(),
-                lifetime_ms: asked.max_lifetime_ms,
+                lifetime_ms: body.max_lifetime_ms,
             };
             change(services, create).await
         }
@@ -74,7 +73,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 fn check<S: ShardSys>(
     services: &Services<S>,
     request: &Request,
-    asked: &CreateDelegationTokenRequest,
+    body: &CreateDelegationTokenRequest,
     owner: &str,
 ) -> Result<(), ErrorCode> {
     check_client(services, request)?;
@@ -82,7 +81,7 @@ fn check<S: ShardSys>(
         services.security.access(request).tokens_of(Operation::CREATE_TOKENS, owner)?;
     }
     let is_user = |kind: &str| kind == USER;
-    let are_users = asked.renewers.iter().all(|renewer| is_user(&renewer.principal_type));
+    let are_users = body.renewers.iter().all(|renewer| is_user(&renewer.principal_type));
     if are_users && owner.split(':').next().is_some_and(is_user) {
         Ok(())
     } else {

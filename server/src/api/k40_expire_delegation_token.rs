@@ -13,12 +13,12 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ExpireDelegationTokenRequest = request.decode()?;
+    let body: ExpireDelegationTokenRequest = request.decode()?;
     let expired = match check_client(services, request) {
         Ok(()) if services.shard.is_in_cluster() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let by = request.peer.principal().to_string().into();
-            change(services, TokenChange::Expire { hmac: asked.hmac, by, period_ms: asked.expiry_time_period_ms }).await
+            change(services, TokenChange::Expire { hmac: body.hmac, by, period_ms: body.expiry_time_period_ms }).await
         }
         Err(code) => Err(code),
     };

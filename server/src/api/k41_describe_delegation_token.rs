@@ -21,7 +21,7 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeDelegationTokenRequest = request.decode()?;
+    let body: DescribeDelegationTokenRequest = request.decode()?;
     let rules = check_client(services, request)
         .and_then(|()| services.shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED));
     let rules = match rules {
@@ -31,7 +31,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         }
     };
     let client = request.peer.principal().to_string();
-    let owners = asked.owners.map(|owners| {
+    let owners = body.owners.map(|owners| {
         let names = owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name));
         names.collect::<BTreeSet<_>>()
     });

@@ -14,13 +14,13 @@ use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DeleteGroupsRequest = request.decode()?;
+    let body: DeleteGroupsRequest = request.decode()?;
     // As in Kafka, a group that is named several times has one result.
     let mut seen = BTreeSet::new();
-    let named = asked.groups_names.into_iter().filter(|group_id| seen.insert(group_id.clone()));
+    let named = body.groups_names.into_iter().filter(|group_id| seen.insert(group_id.clone()));
     let deleted = named.map(async |group_id| {
-        let question = DeleteGroup(group_id.clone());
-        coordinator::ask_as_allowed(services, request, Operation::DELETE, &group_id, question).await
+        let typed = DeleteGroup(group_id.clone());
+        coordinator::call_if_authorized(services, request, Operation::DELETE, &group_id, typed).await
     });
     let results = each_of(deleted).await;
     request.respond(&DeleteGroupsResponse { results, ..Default::default() })

@@ -19,19 +19,19 @@ use crate::shard::ShardSys;
 const ELECTION_TYPES: std::ops::RangeInclusive<i8> = 0..=1;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ElectLeadersRequest = request.decode()?;
+    let body: ElectLeadersRequest = request.decode()?;
     if let Err(code) = services.security.access(request).cluster(Operation::ALTER) {
-        let refused = refused(asked, code, words(code).into());
+        let refused = refused(body, code, words(code).into());
         // Version 0 has errors at partitions only.
         let error_code = if request.version == 0 { ErrorCode::NONE } else { code };
         return request.respond(&ElectLeadersResponse { error_code, ..refused });
     }
-    if !ELECTION_TYPES.contains(&asked.election_type) {
-        let message = format!("Unknown election type {}", asked.election_type);
-        return request.respond(&refused(asked, ErrorCode::INVALID_REQUEST, message.into()));
+    if !ELECTION_TYPES.contains(&body.election_type) {
+        let message = format!("Unknown election type {}", body.election_type);
+        return request.respond(&refused(body, ErrorCode::INVALID_REQUEST, message.into()));
     }
     let catalog = services.shard.catalog();
-    let Some(wanted) = asked.topic_partitions else {
+    let Some(wanted) = body.topic_partitions else {
         // If a request names no partitions, Kafka lists every topic, but only partitions with a new leader.
         let topics = catalog.topics().map(|topic| ReplicaElectionResult {
             topic: topic.image.name.to_string().into(),
@@ -62,10 +62,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 }
 
 /// The response to a request that is refused as a whole: the error stands at each named partition too.
-fn refused(asked: ElectLeadersRequest, error_code: ErrorCode, message: KafkaString) -> ElectLeadersResponse {
+fn refused(body: ElectLeadersRequest, error_code: ErrorCode, message: KafkaString) -> ElectLeadersResponse {
     let refused =
         |index: i32| PartitionResult { partition_id: index, error_code, error_message: Some(message.clone()) };
-    let topics = asked.topic_partitions.into_iter().flatten().map(|topic| ReplicaElectionResult {
+    let topics = body.topic_partitions.into_iter().flatten().map(|topic| ReplicaElectionResult {
         partition_result: topic.partitions.into_iter().map(refused).collect(),
         topic: topic.topic,
     });

@@ -18,17 +18,18 @@ use crate::shard::calls::IncrementalAlterConfigs;
 use crate::shard::topology::CONTROLLER_SHARD;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: IncrementalAlterConfigsRequest = request.decode()?;
-    let mut denied = denied(services, request, asked.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
-    for (resource, denied) in asked.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
+    let body: IncrementalAlterConfigsRequest = request.decode()?;
+    let mut denied = denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
+    for (resource, denied) in body.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
         let changes = resource.configs.iter().map(|config| {
             (&*config.name, ConfigOperation::from_number(config.config_operation, config.value.as_deref()))
         });
         let mut name = resource.resource_name.clone();
         name_node(services, request, resource.resource_type, &mut name);
-        *denied = renewal::refusal(services, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
+        *denied =
+            renewal::store_error(services, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
     }
-    let mut command = asked.clone();
+    let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);
     command.resources.retain(|_| !is_denied.next().unwrap_or_default());
     for resource in &mut command.resources {
@@ -41,9 +42,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let others = command.resources.len();
     let validate_only = command.validate_only;
     let mut of_others = match others {
-        0 if !asked.resources.is_empty() => Vec::new(),
+        0 if !body.resources.is_empty() => Vec::new(),
         _ if services.shard.is_in_cluster() => {
-            let answered = forwarded::ask(services, request, &command).await.map(|response| {
+            let answered = forwarded::send(services, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
                 answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
             });
@@ -62,7 +63,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         },
         Err(error) => (ErrorCode::INVALID_REQUEST, Some(error.to_string().into())),
     });
-    let answers = asked.resources.iter().zip(denied).filter_map(|(resource, denied)| {
+    let answers = body.resources.iter().zip(denied).filter_map(|(resource, denied)| {
         let is_logger = is_logger(resource.resource_type);
         let answer = denied.or_else(|| if is_logger { of_loggers.next() } else { of_others.next() });
         Some((resource, answer?))

@@ -17,13 +17,13 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: AlterPartitionReassignmentsRequest = request.decode()?;
+    let body: AlterPartitionReassignmentsRequest = request.decode()?;
     let denied = services.security.access(request).cluster(Operation::ALTER).err();
     let denied = denied.map(|code| (code, Some(words(code).to_owned())));
     let catalog = services.shard.catalog();
     let view = services.shard.view(request.origin);
     let node = services.shard.settings.config.node_id.0;
-    let responses = asked.topics.into_iter().map(|wanted| {
+    let responses = body.topics.into_iter().map(|wanted| {
         let topic = catalog.topic_by_name(&wanted.name);
         let partitions = wanted.partitions.into_iter().map(|partition| {
             let index = partition.partition_index;
@@ -48,7 +48,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     });
     let responses = responses.collect();
     request.respond(&AlterPartitionReassignmentsResponse {
-        allow_replication_factor_change: asked.allow_replication_factor_change,
+        allow_replication_factor_change: body.allow_replication_factor_change,
         error_code: denied.as_ref().map_or(ErrorCode::NONE, |(code, _)| *code),
         error_message: denied.and_then(|(_, message)| message).map(Into::into),
         responses,

@@ -15,12 +15,12 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ListPartitionReassignmentsRequest = request.decode()?;
+    let body: ListPartitionReassignmentsRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into());
         // As in Kafka, it names what was asked for.
         let partition = |index: &i32| OngoingPartitionReassignment { partition_index: *index, ..Default::default() };
-        let topics = asked.topics.into_iter().flatten().map(|topic| OngoingTopicReassignment {
+        let topics = body.topics.into_iter().flatten().map(|topic| OngoingTopicReassignment {
             name: topic.name,
             partitions: topic.partition_indexes.iter().map(partition).collect(),
         });

@@ -16,14 +16,14 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: OffsetDeleteRequest = request.decode()?;
+    let mut body: OffsetDeleteRequest = request.decode()?;
     let access = services.security.access(request);
-    if let Err(code) = access.group(Operation::DELETE, &asked.group_id) {
-        return request.respond(&coordinator::refuse(request, asked, code));
+    if let Err(code) = access.group(Operation::DELETE, &body.group_id) {
+        return request.respond(&coordinator::refuse(request, body, code));
     }
     let catalog = services.shard.catalog();
     let mut unknown = Vec::new();
-    for topic in &mut asked.topics {
+    for topic in &mut body.topics {
         let id = catalog.topic_by_name(&topic.name).map(|known| known.image.id);
         let may_delete = access.topic(Operation::READ, &topic.name);
         let mut missing = Vec::new();
@@ -41,9 +41,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             unknown.push(OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: missing });
         }
     }
-    asked.topics.retain(|topic| !topic.partitions.is_empty());
-    let group_id = asked.group_id.clone();
-    let mut response = coordinator::ask(services, request, &group_id, asked).await;
+    body.topics.retain(|topic| !topic.partitions.is_empty());
+    let group_id = body.group_id.clone();
+    let mut response = coordinator::call(services, request, &group_id, body).await;
     if response.error_code.is_none() {
         coordinator::add_topics(
             &mut response.topics,

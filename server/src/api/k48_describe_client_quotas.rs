@@ -25,10 +25,10 @@ const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeClientQuotasRequest = request.decode()?;
+    let body: DescribeClientQuotasRequest = request.decode()?;
     let denied = services.security.access(request).cluster(Operation::DESCRIBE_CONFIGS).err();
     let denied = denied.map(|code| (code, words(code).to_owned()));
-    let response = match denied.or_else(|| fault(&asked)) {
+    let response = match denied.or_else(|| fault(&body)) {
         Some((error, message)) => DescribeClientQuotasResponse {
             error_code: error,
             error_message: Some(message.into()),
@@ -36,24 +36,24 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             ..Default::default()
         },
         None => {
-            let entries = entries(&asked, &services.shard.catalog().image.quotas);
+            let entries = entries(&body, &services.shard.catalog().image.quotas);
             DescribeClientQuotasResponse { entries: Some(entries), ..Default::default() }
         }
     };
     request.respond(&response)
 }
 
-fn entries(asked: &DescribeClientQuotasRequest, quotas: &ClientQuotas) -> Vec<EntryData> {
+fn entries(body: &DescribeClientQuotasRequest, quotas: &ClientQuotas) -> Vec<EntryData> {
     let mut entries = Vec::new();
     for (entity, values) in quotas.iter() {
         let entity: Vec<(KafkaString, Option<KafkaString>)> = entity.parts().collect();
-        let is_selected = asked.components.iter().all(|component| {
+        let is_selected = body.components.iter().all(|component| {
             entity.iter().any(|(kind, name)| {
                 // The default entity has no name, and a filter for it no text.
                 *kind == component.entity_type && (component.match_type == SPECIFIED || *name == component.r#match)
             })
         });
-        if is_selected && (!asked.strict || entity.len() == asked.components.len()) {
+        if is_selected && (!body.strict || entity.len() == body.components.len()) {
             let part = |(entity_type, entity_name)| EntityData { entity_type, entity_name };
             let values = values.iter().map(|(key, value)| ValueData { key: key.clone(), value: *value });
             entries.push(EntryData { entity: entity.into_iter().map(part).collect(), values: values.collect() });
@@ -63,9 +63,9 @@ fn entries(asked: &DescribeClientQuotasRequest, quotas: &ClientQuotas) -> Vec<En
 }
 
 /// The error for a wrong filter, in Kafka's words.
-fn fault(asked: &DescribeClientQuotasRequest) -> Option<(ErrorCode, String)> {
+fn fault(body: &DescribeClientQuotasRequest) -> Option<(ErrorCode, String)> {
     let mut seen = BTreeSet::new();
-    let wrong_component = asked.components.iter().find_map(|component| {
+    let wrong_component = body.components.iter().find_map(|component| {
         let kind = &*component.entity_type;
         let wrong = if kind.is_empty() {
             "Invalid empty entity type.".to_owned()

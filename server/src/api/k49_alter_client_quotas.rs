@@ -18,17 +18,17 @@ use crate::shard::calls::AlterClientQuotas;
 use crate::shard::topology::CONTROLLER_SHARD;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: AlterClientQuotasRequest = request.decode()?;
-    let refuse_all = |asked: &AlterClientQuotasRequest, code, why: &str| -> Vec<AlteredQuotas> {
-        asked.entries.iter().map(|entry| (entry.entity.clone(), Err(ApiError::new(code, why.to_owned())))).collect()
+    let mut body: AlterClientQuotasRequest = request.decode()?;
+    let refuse_all = |body: &AlterClientQuotasRequest, code, why: &str| -> Vec<AlteredQuotas> {
+        body.entries.iter().map(|entry| (entry.entity.clone(), Err(ApiError::new(code, why.to_owned())))).collect()
     };
     let answers = match services.security.access(request).cluster(Operation::ALTER_CONFIGS) {
-        Err(code) => refuse_all(&asked, code, words(code)),
+        Err(code) => refuse_all(&body, code, words(code)),
         Ok(()) => {
-            let mut answers = take_unresolvable(services, &mut asked).await;
-            let altered = services.shard.call(CONTROLLER_SHARD, AlterClientQuotas(asked.clone())).await;
+            let mut answers = take_unresolvable(services, &mut body).await;
+            let altered = services.shard.call(CONTROLLER_SHARD, AlterClientQuotas(body.clone())).await;
             answers.extend(
-                altered.unwrap_or_else(|why| refuse_all(&asked, ErrorCode::KAFKA_STORAGE_ERROR, &why.to_string())),
+                altered.unwrap_or_else(|why| refuse_all(&body, ErrorCode::KAFKA_STORAGE_ERROR, &why.to_string())),
             );
             answers
         }
@@ -36,7 +36,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let entries = answers.into_iter().map(|(entity, answer)| {
         let (error_code, error_message) = match answer {
             Ok(()) => (ErrorCode::NONE, None),
-            Err(refusal) => (refusal.code, Some(refusal.message.into())),
+            Err(error) => (error.code, Some(error.message.into())),
         };
         let entity = entity.into_iter();
         let entity = entity.map(|part| EntityData { entity_type: part.entity_type, entity_name: part.entity_name });
@@ -48,16 +48,16 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 /// Takes out the entries about hosts that nobody knows, and gives their answers.
 async fn take_unresolvable<S: ShardSys>(
     services: &Services<S>,
-    asked: &mut AlterClientQuotasRequest,
+    body: &mut AlterClientQuotasRequest,
 ) -> Vec<AlteredQuotas> {
     let mut answers = Vec::new();
-    for entry in std::mem::take(&mut asked.entries) {
+    for entry in std::mem::take(&mut body.entries) {
         match named_address(&entry) {
             Some(host) if services.shard.sys.resolve(host.to_string(), 0).await.is_err() => {
                 let message = format!("{host} is not a valid IP or resolvable host.");
                 answers.push((entry.entity, Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))));
             }
-            _ => asked.entries.push(entry),
+            _ => body.entries.push(entry),
         }
     }
     answers

@@ -19,7 +19,7 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeUserScramCredentialsRequest = request.decode()?;
+    let body: DescribeUserScramCredentialsRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into());
         return request.respond(&DescribeUserScramCredentialsResponse {
@@ -34,7 +34,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         known.entry(name.clone()).or_default().push(info);
     }
     let mut times_named: BTreeMap<KafkaString, usize> = BTreeMap::new();
-    let named = asked.users.unwrap_or_default();
+    let named = body.users.unwrap_or_default();
     if named.is_empty() {
         times_named.extend(known.keys().map(|name| (name.clone(), 1)));
     }

@@ -18,23 +18,23 @@ use crate::shard::calls::AlterScramCredentials;
 use crate::shard::topology::CONTROLLER_SHARD;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: AlterUserScramCredentialsRequest = request.decode()?;
-    let deleted = asked.deletions.iter().map(|deletion| deletion.name.clone());
-    let users: BTreeSet<KafkaString> = deleted.chain(asked.upsertions.iter().map(|set| set.name.clone())).collect();
+    let body: AlterUserScramCredentialsRequest = request.decode()?;
+    let deleted = body.deletions.iter().map(|deletion| deletion.name.clone());
+    let users: BTreeSet<KafkaString> = deleted.chain(body.upsertions.iter().map(|set| set.name.clone())).collect();
     if let Err(error_code) = services.security.access(request).cluster(Operation::ALTER) {
         let refused =
             |user| AlterUserScramCredentialsResult { user, error_code, error_message: Some(words(error_code).into()) };
         let results = users.into_iter().map(refused).collect();
         return request.respond(&AlterUserScramCredentialsResponse { results, ..Default::default() });
     }
-    let answers = services.shard.call(CONTROLLER_SHARD, AlterScramCredentials(asked)).await.unwrap_or_else(|why| {
+    let answers = services.shard.call(CONTROLLER_SHARD, AlterScramCredentials(body)).await.unwrap_or_else(|why| {
         let failed = |user| (user, Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, why.to_string())));
         users.into_iter().map(failed).collect()
     });
     let results = answers.into_iter().map(|(user, answer)| {
         let (error_code, error_message) = match answer {
             Ok(()) => (ErrorCode::NONE, None),
-            Err(refusal) => (refusal.code, Some(refusal.message.into())),
+            Err(error) => (error.code, Some(error.message.into())),
         };
         AlterUserScramCredentialsResult { user, error_code, error_message }
     });

@@ -25,7 +25,7 @@ use crate::shard::topology::CONTROLLER_SHARD;
 const VERSION_WITH_NODES: i16 = 2;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeQuorumRequest = request.decode()?;
+    let body: DescribeQuorumRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into()).filter(|_| request.version >= VERSION_WITH_NODES);
         return request.respond(&DescribeQuorumResponse { error_code, error_message, ..Default::default() });
@@ -45,7 +45,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         last_caught_up_timestamp: now,
     };
     let known = |topic: &str, index: i32| topic == METADATA_TOPIC_NAME && PartitionIndex(index) == METADATA_PARTITION;
-    let topics = asked.topics.into_iter().map(|topic| {
+    let topics = body.topics.into_iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             let partition_index = partition.partition_index;
             if !known(&topic.topic_name, partition_index) {

@@ -24,12 +24,12 @@ const VERSION_WITHOUT_RESULTS: i16 = 2;
 const NO_ERROR: &str = "NONE";
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: UpdateFeaturesRequest = request.decode()?;
+    let body: UpdateFeaturesRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::ALTER) {
         let error_message = Some(words(error_code).into());
         return request.respond(&UpdateFeaturesResponse { error_code, error_message, ..Default::default() });
     }
-    let updates = asked.feature_updates.iter().map(|update| FeatureUpdate {
+    let updates = body.feature_updates.iter().map(|update| FeatureUpdate {
         name: update.feature.to_string(),
         level: update.max_version_level,
         upgrade_type: match update.allow_downgrade {
@@ -38,7 +38,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         },
     });
     let updates: Vec<FeatureUpdate> = updates.collect();
-    let answers = if asked.validate_only {
+    let answers = if body.validate_only {
         let Decision { answers, .. } = update_features(&services.shard.catalog().image, &updates);
         answers
     } else {
@@ -54,14 +54,14 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         }
     };
     // Either all features are updated or none, so one error stands for all, in every version.
-    if let Some(refusal) = answers.into_iter().find_map(Result::err) {
+    if let Some(error) = answers.into_iter().find_map(Result::err) {
         return request.respond(&UpdateFeaturesResponse {
-            error_code: refusal.code,
-            error_message: Some(refusal.message.into()),
+            error_code: error.code,
+            error_message: Some(error.message.into()),
             ..Default::default()
         });
     }
-    let results = asked.feature_updates.iter().map(|update| UpdatableFeatureResult {
+    let results = body.feature_updates.iter().map(|update| UpdatableFeatureResult {
         feature: update.feature.clone(),
         error_message: Some(NO_ERROR.into()),
         ..Default::default()

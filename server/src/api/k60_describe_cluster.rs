@@ -19,9 +19,9 @@ const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeClusterRequest = request.decode()?;
-    if asked.endpoint_type != BROKERS {
-        let (code, message) = match asked.endpoint_type {
+    let body: DescribeClusterRequest = request.decode()?;
+    if body.endpoint_type != BROKERS {
+        let (code, message) = match body.endpoint_type {
             CONTROLLERS => (
                 ErrorCode::MISMATCHED_ENDPOINT_TYPE,
                 "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER"
@@ -36,7 +36,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         });
     }
     let fenced =
-        if asked.include_fenced_brokers { services.shard.view(request.origin).fenced_brokers() } else { Vec::new() };
+        if body.include_fenced_brokers { services.shard.view(request.origin).fenced_brokers() } else { Vec::new() };
     let fenced = fenced.into_iter().map(|endpoint| (Broker::from(endpoint), true));
     let listed = brokers(services, request).map(|broker| (broker, false)).chain(fenced);
     request.respond(&DescribeClusterResponse {
@@ -52,7 +52,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                 is_fenced,
             })
             .collect(),
-        cluster_authorized_operations: if asked.include_cluster_authorized_operations {
+        cluster_authorized_operations: if body.include_cluster_authorized_operations {
             services.security.access(request).cluster_operations(CLUSTER_OPERATIONS)
         } else {
             i32::MIN

@@ -23,28 +23,27 @@ use crate::storage::transactions::producers::ActiveProducer;
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: DescribeProducersRequest = request.decode()?;
+    let mut body: DescribeProducersRequest = request.decode()?;
     let (mut is_answered, mut numbers) = (without_repeats(), BTreeMap::new());
-    for (place, topic) in asked.topics.iter_mut().enumerate() {
+    for (position, topic) in body.topics.iter_mut().enumerate() {
         // A number stands for the name, so that a long one is not compared for each partition.
-        let number = *numbers.entry(topic.name.clone()).or_insert(place);
+        let number = *numbers.entry(topic.name.clone()).or_insert(position);
         topic.partition_indexes.retain(|index| is_answered((number, *index)));
     }
     let catalog = services.shard.catalog();
-    let named =
-        asked.topics.iter().map(|topic| (&topic.name, topic.partition_indexes.iter().map(|index| (*index, ()))));
-    let ask = |owner, keys| services.shard.call(owner, Producers(keys));
+    let named = body.topics.iter().map(|topic| (&topic.name, topic.partition_indexes.iter().map(|index| (*index, ()))));
+    let call = |owner, keys| services.shard.call(owner, Producers(keys));
     let access = services.security.access(request);
     let may_see = |topic: &str| match check_topic_name(topic) {
         Ok(()) => access.topic(Operation::READ, topic),
         Err(_) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
     };
-    let found = for_each_partition(services, request, may_see, named, |key, ()| key, ask).await;
+    let found = for_each_partition(services, request, may_see, named, |key, ()| key, call).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let is_denied = partitions.iter().any(|(_, found)| found.as_ref().err() == Some(&DENIED));
-        let refusal = if is_denied { Some((DENIED, words(DENIED).to_owned())) } else { topic_refusal(&catalog, name) };
-        let refusal = refusal.map(|(error, message)| (error, KafkaString::from(message)));
-        let partitions = partitions.into_iter().map(|(index, producers)| match &refusal {
+        let failure = if is_denied { Some((DENIED, words(DENIED).to_owned())) } else { topic_error(&catalog, name) };
+        let failure = failure.map(|(error, message)| (error, KafkaString::from(message)));
+        let partitions = partitions.into_iter().map(|(index, producers)| match &failure {
             Some((error, message)) => {
                 PartitionResponse { error_message: Some(message.clone()), ..refused(index, *error) }
             }
@@ -56,7 +55,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 }
 
 /// Why no partition of a topic can be described, in Kafka's words.
-fn topic_refusal(catalog: &Catalog, name: &str) -> Option<(ErrorCode, String)> {
+fn topic_error(catalog: &Catalog, name: &str) -> Option<(ErrorCode, String)> {
     if let Err(error) = check_topic_name(quoted(name)) {
         return Some((ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()));
     }

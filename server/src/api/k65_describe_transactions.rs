@@ -14,14 +14,14 @@ use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeTransactionsRequest = request.decode()?;
+    let body: DescribeTransactionsRequest = request.decode()?;
     let access = &services.security.access(request);
-    let described = answered(asked.transactional_ids).map(async |transactional_id| {
+    let described = answered(body.transactional_ids).map(async |transactional_id| {
         if let Err(error_code) = access.transactional_id(Operation::DESCRIBE, &transactional_id) {
             return TransactionState { error_code, transactional_id, ..Default::default() };
         }
-        let question = DescribeTransaction(transactional_id.clone());
-        let mut state = transactions::ask(services, request, &transactional_id, question).await;
+        let typed = DescribeTransaction(transactional_id.clone());
+        let mut state = transactions::call(services, request, &transactional_id, typed).await;
         state.topics.retain(|topic| access.lists(ResourceType::TOPIC, &topic.topic));
         state
     });

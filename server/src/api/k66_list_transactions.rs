@@ -18,10 +18,10 @@ use crate::shard::calls::ListTransactions;
 use crate::task_sync::all_of;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ListTransactionsRequest = request.decode()?;
+    let body: ListTransactionsRequest = request.decode()?;
     let failed = |code: ErrorCode| ListTransactionsResponse { error_code: code, ..Default::default() };
     // A pattern needs no rights, so helper threads compile and match it.
-    let pattern = match asked.transactional_id_pattern.filter(|text| !text.is_empty()) {
+    let pattern = match body.transactional_id_pattern.filter(|text| !text.is_empty()) {
         None => None,
         Some(text) => {
             match services.coordination.patterns.run(&services.shard.sys, move || pattern::of_request(&text)).await {
@@ -34,14 +34,14 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         }
     };
     let (mut states, unknown_state_filters): (Vec<_>, _) =
-        asked.state_filters.into_iter().partition(|name| TransactionState::of_name(name).is_some());
+        body.state_filters.into_iter().partition(|name| TransactionState::of_name(name).is_some());
     // Each transaction is compared with each of them.
     states.sort_unstable();
     states.dedup();
     let filter = ListFilter {
         states,
-        producers: asked.producer_id_filters.into_iter().map(ProducerId).collect(),
-        open_for_ms: (asked.duration_filter >= 0).then_some(asked.duration_filter),
+        producers: body.producer_id_filters.into_iter().map(ProducerId).collect(),
+        open_for_ms: (body.duration_filter >= 0).then_some(body.duration_filter),
     };
     let mut response = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
     if filter.states.is_empty() && !response.unknown_state_filters.is_empty() {

@@ -13,20 +13,20 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ConsumerGroupHeartbeatRequest = request.decode()?;
+    let body: ConsumerGroupHeartbeatRequest = request.decode()?;
     if !coordinator::has_consumer_protocol(&services.shard.catalog()) {
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
         return request.respond(&ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
     }
-    if let Err(error_code) = check(&services.security.access(request), &asked) {
+    if let Err(error_code) = check(&services.security.access(request), &body) {
         return request.respond(&ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
     }
-    let group_id = asked.group_id.clone();
-    request.respond(&coordinator::ask(services, request, &group_id, asked).await)
+    let group_id = body.group_id.clone();
+    request.respond(&coordinator::call(services, request, &group_id, body).await)
 }
 
 /// Whether the client may take part in the group and see the topics that it names. The coordinator checks those of a pattern.
-fn check(access: &Access<'_>, asked: &ConsumerGroupHeartbeatRequest) -> Result<(), ErrorCode> {
-    access.group(Operation::READ, &asked.group_id)?;
-    asked.subscribed_topic_names.iter().flatten().try_for_each(|topic| access.topic(Operation::DESCRIBE, topic))
+fn check(access: &Access<'_>, body: &ConsumerGroupHeartbeatRequest) -> Result<(), ErrorCode> {
+    access.group(Operation::READ, &body.group_id)?;
+    body.subscribed_topic_names.iter().flatten().try_for_each(|topic| access.topic(Operation::DESCRIBE, topic))
 }

@@ -18,10 +18,10 @@ use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ConsumerGroupDescribeRequest = request.decode()?;
+    let body: ConsumerGroupDescribeRequest = request.decode()?;
     let is_served = coordinator::has_consumer_protocol(&services.shard.catalog());
     let access = &services.security.access(request);
-    let described = answered(asked.group_ids).map(async |group_id| {
+    let described = answered(body.group_ids).map(async |group_id| {
         let refused =
             |code: ErrorCode| DescribedGroup { error_code: code, group_id: group_id.clone(), ..Default::default() };
         if group_id.is_empty() {
@@ -33,7 +33,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         if let Err(code) = access.group(Operation::DESCRIBE, &group_id) {
             return refused(code);
         }
-        let described = coordinator::ask(services, request, &group_id, DescribeConsumerGroup(group_id.clone())).await;
+        let described = coordinator::call(services, request, &group_id, DescribeConsumerGroup(group_id.clone())).await;
         if shows_all(access, &described) {
             return described;
         }
@@ -41,7 +41,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         DescribedGroup { error_message: Some(why.into()), ..refused(ErrorCode::TOPIC_AUTHORIZATION_FAILED) }
     });
     let mut groups = each_of(described).await;
-    if asked.include_authorized_operations {
+    if body.include_authorized_operations {
         for group in groups.iter_mut().filter(|group| group.error_code.is_none()) {
             group.authorized_operations =
                 access.operations(ResourceType::GROUP, &group.group_id, coordinator::GROUP_OPERATIONS);

@@ -16,26 +16,26 @@ use crate::shard::ShardSys;
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: GetTelemetrySubscriptionsRequest = request.decode()?;
+    let body: GetTelemetrySubscriptionsRequest = request.decode()?;
     let refuse = |error_code| {
-        let refusal = GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
-        request.respond(&refusal)
+        let response = GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
+        request.respond(&response)
     };
     if services.metrics.telemetry().is_none() {
         return refuse(ErrorCode::UNSUPPORTED_VERSION);
     }
-    let instance = match asked.client_instance_id {
+    let instance = match body.client_instance_id {
         Uuid::ZERO => Uuid::from_random(services.shard.random_bits()),
         known => known,
     };
     let (client, now) = (telemetry::client(request, instance), services.shard.sys.now());
-    let (wanted, asked) = {
+    let (wanted, recorded) = {
         let mut clients = services.metrics.telemetry_clients.borrow_mut();
         let wanted = clients.wanted(&client, &services.shard.catalog().image);
-        let asked = clients.asked(instance, &wanted, now);
-        (wanted, asked)
+        let recorded = clients.asked(instance, &wanted, now);
+        (wanted, recorded)
     };
-    if let Err(error_code) = asked {
+    if let Err(error_code) = recorded {
         return refuse(error_code);
     }
     request.respond(&GetTelemetrySubscriptionsResponse {

@@ -25,16 +25,16 @@ const KINDS: [ConfigResourceKind; 5] = [
 const VERSION_WITH_KINDS: i16 = 1;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ListConfigResourcesRequest = request.decode()?;
+    let body: ListConfigResourcesRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE_CONFIGS) {
         return request.respond(&ListConfigResourcesResponse { error_code, ..Default::default() });
     }
     let wanted: Vec<ConfigResourceKind> = if request.version < VERSION_WITH_KINDS {
         vec![ConfigResourceKind::CLIENT_METRICS]
-    } else if asked.resource_types.is_empty() {
+    } else if body.resource_types.is_empty() {
         KINDS.to_vec()
     } else {
-        asked.resource_types.iter().map(|number| ConfigResourceKind(*number)).collect()
+        body.resource_types.iter().map(|number| ConfigResourceKind(*number)).collect()
     };
     if wanted.iter().any(|kind| !KINDS.contains(kind)) {
         let error_code = ErrorCode::UNSUPPORTED_VERSION;

@@ -25,36 +25,36 @@ use crate::shard::listener_view::ListenerView;
 use crate::storage::PartitionKey;
 
 pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeTopicPartitionsRequest = request.decode()?;
+    let body: DescribeTopicPartitionsRequest = request.decode()?;
     let catalog = services.shard.catalog();
-    if asked.cursor.as_ref().is_some_and(|cursor| !is_usable(cursor, &asked)) {
-        return request.respond(&refused(&asked));
+    if body.cursor.as_ref().is_some_and(|cursor| !is_usable(cursor, &body)) {
+        return request.respond(&refused(&body));
     }
-    let (first_topic, first_partition) = match &asked.cursor {
+    let (first_topic, first_partition) = match &body.cursor {
         Some(cursor) => (cursor.topic_name.to_string(), cursor.partition_index),
         None => (String::new(), 0),
     };
     let access = services.security.access(request);
-    let (names, denied): (BTreeSet<String>, BTreeSet<String>) = if asked.topics.is_empty() {
+    let (names, denied): (BTreeSet<String>, BTreeSet<String>) = if body.topics.is_empty() {
         let names = catalog.image.topics_from(&first_topic).map(|topic| topic.name.to_string());
         (names.filter(|name| access.lists(ResourceType::TOPIC, name)).collect(), BTreeSet::new())
     } else {
-        let names = asked.topics.iter().map(|topic| topic.name.to_string()).filter(|name| *name >= first_topic);
+        let names = body.topics.iter().map(|topic| topic.name.to_string()).filter(|name| *name >= first_topic);
         names.partition(|name| access.topic(Operation::DESCRIBE, name).is_ok())
     };
-    let mut room = usize::try_from(asked.response_partition_limit).unwrap_or(0).clamp(1, DESCRIBE_PARTITIONS_MAX);
+    let mut capacity = usize::try_from(body.response_partition_limit).unwrap_or(0).clamp(1, DESCRIBE_PARTITIONS_MAX);
     let view = services.shard.view(request.origin);
     let mut topics = Vec::new();
     let mut next_cursor = None;
     for name in names {
-        if room == 0 {
+        if capacity == 0 {
             next_cursor = Some(Cursor { topic_name: name.into(), partition_index: 0 });
             break;
         }
         let skip = if name == first_topic { first_partition } else { 0 };
-        let (mut topic, rest) = describe(&view, &catalog, &name, skip, room);
+        let (mut topic, rest) = describe(&view, &catalog, &name, skip, capacity);
         topic.topic_authorized_operations = access.operations(ResourceType::TOPIC, &name, TOPIC_OPERATIONS);
-        room -= topic.partitions.len().min(room);
+        capacity -= topic.partitions.len().min(capacity);
         topics.push(topic);
         if let Some(partition_index) = rest {
             next_cursor = Some(Cursor { topic_name: name.into(), partition_index });
@@ -71,14 +71,14 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 }
 
 /// Whether a page can begin at the cursor: at a partition of one of the requested topics.
-fn is_usable(cursor: &RequestCursor, asked: &DescribeTopicPartitionsRequest) -> bool {
-    let is_asked = asked.topics.is_empty() || asked.topics.iter().any(|topic| topic.name == cursor.topic_name);
-    is_asked && cursor.partition_index >= 0
+fn is_usable(cursor: &RequestCursor, body: &DescribeTopicPartitionsRequest) -> bool {
+    let is_requested = body.topics.is_empty() || body.topics.iter().any(|topic| topic.name == cursor.topic_name);
+    is_requested && cursor.partition_index >= 0
 }
 
 /// The response for a wrong cursor. It has no error field for the request as a whole, so each topic gets the error.
-fn refused(asked: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
-    let topics = asked.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
+fn refused(body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+    let topics = body.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
         error_code: ErrorCode::INVALID_REQUEST,
         name: Some(topic.name.clone()),
         topic_authorized_operations: i32::MIN,
@@ -93,7 +93,7 @@ fn describe<S: ShardSys>(
     catalog: &Catalog,
     name: &str,
     first: i32,
-    room: usize,
+    capacity: usize,
 ) -> (DescribeTopicPartitionsResponseTopic, Option<i32>) {
     let Some(topic) = catalog.topic_by_name(name) else {
         let valid = corelane_core::metadata::check_topic_name(name).is_ok();
@@ -106,7 +106,7 @@ fn describe<S: ShardSys>(
         return (unknown, None);
     };
     let mut partitions = partitions(view, topic).filter(|partition| partition.partition_index >= PartitionIndex(first));
-    let page = partitions.by_ref().take(room).collect();
+    let page = partitions.by_ref().take(capacity).collect();
     let described = DescribeTopicPartitionsResponseTopic {
         name: Some(name.to_owned().into()),
         topic_id: topic.image.id,

@@ -27,7 +27,7 @@ enum RenewalError {
 
 /// The error code and message for a resource whose new settings name stores that cannot be used. `is_incremental`: settings
 /// that are not named stay.
-pub(super) async fn refusal<S: ShardSys>(
+pub(super) async fn store_error<S: ShardSys>(
     services: &Services<S>,
     kind: i8,
     name: &str,

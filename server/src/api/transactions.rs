@@ -15,21 +15,21 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 /// Asks the coordinator of a transactional id.
-pub(super) async fn ask<S: ShardSys, Q: TypedRequest<TransactionRequest, Answer>>(
+pub(super) async fn call<S: ShardSys, Q: TypedRequest<TransactionRequest, Answer>>(
     services: &Rc<Services<S>>,
     request: &Request,
     transactional_id: &str,
-    question: Q,
+    typed: Q,
 ) -> Q::Answer {
-    let asked = question.into_request();
+    let body = typed.into_request();
     let Some((_, owner)) = services.coordination.transaction_coordinator(transactional_id) else {
         // `__transaction_state` does not exist, so no client has looked for a coordinator yet.
-        return Q::response_from(asked.refuse(ErrorCode::NOT_COORDINATOR));
+        return Q::response_from(body.refuse(ErrorCode::NOT_COORDINATOR));
     };
     if !services.shard.view(request.origin).reaches(owner) {
-        return Q::response_from(asked.refuse(ErrorCode::NOT_COORDINATOR));
+        return Q::response_from(body.refuse(ErrorCode::NOT_COORDINATOR));
     }
-    Q::response_from(services.coordination.ask_transaction(transactional_id, asked).await)
+    Q::response_from(services.coordination.ask_transaction(transactional_id, body).await)
 }
 
 /// Adds partitions to a transaction, for a client that does so itself.
@@ -42,8 +42,8 @@ pub(super) async fn add<S: ShardSys>(
 ) -> ErrorCode {
     let id = transactional_id.clone();
     let version = TransactionVersion::V0;
-    let asked = AddPartitions { transactional_id, producer, partitions, version };
-    ask(services, request, &id, asked).await.err().unwrap_or(ErrorCode::NONE)
+    let body = AddPartitions { transactional_id, producer, partitions, version };
+    call(services, request, &id, body).await.err().unwrap_or(ErrorCode::NONE)
 }
 
 /// The producer that a request names.

@@ -99,10 +99,10 @@ impl LargeRequest {
         let is_first = !self.holds_memory();
         let wanted = missing + SIZE_BYTES;
         // This reserves addresses only. The kernel adds pages as bytes arrive.
-        let room = if is_first { wanted.min(FRAME_PART_BYTES + SIZE_BYTES) } else { wanted };
-        if buffer.capacity() - buffer.len() < room {
+        let capacity = if is_first { wanted.min(FRAME_PART_BYTES + SIZE_BYTES) } else { wanted };
+        if buffer.capacity() - buffer.len() < capacity {
             *copied_bytes += buffer.len() as u64;
-            buffer.reserve(room);
+            buffer.reserve(capacity);
         }
         self.memory.push(memory);
         self.held_since.get_or_insert(now);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn room_for_all_of_a_huge_request_is_made_when_its_first_part_has_come() {
+    fn a_huge_request_gets_its_whole_buffer_when_its_first_part_has_come() {
         let (budget, mut buffer, mut request) =
             (RequestBudget::new(400 * FRAME_PART_BYTES), BytesMut::new(), LargeRequest::default());
         let len = 100 * FRAME_PART_BYTES;

@@ -14,7 +14,7 @@ pub(crate) struct Liveness {
     /// The connection waits for memory, which is not the fault of its client.
     waits_for_memory: Cell<bool>,
     /// When its shard checks it next.
-    look_at: Cell<Monotonic>,
+    check_at: Cell<Monotonic>,
     /// When the connection must give up the memory of its large request if others wait for memory.
     due: Cell<Option<Monotonic>>,
 }
@@ -24,7 +24,7 @@ impl Liveness {
         Self {
             active_at: Cell::new(now),
             waits_for_memory: Cell::new(false),
-            look_at: Cell::new(now),
+            check_at: Cell::new(now),
             due: Cell::new(None),
         }
     }
@@ -40,12 +40,12 @@ impl Liveness {
     }
 
     /// When its shard checks it next.
-    pub(crate) fn look_at(&self) -> Monotonic {
-        self.look_at.get()
+    pub(crate) fn check_at(&self) -> Monotonic {
+        self.check_at.get()
     }
 
-    pub(crate) fn set_look_at(&self, at: Monotonic) {
-        self.look_at.set(at);
+    pub(crate) fn set_check_at(&self, at: Monotonic) {
+        self.check_at.set(at);
     }
 
     /// Whether the connection waits for memory.

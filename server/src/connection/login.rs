@@ -100,12 +100,12 @@ impl<S: ShardSys> Login<'_, S> {
     /// Serves requests until the client has logged in. `buffer` has received bytes, before and after.
     pub(super) async fn run(&self, buffer: &mut BytesMut) -> Result<(Principal, LoginSession), End<S>> {
         let in_time = async {
-            let mut may_ask_versions = true;
+            let mut allows_api_versions = true;
             loop {
                 let request = self.request(buffer).await?;
                 match request.key {
-                    ApiKey::ApiVersions if may_ask_versions => {
-                        may_ask_versions = !api::is_served(&request);
+                    ApiKey::ApiVersions if allows_api_versions => {
+                        allows_api_versions = !api::is_served(&request);
                         self.serve(request).await;
                     }
                     ApiKey::SaslHandshake => return self.authenticate(request, buffer).await,
@@ -188,16 +188,20 @@ impl<S: ShardSys> Login<'_, S> {
                 outcome = exchange.step(&token, &self.users());
             }
             let outcome = outcome.map_err(|error| (error.client_message, error.reason));
-            let outcome = outcome.and_then(|step| self.check_stays(step));
+            let outcome = outcome.and_then(|step| self.check_same_principal(step));
             let (token, done) = match outcome {
                 Ok(Step::Continue(token)) => (token, None),
                 Ok(Step::Done(principal, token, ends_at)) => {
                     (token, Some((principal, self.lifetime_ms(reauth_ms, ends_at))))
                 }
-                Err((told, reason)) => {
+                Err((client_message, reason)) => {
                     self.pause().await;
                     if let Some(request) = &request {
-                        self.respond(request, k36_sasl_authenticate::refuse(request, told).map_err(malformed)?).await;
+                        self.respond(
+                            request,
+                            k36_sasl_authenticate::refuse(request, client_message).map_err(malformed)?,
+                        )
+                        .await;
                     }
                     let (name, peer) = (mechanism.name(), self.peer.origin.peer);
                     return Err(End::Broker(format!("login by {name} from {peer} failed: {reason}")));
@@ -256,13 +260,14 @@ impl<S: ShardSys> Login<'_, S> {
     }
 
     /// Has a client that logs in anew stay who it is.
-    fn check_stays(&self, step: Step) -> Result<Step, (String, &'static str)> {
+    fn check_same_principal(&self, step: Step) -> Result<Step, (String, &'static str)> {
         let before = self.peer.principal();
         match &step {
             Step::Done(now, ..) if self.peer.login.get().is_some() && *now != *before => {
                 let (before, now) = (&before.name, &now.name);
-                let told = format!("Cannot change principals during re-authentication from User.{before}: User.{now}");
-                Err((told, "a client cannot become another user"))
+                let client_message =
+                    format!("Cannot change principals during re-authentication from User.{before}: User.{now}");
+                Err((client_message, "a client cannot become another user"))
             }
             _ => Ok(step),
         }

@@ -68,7 +68,7 @@ impl Placement {
     }
 
     /// Notes whether a shard is busy.
-    pub(crate) fn heard(&self, shard: ShardId, is_busy: bool) {
+    pub(crate) fn set_busy(&self, shard: ShardId, is_busy: bool) {
         if let Some(busy) = self.busy.borrow_mut().get_mut(usize::from(shard.0)) {
             *busy = is_busy;
         }
@@ -80,7 +80,7 @@ impl Placement {
 
     /// Measures the load of this shard at the end of each window; `used_ns` gives the CPU time that it has used so far.
     /// If the shard has become busy, or no longer is, the result says so, for the other shards.
-    pub(crate) fn look(&self, now: Monotonic, used_ns: impl FnOnce() -> u64) -> Option<bool> {
+    pub(crate) fn measure(&self, now: Monotonic, used_ns: impl FnOnce() -> u64) -> Option<bool> {
         let (since, used_before_ns) = self.since.get();
         let elapsed_ns = now.since_ns(since);
         if !self.is_on || elapsed_ns < LOAD_WINDOW_MS * 1_000_000 {
@@ -91,7 +91,7 @@ impl Placement {
         let permille = used_ns.saturating_sub(used_before_ns).saturating_mul(1_000) / elapsed_ns;
         let is_busy = permille >= BUSY_PERMILLE;
         let was_busy = self.is_busy(self.own);
-        self.heard(self.own, is_busy);
+        self.set_busy(self.own, is_busy);
         let idle =
             || (0..).map(ShardId).zip(&*self.busy.borrow()).find(|(_, is_busy)| !**is_busy).map(|(idle, _)| idle);
         self.offload_to.set(if permille >= OVERLOADED_PERMILLE { idle() } else { None });
@@ -113,7 +113,7 @@ mod tests {
         Placement::new(OWN, 3, true, Monotonic(0))
     }
 
-    fn asking(owner: ShardId, times: u32) -> ShardAffinity {
+    fn affinity_to(owner: ShardId, times: u32) -> ShardAffinity {
         let affinity = ShardAffinity::default();
         (0..times).for_each(|_| affinity.note([owner]));
         affinity
@@ -122,22 +122,22 @@ mod tests {
     /// Has a second pass, of which so many thousandths were used.
     fn pass(placement: &Placement, permille: u64) -> Option<bool> {
         let (since, used_ns) = placement.since.get();
-        placement.look(since.plus_ms(LOAD_WINDOW_MS), || used_ns + permille * LOAD_WINDOW_MS * 1_000)
+        placement.measure(since.plus_ms(LOAD_WINDOW_MS), || used_ns + permille * LOAD_WINDOW_MS * 1_000)
     }
 
     #[test]
     fn a_connection_that_asks_one_other_shard_alone_moves_there() {
         let placement = placement();
-        assert_eq!(placement.destination(&asking(OTHER, MOVE_AFTER_REQUESTS)), Some(OTHER));
-        assert_eq!(placement.destination(&asking(OTHER, MOVE_AFTER_REQUESTS - 1)), None);
-        assert_eq!(placement.destination(&asking(OWN, MOVE_AFTER_REQUESTS)), None, "it is there");
+        assert_eq!(placement.destination(&affinity_to(OTHER, MOVE_AFTER_REQUESTS)), Some(OTHER));
+        assert_eq!(placement.destination(&affinity_to(OTHER, MOVE_AFTER_REQUESTS - 1)), None);
+        assert_eq!(placement.destination(&affinity_to(OWN, MOVE_AFTER_REQUESTS)), None, "it is there");
     }
 
     #[test]
-    fn a_question_for_others_begins_the_count_anew_and_one_for_nobody_does_not() {
+    fn a_request_for_other_shards_resets_the_count_and_one_without_partitions_does_not() {
         let placement = placement();
         for between in [&[OTHER, THIRD][..], &[THIRD]] {
-            let affinity = asking(OTHER, MOVE_AFTER_REQUESTS);
+            let affinity = affinity_to(OTHER, MOVE_AFTER_REQUESTS);
             affinity.note(between.iter().copied());
             (1..MOVE_AFTER_REQUESTS).for_each(|_| affinity.note([OTHER]));
             assert_eq!(placement.destination(&affinity), None, "{between:?}");
@@ -149,20 +149,23 @@ mod tests {
 
     #[test]
     fn nobody_moves_where_it_is_switched_off_or_there_is_one_shard_or_the_other_is_busy() {
-        let affinity = asking(OTHER, MOVE_AFTER_REQUESTS);
+        let affinity = affinity_to(OTHER, MOVE_AFTER_REQUESTS);
         assert_eq!(Placement::new(OWN, 3, false, Monotonic(0)).destination(&affinity), None);
         assert_eq!(Placement::new(OWN, 1, true, Monotonic(0)).destination(&affinity), None);
         let placement = placement();
-        placement.heard(OTHER, true);
+        placement.set_busy(OTHER, true);
         assert_eq!(placement.destination(&affinity), None);
-        placement.heard(OTHER, false);
+        placement.set_busy(OTHER, false);
         assert_eq!(placement.destination(&affinity), Some(OTHER));
     }
 
     #[test]
     fn a_shard_says_when_it_becomes_busy_and_when_it_no_longer_is() {
         let placement = placement();
-        assert_eq!(placement.look(Monotonic(0).plus_ms(LOAD_WINDOW_MS - 1), || unreachable!("it is too early")), None);
+        assert_eq!(
+            placement.measure(Monotonic(0).plus_ms(LOAD_WINDOW_MS - 1), || unreachable!("it is too early")),
+            None
+        );
         assert_eq!(pass(&placement, BUSY_PERMILLE - 1), None);
         assert_eq!(pass(&placement, BUSY_PERMILLE), Some(true));
         assert_eq!(pass(&placement, 1_000), None);
@@ -172,15 +175,15 @@ mod tests {
     #[test]
     fn an_overloaded_shard_gives_one_connection_a_second_to_one_that_is_not_busy() {
         let placement = placement();
-        placement.heard(OTHER, true);
-        let staying = asking(OWN, 1);
+        placement.set_busy(OTHER, true);
+        let staying = affinity_to(OWN, 1);
         pass(&placement, OVERLOADED_PERMILLE - 1);
         assert_eq!(placement.destination(&staying), None);
         pass(&placement, OVERLOADED_PERMILLE);
         assert_eq!(placement.destination(&staying), Some(THIRD));
         placement.leaves();
         assert_eq!(placement.destination(&staying), None, "one");
-        placement.heard(THIRD, true);
+        placement.set_busy(THIRD, true);
         pass(&placement, OVERLOADED_PERMILLE);
         assert_eq!(placement.destination(&staying), None, "nobody has time");
         assert_eq!(placement.moved(), 1);

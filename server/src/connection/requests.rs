@@ -252,7 +252,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             api::parse(frame, self.peer, shard.is_in_cluster()).map_err(|error| End::Broker(error.to_string()))?;
         if let Some(session) = self.peer.login.get() {
             if request.key == ApiKey::SaslHandshake && session.is_renewable(self.now) {
-                return Box::pin(self.log_in_anew(request)).await;
+                return Box::pin(self.reauthenticate(request)).await;
             }
             if request.key != ApiKey::SaslHandshake && session.has_ended(self.received_at) {
                 return Err(End::Broker("the client has not logged in anew in time".to_owned()));
@@ -262,7 +262,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let overlaps = matches!(request.key, ApiKey::Produce | ApiKey::Fetch)
             && !self.connections.services.quotas.is_limited(&request);
         if !overlaps || !responses.has_capacity() || !shard.outbox.has_capacity() {
-            self.wait_for_turn(overlaps).await;
+            self.wait_until_admitted(overlaps).await;
         }
         if responses.is_closed() {
             return Ok(());
@@ -349,9 +349,9 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     }
 
     /// Has the client log in anew, after all its earlier requests are answered.
-    async fn log_in_anew(&mut self, handshake: Request) -> Result<(), End<S>> {
+    async fn reauthenticate(&mut self, handshake: Request) -> Result<(), End<S>> {
         let Self { shard, transport, responses, peer, .. } = *self;
-        self.wait_for_turn(false).await;
+        self.wait_until_admitted(false).await;
         let sasl = shard.settings.config.sasl(peer.origin.listener).expect("a session begins on a listener with SASL");
         let login = Login {
             shard,
@@ -369,7 +369,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     }
 
     /// Waits until there is room for one more request, and if it does not overlap until all earlier ones are answered.
-    async fn wait_for_turn(&mut self, overlaps: bool) {
+    async fn wait_until_admitted(&mut self, overlaps: bool) {
         let Self { shard, responses, .. } = *self;
         self.write_deferred();
         // The responses that are ready leave first: no other task may be there to make room.
@@ -377,8 +377,8 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         if !overlaps {
             responses.all_sent().await;
         }
-        responses.room().await;
-        shard.outbox.room().await;
+        responses.wait_for_capacity().await;
+        shard.outbox.wait_for_capacity().await;
         self.now = shard.sys.now();
     }
 }

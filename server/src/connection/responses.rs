@@ -127,7 +127,7 @@ impl<S: ShardSys> ResponseQueue<S> {
     }
 
     /// Waits until another request may be read.
-    pub(crate) async fn room(&self) {
+    pub(crate) async fn wait_for_capacity(&self) {
         while !self.has_capacity() {
             self.progress.next().await;
         }

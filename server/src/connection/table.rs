@@ -50,9 +50,9 @@ pub(crate) struct Connections<S: ShardSys> {
     /// How long nothing may happen on a connection, if there is a limit.
     idle_ms_max: Option<u64>,
     /// When each connection is looked at next, with its number.
-    next_looks: RefCell<BTreeSet<(Monotonic, u64)>>,
+    next_checks: RefCell<BTreeSet<(Monotonic, u64)>>,
     /// When the shard next looks for requests that hardly arrive.
-    slow_look_at: Cell<Monotonic>,
+    slow_check_at: Cell<Monotonic>,
 }
 
 impl<S: ShardSys> Connections<S> {
@@ -69,8 +69,8 @@ impl<S: ShardSys> Connections<S> {
             next_number: Cell::new(0),
             ended: Signal::default(),
             idle_ms_max: settings.connection_idle_ms_max(),
-            next_looks: RefCell::default(),
-            slow_look_at: Cell::new(Monotonic(0)),
+            next_checks: RefCell::default(),
+            slow_check_at: Cell::new(Monotonic(0)),
         })
     }
 
@@ -89,7 +89,7 @@ impl<S: ShardSys> Connections<S> {
         self.by_listener.borrow_mut()[listener] += 1;
         let number = self.next_number.replace(self.next_number.get() + 1);
         self.serving.borrow_mut().insert(number, Rc::clone(responses));
-        self.look_later(number, responses, now);
+        self.schedule_check(number, responses, now);
         ConnectionNumber(number)
     }
 
@@ -97,7 +97,7 @@ impl<S: ShardSys> Connections<S> {
     pub(crate) fn end(&self, listener: usize, ConnectionNumber(number): ConnectionNumber) {
         self.by_listener.borrow_mut()[listener] -= 1;
         if let Some(responses) = self.serving.borrow_mut().remove(&number) {
-            self.next_looks.borrow_mut().remove(&(responses.liveness.look_at(), number));
+            self.next_checks.borrow_mut().remove(&(responses.liveness.check_at(), number));
         }
         self.ended.raise();
     }
@@ -113,7 +113,7 @@ impl<S: ShardSys> Connections<S> {
     }
 
     /// Closes idle connections, and tells the others when this shard has become busy, or no longer is.
-    pub(crate) fn look_at_load(&self) {
+    pub(crate) fn check_load(&self) {
         let now = self.shard.sys.now();
         self.close_idle(now);
         if self.request_budget.is_awaited() {
@@ -123,7 +123,7 @@ impl<S: ShardSys> Connections<S> {
             let Activity { cpu_ns, spun_ns, .. } = self.shard.sys.activity();
             cpu_ns.saturating_sub(spun_ns)
         };
-        let Some(is_busy) = self.placement.look(now, used_ns) else { return };
+        let Some(is_busy) = self.placement.measure(now, used_ns) else { return };
         for other in self.shard.everybody().filter(|other| *other != self.shard.sys.shard()) {
             self.shard.outbox.post(other, Mail::Busy(is_busy));
         }
@@ -143,11 +143,11 @@ impl<S: ShardSys> Connections<S> {
     }
 
     /// Looks at a connection again when it can have been idle for too long since `active_at`.
-    fn look_later(&self, number: u64, responses: &ResponseQueue<S>, active_at: Monotonic) {
+    fn schedule_check(&self, number: u64, responses: &ResponseQueue<S>, active_at: Monotonic) {
         if let Some(idle_ms_max) = self.idle_ms_max {
             let at = active_at.plus_ms(idle_ms_max);
-            responses.liveness.set_look_at(at);
-            self.next_looks.borrow_mut().insert((at, number));
+            responses.liveness.set_check_at(at);
+            self.next_checks.borrow_mut().insert((at, number));
         }
     }
 
@@ -155,7 +155,7 @@ impl<S: ShardSys> Connections<S> {
     pub(crate) fn close_idle(&self, now: Monotonic) {
         loop {
             let number = {
-                let mut next = self.next_looks.borrow_mut();
+                let mut next = self.next_checks.borrow_mut();
                 match next.first() {
                     Some((at, _)) if *at <= now => next.pop_first().expect("there is a first").1,
                     _ => break,
@@ -170,17 +170,17 @@ impl<S: ShardSys> Connections<S> {
                 tracing::debug!(target: LOGGER, "connection closed: nothing has happened on it for connections.max.idle.ms");
                 responses.close();
             } else {
-                self.look_later(number, &responses, active_at);
+                self.schedule_check(number, &responses, active_at);
             }
         }
     }
 
     /// Closes the connections whose requests arrive too slowly to hold the memory that others wait for.
     pub(crate) fn close_slow(&self, now: Monotonic) {
-        if now < self.slow_look_at.get() {
+        if now < self.slow_check_at.get() {
             return;
         }
-        self.slow_look_at.set(now.plus_ms(FRAME_LOOK_MS));
+        self.slow_check_at.set(now.plus_ms(FRAME_LOOK_MS));
         let is_slow = |responses: &&Rc<ResponseQueue<S>>| responses.liveness.is_too_slow(now);
         let slow: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().filter(is_slow).cloned().collect();
         for responses in slow {

@@ -135,9 +135,9 @@ mod tests {
     }
 
     #[test]
-    fn every_stage_has_its_place() {
-        for (place, stage) in Stage::ALL.into_iter().enumerate() {
-            assert_eq!(stage as usize, place);
+    fn every_stage_has_its_index() {
+        for (index, stage) in Stage::ALL.into_iter().enumerate() {
+            assert_eq!(stage as usize, index);
         }
     }
 }

@@ -75,17 +75,17 @@ pub struct ClientPush {
 /// Where the shards of one node find what they are asked, and leave what clients have pushed.
 #[derive(Debug)]
 pub struct MetricsInbox {
-    asked: Vec<Mutex<Option<Receiver<MetricsQuery>>>>,
+    receivers: Vec<Mutex<Option<Receiver<MetricsQuery>>>>,
     pushes: SyncSender<ClientPush>,
 }
 
 /// Both ends for a node with so many shards, and where the pushes of clients arrive.
 #[must_use]
 pub fn queries(shards: usize) -> (MetricsClient, Receiver<ClientPush>, Arc<MetricsInbox>) {
-    let (askers, queries) = (0..shards).map(|_| sync_channel(METRICS_QUERIES_MAX)).unzip::<_, _, Vec<_>, Vec<_>>();
+    let (senders, queries) = (0..shards).map(|_| sync_channel(METRICS_QUERIES_MAX)).unzip::<_, _, Vec<_>, Vec<_>>();
     let (pushes, pushed) = sync_channel(TELEMETRY_PUSHES_MAX);
-    let asked = queries.into_iter().map(|one| Mutex::new(Some(one))).collect();
-    (MetricsClient(askers), pushed, Arc::new(MetricsInbox { asked, pushes }))
+    let receivers = queries.into_iter().map(|one| Mutex::new(Some(one))).collect();
+    (MetricsClient(senders), pushed, Arc::new(MetricsInbox { receivers, pushes }))
 }
 
 impl MetricsClient {
@@ -110,6 +110,6 @@ impl MetricsInbox {
 
     /// What a shard is asked; it takes this once.
     pub(crate) fn take(&self, shard: ShardId) -> Option<Receiver<MetricsQuery>> {
-        self.asked.get(usize::from(shard.0))?.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.receivers.get(usize::from(shard.0))?.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }

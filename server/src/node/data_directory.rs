@@ -23,7 +23,7 @@ const LOCK: &str = ".lock";
 const META_PROPERTIES: &str = "meta.properties";
 
 /// What claiming a data directory told.
-pub(super) struct Claimed<S: ShardSys> {
+pub(super) struct AcquiredDirectory<S: ShardSys> {
     pub(super) path: PathBuf,
     pub(super) meta: MetaProperties,
     pub(super) checkpoints: Checkpoints,
@@ -38,7 +38,7 @@ pub(super) struct Claimed<S: ShardSys> {
     lock: S::File,
 }
 
-impl<S: ShardSys> Claimed<S> {
+impl<S: ShardSys> AcquiredDirectory<S> {
     /// The directory as requests need it. The checkpoints go with it.
     pub(super) fn take_directory(&mut self, settings: &Settings) -> LogDirectory {
         LogDirectory {
@@ -53,13 +53,13 @@ impl<S: ShardSys> Claimed<S> {
 
 /// Takes the other data directories, which must be of the same node as the first. That one forgets a clean stop of which not
 /// all of them know.
-pub(super) async fn claim_further<S: ShardSys>(
+pub(super) async fn acquire_others<S: ShardSys>(
     shard: &Rc<Shard<S>>,
-    first: &mut Claimed<S>,
-) -> Result<Vec<Claimed<S>>, StartError> {
-    let mut further: Vec<Claimed<S>> = Vec::new();
+    first: &mut AcquiredDirectory<S>,
+) -> Result<Vec<AcquiredDirectory<S>>, StartError> {
+    let mut others: Vec<AcquiredDirectory<S>> = Vec::new();
     for path in shard.settings.directories().skip(1) {
-        let one = claim(shard, path).await?;
+        let one = acquire(shard, path).await?;
         if one.meta.cluster_id != first.meta.cluster_id {
             return Err(StartError(format!(
                 "{} belongs to the cluster {}, and {} to the cluster {}; take the wrong one out of log.dirs",
@@ -69,8 +69,8 @@ pub(super) async fn claim_further<S: ShardSys>(
                 one.meta.cluster_id
             )));
         }
-        let is_same = |other: &&Claimed<S>| other.meta.directory_id == one.meta.directory_id;
-        if let Some(other) = std::iter::once(&*first).chain(&further).find(is_same) {
+        let is_same = |other: &&AcquiredDirectory<S>| other.meta.directory_id == one.meta.directory_id;
+        if let Some(other) = std::iter::once(&*first).chain(&others).find(is_same) {
             return Err(StartError(format!(
                 "{} and {} have the same directory.id in {META_PROPERTIES}, so one is a copy of the other; take the copy out \
                  of log.dirs",
@@ -81,13 +81,16 @@ pub(super) async fn claim_further<S: ShardSys>(
         if one.cleanly_stopped != first.cleanly_stopped {
             first.cleanly_stopped = None;
         }
-        further.push(one);
+        others.push(one);
     }
-    Ok(further)
+    Ok(others)
 }
 
 /// Takes a data directory for this node: a single one, or a broker of a cluster, as the settings say.
-pub(super) async fn claim<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Result<Claimed<S>, StartError> {
+pub(super) async fn acquire<S: ShardSys>(
+    shard: &Rc<Shard<S>>,
+    root: &Path,
+) -> Result<AcquiredDirectory<S>, StartError> {
     let sys = &shard.sys;
     let is_of_cluster = shard.settings.config.cluster.is_some();
     let broken = |error: &io::Error| {
@@ -116,7 +119,7 @@ pub(super) async fn claim<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Res
         Err(error) => return Err(broken(&error)),
     };
     let is_new = sys.read_file(root.join(META_PROPERTIES)).await.map_err(|error| broken(&error))?.is_none();
-    let meta = claim_identity(shard, root).await?;
+    let meta = load_or_create_identity(shard, root).await?;
 
     let clean = sys.read_file(root.join(CLEAN_SHUTDOWN)).await.map_err(|error| broken(&error))?;
     let clean = clean.and_then(|bytes| CleanShutdown::parse(&String::from_utf8_lossy(&bytes)));
@@ -138,7 +141,7 @@ pub(super) async fn claim<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Res
     }
     let cleanly_stopped = clean.map(|clean| BrokerEpoch(clean.broker_epoch));
     let path = root.to_owned();
-    Ok(Claimed { path, meta, checkpoints, cleanly_stopped, run, recovers_from_power_loss, lock })
+    Ok(AcquiredDirectory { path, meta, checkpoints, cleanly_stopped, run, recovers_from_power_loss, lock })
 }
 
 /// Has the next start believe what is written from now on. Not before every log has been checked: one that was killed, or
@@ -240,7 +243,7 @@ async fn refuse_foreign<S: ShardSys>(sys: &S, root: &Path) -> Result<(), StartEr
 }
 
 /// Reads who this directory belongs to, or makes it ours if it is empty.
-async fn claim_identity<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Result<MetaProperties, StartError> {
+async fn load_or_create_identity<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Result<MetaProperties, StartError> {
     let sys = &shard.sys;
     let node_id = shard.settings.config.node_id;
     let path = root.join(META_PROPERTIES);

@@ -21,11 +21,11 @@ use crate::shard::{Shard, ShardSys};
 pub(super) struct OpenListener<S: ShardSys> {
     pub(super) name: String,
     /// One, or on a core-direct listener one for each shard.
-    pub(super) doors: Vec<Door<S>>,
+    pub(super) ports: Vec<ListenerPort<S>>,
 }
 
 /// A port of a listener.
-pub(super) struct Door<S: ShardSys> {
+pub(super) struct ListenerPort<S: ShardSys> {
     /// Where connections go; without it, to whoever has the fewest.
     pub(super) to: Option<ShardId>,
     /// One for each address that the host stands for.
@@ -33,13 +33,19 @@ pub(super) struct Door<S: ShardSys> {
 }
 
 impl<S: ShardSys> OpenListener<S> {
-    pub(super) fn ports(&self, shard: &Shard<S>) -> Vec<u16> {
-        let port = |door: &Door<S>| door.sockets.first().map_or(0, |socket| shard.sys.local_address(socket).port());
-        self.doors.iter().map(port).collect()
+    pub(super) fn port_numbers(&self, shard: &Shard<S>) -> Vec<u16> {
+        let port = |listener_port: &ListenerPort<S>| {
+            listener_port.sockets.first().map_or(0, |socket| shard.sys.local_address(socket).port())
+        };
+        self.ports.iter().map(port).collect()
     }
 
     pub(super) fn addresses(&self, shard: &Shard<S>) -> Vec<SocketAddr> {
-        self.doors.iter().flat_map(|door| &door.sockets).map(|socket| shard.sys.local_address(socket)).collect()
+        self.ports
+            .iter()
+            .flat_map(|listener_port| &listener_port.sockets)
+            .map(|socket| shard.sys.local_address(socket))
+            .collect()
     }
 }
 
@@ -47,7 +53,7 @@ pub(super) async fn listen<S: ShardSys>(shard: &Rc<Shard<S>>) -> Result<Vec<Open
     let settings = &shard.settings;
     let mut all = Vec::new();
     for (index, (listener, addresses)) in settings.config.listeners.iter().zip(&settings.addresses).enumerate() {
-        let doors = if settings.config.is_core_direct(index) {
+        let ports = if settings.config.is_core_direct(index) {
             let last = listener.port.checked_add(shard.sys.shards() - 1);
             if listener.port != 0 && last.is_none() {
                 return Err(StartError(format!(
@@ -57,32 +63,32 @@ pub(super) async fn listen<S: ShardSys>(shard: &Rc<Shard<S>>) -> Result<Vec<Open
                     shard.sys.shards()
                 )));
             }
-            let mut doors = Vec::new();
+            let mut ports = Vec::new();
             for to in shard.everybody() {
-                doors.push(open_door(shard, &listener.name, addresses, Some(to)).await?);
+                ports.push(open_port(shard, &listener.name, addresses, Some(to)).await?);
             }
-            doors
+            ports
         } else {
-            vec![open_door(shard, &listener.name, addresses, None).await?]
+            vec![open_port(shard, &listener.name, addresses, None).await?]
         };
-        all.push(OpenListener { name: listener.name.clone(), doors });
+        all.push(OpenListener { name: listener.name.clone(), ports });
     }
     Ok(all)
 }
 
 /// Listens on one port of each address. The ports of a core-direct listener follow each other, if it names any.
-async fn open_door<S: ShardSys>(
+async fn open_port<S: ShardSys>(
     shard: &Rc<Shard<S>>,
     name: &str,
     addresses: &[SocketAddr],
     to: Option<ShardId>,
-) -> Result<Door<S>, StartError> {
+) -> Result<ListenerPort<S>, StartError> {
     let nth = to.map_or(0, |to| to.0);
     let mut sockets: Vec<S::Listener> = Vec::new();
     for address in addresses {
         // With port 0 the first address draws one, and the others join it there.
-        let asked = if address.port() == 0 { 0 } else { address.port().saturating_add(nth) };
-        let port = sockets.first().map_or(asked, |first| shard.sys.local_address(first).port());
+        let configured = if address.port() == 0 { 0 } else { address.port().saturating_add(nth) };
+        let port = sockets.first().map_or(configured, |first| shard.sys.local_address(first).port());
         let address = SocketAddr::new(address.ip(), port);
         let listening = listen_at(shard, address).await;
         if let Err(error) = &listening
@@ -106,7 +112,7 @@ async fn open_door<S: ShardSys>(
         })?;
         sockets.push(listening);
     }
-    Ok(Door { to, sockets })
+    Ok(ListenerPort { to, sockets })
 }
 
 /// Listens, and waits for the port if it is in use: the kernel takes a ring apart after its process has ended, so a broker

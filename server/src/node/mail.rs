@@ -28,7 +28,7 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             Mail::Adopt(handover) => connection::adopt(&connections, *handover),
             Mail::Moves(to, handover) => connections.connection_moves(from, to, handover),
             Mail::Ended(origin) => services.node().connection_ended(from, origin),
-            Mail::Busy(is_busy) => connections.placement.heard(from, is_busy),
+            Mail::Busy(is_busy) => connections.placement.set_busy(from, is_busy),
             Mail::CloseFiles => shard.open_files.close_unneeded(),
             Mail::RequestPool(pool) => connections.request_budget.share(pool),
             Mail::Reply(ticket, reply) => shard.calls.replied(ticket, reply),

@@ -38,8 +38,8 @@ use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, RE
 use corelane_core::log::CleanShutdown;
 use corelane_core::metadata::TokenChange;
 
-use self::data_directory::{claim, claim_further, note_recovered, remove_deleted};
-use self::listeners::{Door, OpenListener, accept, listen};
+use self::data_directory::{acquire, acquire_others, note_recovered, remove_deleted};
+use self::listeners::{ListenerPort, OpenListener, accept, listen};
 use self::metrics_queries::answer_queries;
 use crate::catalog::StartFacts;
 use crate::cluster;
@@ -146,24 +146,24 @@ async fn lead<S: ShardSys>(
     let (shard, node) = (&connections.shard, connections.services.node());
     let root = shard.settings.data_directory.clone();
     let mut stopped = pin!(first_of(stop, stop_requested(shard)));
-    let mut claimed = claim(shard, &root).await?;
-    let mut further = claim_further(shard, &mut claimed).await?;
+    let mut first = acquire(shard, &root).await?;
+    let mut others = acquire_others(shard, &mut first).await?;
     let listeners = listen(shard).await?;
-    let directories = once(&mut claimed).chain(&mut further).map(|one| one.take_directory(&shard.settings));
+    let directories = once(&mut first).chain(&mut others).map(|one| one.take_directory(&shard.settings));
     let directories = LogDirectories(directories.collect());
     let facts = StartFacts {
         directories,
-        cluster_id: claimed.meta.cluster_id.clone(),
+        cluster_id: first.meta.cluster_id.clone(),
         controller_versions: Arc::default(),
         cluster_node: shard.is_in_cluster().then_some(shard.settings.config.node_id),
         incarnation_id: shard.is_in_cluster().then(|| Uuid::from_random(shard.random_bits())),
-        ports: listeners.iter().map(|listener| listener.ports(shard)).collect(),
+        ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
         throttles: Arc::default(),
         cleaning_permits: Arc::default(),
         refused_logs: Arc::default(),
         names_in_deletion: Arc::default(),
         // A directory of a cluster has never been in another form.
-        in_place: Arc::new(AtomicBool::new(claimed.run.is_in_place || shard.is_in_cluster())),
+        in_place: Arc::new(AtomicBool::new(first.run.is_in_place || shard.is_in_cluster())),
     };
     node.checkpoint_writer.note(facts.directories.of_partitions().flat_map(|(_, it)| it.checkpoints.entries()));
     shard.set_start_facts(Arc::new(facts));
@@ -173,7 +173,7 @@ async fn lead<S: ShardSys>(
 
     let membership = match &node.cluster {
         Some(cluster) => {
-            let joined = cluster::join(shard, Rc::clone(cluster), &claimed.meta, claimed.cleanly_stopped);
+            let joined = cluster::join(shard, Rc::clone(cluster), &first.meta, first.cleanly_stopped);
             match first_of(joined, stopped.as_mut()).await {
                 Either::First(joined) => joined.map(|log| Membership::Broker(Rc::clone(cluster), log))?,
                 // Nobody was served yet. The controllers may not answer for a long time.
@@ -182,18 +182,18 @@ async fn lead<S: ShardSys>(
         }
         None => {
             forget_clean_stop(shard).await?;
-            let controller = Controller::open(shard, &claimed.meta, claimed.cleanly_stopped).await?;
+            let controller = Controller::open(shard, &first.meta, first.cleanly_stopped).await?;
             node.controller.get_or_init(|| Rc::clone(&controller));
             Membership::Alone(controller)
         }
     };
 
-    for one in once(&mut claimed).chain(&mut further).filter(|one| one.recovers_from_power_loss) {
+    for one in once(&mut first).chain(&mut others).filter(|one| one.recovers_from_power_loss) {
         let noted = note_recovered(shard, &one.path, &mut one.run).await;
         noted.map_err(|error| failed(&one.path, "cannot be written", &error))?;
     }
-    if !claimed.run.is_in_place && !shard.is_in_cluster() {
-        relocation::begin(shard, claimed.run).await;
+    if !first.run.is_in_place && !shard.is_in_cluster() {
+        relocation::begin(shard, first.run).await;
     }
 
     let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard))).collect();
@@ -201,7 +201,7 @@ async fn lead<S: ShardSys>(
     crate::metadata::warn_of_unserved_groups(&shard.catalog().image);
     let partitions = shard.catalog().held_partitions();
     node.phase.set(Phase::Running);
-    ready(Ready { listening, cluster_id: claimed.meta.cluster_id, partitions });
+    ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions });
 
     let failure = match &membership {
         Membership::Alone(_) => {
@@ -230,13 +230,13 @@ async fn lead<S: ShardSys>(
 fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<OpenListener<S>>) {
     let (shard, services) = (&connections.shard, &connections.services);
     for (index, listener) in listeners.into_iter().enumerate() {
-        for Door { to, sockets } in listener.doors {
+        for ListenerPort { to, sockets } in listener.ports {
             for socket in sockets {
                 shard.sys.spawn("accept", accept(Rc::clone(connections), socket, index, to));
             }
         }
     }
-    shard.sys.spawn("tell", tell(Rc::clone(shard)));
+    shard.sys.spawn("tell", log_stats_on_signal(Rc::clone(shard)));
     shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services)));
     let config = &shard.settings.config;
     for listener in (0..config.listeners.len()).filter(|listener| config.key_source(*listener).is_some()) {
@@ -256,7 +256,7 @@ enum Membership<S: ShardSys> {
 }
 
 /// Has every shard say in the log what it does, whenever somebody asks.
-async fn tell<S: ShardSys>(shard: Rc<Shard<S>>) {
+async fn log_stats_on_signal<S: ShardSys>(shard: Rc<Shard<S>>) {
     loop {
         if let Err(error) = shard.sys.stats_signal().await {
             tracing::warn!(%error, "SIGUSR1 cannot be received");
@@ -302,7 +302,7 @@ async fn open_unopened<S: ShardSys>(services: Rc<Services<S>>) {
 }
 
 /// Finds out which data directories take no records, so that others lead what is there.
-fn look_at_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLog<S>>]) {
+fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLog<S>>]) {
     let shard = &services.shard;
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
@@ -335,12 +335,12 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
             }
         }
         if shard.is_in_cluster() {
-            look_at_directories(services, &logs);
+            check_directories(services, &logs);
         }
         if let Some(controller) = services.node.as_ref().and_then(|node| node.controller.get()) {
             controller.run_housekeeping();
         }
-        connections.look_at_load();
+        connections.check_load();
         shard.report_file_shortage();
     }
 }

@@ -22,7 +22,7 @@ pub(crate) struct Meter {
     /// Time that this shard has spent on it, without the present turn.
     spent_ns: Cell<u64>,
     /// When the present turn began.
-    turn_began: Cell<Monotonic>,
+    poll_began: Cell<Monotonic>,
     /// How long the client has to wait.
     owed_ms: Cell<u64>,
 }
@@ -34,7 +34,7 @@ impl Meter {
             client_id: request.client_id.clone().unwrap_or_default(),
             request_bytes: request.bytes(),
             spent_ns: Cell::new(0),
-            turn_began: Cell::new(Monotonic(0)),
+            poll_began: Cell::new(Monotonic(0)),
             owed_ms: Cell::new(0),
         }
     }
@@ -42,10 +42,10 @@ impl Meter {
     /// Runs a handler to its end, and measures the time in which it keeps the shard from other work.
     pub(crate) async fn time<S: Sys, F: Future + ?Sized>(&self, sys: &S, mut handler: Pin<&mut F>) -> F::Output {
         poll_fn(|context| {
-            self.turn_began.set(sys.now());
+            self.poll_began.set(sys.now());
             let polled = handler.as_mut().poll(context);
-            self.spent_ns.set(self.spent_ns.get() + sys.now().since_ns(self.turn_began.get()));
-            self.turn_began.set(sys.now());
+            self.spent_ns.set(self.spent_ns.get() + sys.now().since_ns(self.poll_began.get()));
+            self.poll_began.set(sys.now());
             polled
         })
         .await
@@ -53,7 +53,7 @@ impl Meter {
 
     /// The time spent until now, as Kafka counts it: 100 is a second of one thread.
     pub(crate) fn percent(&self, now: Monotonic) -> f64 {
-        (self.spent_ns.get() + now.since_ns(self.turn_began.get())) as f64 / PERCENT_NS
+        (self.spent_ns.get() + now.since_ns(self.poll_began.get())) as f64 / PERCENT_NS
     }
 
     /// The client has to wait at least so long.

@@ -123,13 +123,13 @@ impl<S: ShardSys> Partitions<S> {
         let unopened = unopened.iter().filter_map(|(key, log)| {
             let name = &catalog.topic_by_id(key.topic)?.image.name;
             let mut known = start.directories.of_partitions().filter(|(_, it)| it.checkpoints.has(name, key.index));
-            let (place, availability) = match log.cause {
+            let (directory, availability) = match log.cause {
                 OpenFailure::Content => (log.place, Availability::Refused),
                 OpenFailure::Device | OpenFailure::Busy => (known.next()?.0, Availability::Failed),
             };
             let checkpoint_offsets =
-                start.directories.0.get(place)?.checkpoints.checkpoint_offsets(name, key.index, availability);
-            Some(CheckpointOffsets { directory: place, ..checkpoint_offsets })
+                start.directories.0.get(directory)?.checkpoints.checkpoint_offsets(name, key.index, availability);
+            Some(CheckpointOffsets { directory, ..checkpoint_offsets })
         });
         self.logs.borrow().values().map(|log| checkpoint_offsets_of(start, log)).chain(unopened).collect()
     }

@@ -19,7 +19,7 @@ pub(crate) fn owner_of(catalog: &Catalog, partition: PartitionKey, shards: u16) 
     }
     let mut low = [0; 8];
     low.copy_from_slice(&partition.topic.0[8..]);
-    let place = catalog.topic_by_id(partition.topic).map_or(0, |topic| topic.places.of(partition.index));
-    let shard = u64::from_be_bytes(low).wrapping_add(place.into()) % u64::from(shards);
+    let position = catalog.topic_by_id(partition.topic).map_or(0, |topic| topic.places.of(partition.index));
+    let shard = u64::from_be_bytes(low).wrapping_add(position.into()) % u64::from(shards);
     ShardId(u16::try_from(shard).expect("less than the number of shards"))
 }
