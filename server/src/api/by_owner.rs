@@ -7,8 +7,7 @@ use corelane_core::base::{PartitionIndex, ShardId};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
 use crate::request::Request;
-use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::task_sync::all_of;
 
@@ -22,15 +21,15 @@ pub(super) type PartitionResults<R> = Vec<(i32, Result<R, ErrorCode>)>;
 /// `question` makes the question to the owner from that; the key of a partition that does not exist is an error. `ask`
 /// puts the questions to one owner, which has one result for each.
 pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Output = Vec<R>>>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     request: &Request,
     authorize: impl Fn(&str) -> Result<(), ErrorCode>,
     topics: impl IntoIterator<Item = (&'a KafkaString, impl IntoIterator<Item = (i32, P)>)>,
     to_item: impl Fn(Result<PartitionKey, ErrorCode>, P) -> Result<Q, ErrorCode>,
     call: impl Fn(ShardId, Vec<Q>) -> F,
 ) -> Vec<(&'a KafkaString, PartitionResults<R>)> {
-    let catalog = services.shard.catalog();
-    let view = services.shard.view(request.origin);
+    let catalog = shard.catalog();
+    let view = shard.view(request.origin);
     let mut by_owner = ByOwner::new();
     let mut results: Vec<(&KafkaString, PartitionResults<R>)> = Vec::new();
     for (name, partitions) in topics {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::rc::Rc;
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::group::{Answer, OFFSETS_TOPIC_NAME, PatternMatches, Request as GroupRequest, RequestContext};
@@ -14,10 +13,10 @@ use corelane_core::typed_request::TypedRequest;
 use crate::catalog::Catalog;
 use crate::request::Request;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::{CreateInternalTopic, Group, GroupCall};
 use crate::shard::errors::{ChangeError, Changed};
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// The operations on a group, a bit for each code (KIP-430): read, delete, describe, and describe and alter of its
@@ -35,49 +34,49 @@ pub(super) fn has_consumer_protocol(catalog: &Catalog) -> bool {
 }
 
 /// The client, as a coordinator needs to know it.
-pub(super) fn context<S: ShardSys>(services: &Services<S>, request: &Request) -> RequestContext {
+pub(super) fn context<S: ShardSys>(shard: &Shard<S>, request: &Request) -> RequestContext {
     RequestContext {
         version: request.version,
         client_id: request.client_id.clone().unwrap_or_default(),
         client_host: format!("/{}", request.origin.peer).into(),
         principal: request.peer.principal(),
         address: request.origin.peer,
-        random: services.shard.random_bits(),
+        random: shard.random_bits(),
         matches: PatternMatches::default(),
     }
 }
 
 /// The partition that a group maps to, and the shard that coordinates it. There is none until a client first asks for
 /// the coordinator of any group.
-pub(super) fn coordinator_of<S: ShardSys>(services: &Services<S>, group_id: &str) -> Option<(PartitionIndex, ShardId)> {
-    services.shard.coordinator_of(OFFSETS_TOPIC_NAME, group_id)
+pub(super) fn coordinator_of<S: ShardSys>(shard: &Shard<S>, group_id: &str) -> Option<(PartitionIndex, ShardId)> {
+    shard.coordinator_of(OFFSETS_TOPIC_NAME, group_id)
 }
 
 /// The partition of an internal topic that an id maps to, and the shard that coordinates it. Creates the topic if it
 /// does not exist. The error is the reason why it could not.
 pub(super) async fn find<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    shard: &Shard<S>,
     topic: &'static str,
     id: &str,
 ) -> Changed<(PartitionIndex, ShardId)> {
-    if services.shard.coordinator_of(topic, id).is_none()
-        && let Err(why) = services.shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
+    if shard.coordinator_of(topic, id).is_none()
+        && let Err(why) = shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
     {
         return Err(why);
     }
-    services.shard.coordinator_of(topic, id).ok_or(ChangeError::TopicPending(topic))
+    shard.coordinator_of(topic, id).ok_or(ChangeError::TopicPending(topic))
 }
 
 /// Asks the coordinator of a group, if the client may do something with the group.
 pub(super) async fn call_if_authorized<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     operation: Operation,
     group_id: &str,
     typed: Q,
 ) -> Q::Answer {
     match services.security.access(request).group(operation, group_id) {
-        Ok(()) => call(services, request, group_id, typed).await,
+        Ok(()) => call(&services.shard, request, group_id, typed).await,
         Err(code) => refuse(request, typed, code),
     }
 }
@@ -89,20 +88,20 @@ pub(super) fn refuse<Q: TypedRequest<GroupRequest, Answer>>(request: &Request, t
 
 /// Asks the coordinator of a group.
 pub(super) async fn call<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
-    services: &Rc<Services<S>>,
+    shard: &Shard<S>,
     request: &Request,
     group_id: &str,
     typed: Q,
 ) -> Q::Answer {
     let body = typed.into_request();
-    let Some((partition, owner)) = coordinator_of(services, group_id) else {
+    let Some((partition, owner)) = coordinator_of(shard, group_id) else {
         return Q::response_from(body.refuse(request.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
     };
-    if !services.shard.view(request.origin).reaches(owner) {
+    if !shard.view(request.origin).reaches(owner) {
         return Q::response_from(body.refuse(request.version, ErrorCode::NOT_COORDINATOR));
     }
-    let group_call = GroupCall { partition, context: context(services, request), request: body };
-    Q::response_from(*services.shard.call(owner, Group(Box::new(group_call))).await)
+    let group_call = GroupCall { partition, context: context(shard, request), request: body };
+    Q::response_from(*shard.call(owner, Group(Box::new(group_call))).await)
 }
 
 /// Adds the topics that a handler has refused to the coordinator's answer. `join` moves the partitions of a topic that is there

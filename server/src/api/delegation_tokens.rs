@@ -1,7 +1,5 @@
 //! What the requests on delegation tokens have in common: who may ask, and how a change is made.
 
-use std::rc::Rc;
-
 use corelane_core::config::SecurityProtocol;
 use corelane_core::metadata::TokenChange;
 use corelane_core::protocol::records::DelegationTokenRecord;
@@ -9,10 +7,9 @@ use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::Principal;
 
 use crate::request::Request;
-use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::ChangeToken;
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 
 /// The value of every timestamp of a refusal.
 pub(super) const NO_TIMESTAMP: i64 = -1;
@@ -20,9 +17,8 @@ pub(super) const NO_TIMESTAMP: i64 = -1;
 pub(super) const USER: &str = "User";
 
 /// Whether the client may ask for tokens at all: it must have said who it is, and not by a token.
-pub(super) fn check_client<S: ShardSys>(services: &Services<S>, request: &Request) -> Result<(), ErrorCode> {
-    let protocol =
-        services.shard.settings.config.security.get(request.origin.listener).map(|security| security.protocol);
+pub(super) fn check_client<S: ShardSys>(shard: &Shard<S>, request: &Request) -> Result<(), ErrorCode> {
+    let protocol = shard.settings.config.security.get(request.origin.listener).map(|security| security.protocol);
     let principal = request.peer.principal();
     let is_known = match protocol {
         Some(SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) => true,
@@ -34,13 +30,13 @@ pub(super) fn check_client<S: ShardSys>(services: &Services<S>, request: &Reques
 
 /// Has shard 0 change a token. Gives it as it then is.
 pub(super) async fn change<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    shard: &Shard<S>,
     change: TokenChange,
 ) -> Result<DelegationTokenRecord, ErrorCode> {
-    if services.shard.settings.config.token_rules().is_none() {
+    if shard.settings.config.token_rules().is_none() {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED);
     }
-    services.shard.call(CONTROLLER_SHARD, ChangeToken(change)).await.unwrap_or(Err(ErrorCode::KAFKA_STORAGE_ERROR))
+    shard.call(CONTROLLER_SHARD, ChangeToken(change)).await.unwrap_or(Err(ErrorCode::KAFKA_STORAGE_ERROR))
 }
 
 /// A principal in two parts, as responses have it.

@@ -1,7 +1,5 @@
 //! Requests that only the controllers of a cluster answer. They go on to them byte for byte, and so do the responses.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{Reader, Writer};
 use corelane_core::protocol::{ApiError, ApiKey, ErrorCode, Message, Request as RequestMessage};
@@ -10,9 +8,9 @@ use super::HandlerResult;
 use crate::request::Request;
 use crate::request::response::{Piece, Response};
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::Forward;
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 
 /// What only a cluster offers, because its controllers do. They serve all versions.
 pub(super) const OF_CONTROLLERS: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
@@ -48,7 +46,7 @@ pub(super) fn is_checked_here(key: ApiKey) -> bool {
     matches!(key, ApiKey::CreateDelegationToken | ApiKey::RenewDelegationToken | ApiKey::ExpireDelegationToken)
 }
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let frame = request.body.whole().clone();
     match services.shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await {
         Ok(response) => {
@@ -72,7 +70,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 /// # Errors
 /// The controllers have not answered.
 pub(super) async fn send<S: ShardSys, R: RequestMessage>(
-    services: &Rc<Services<S>>,
+    shard: &Shard<S>,
     request: &Request,
     body: &R,
 ) -> Result<R::Response, ApiError> {
@@ -90,8 +88,7 @@ pub(super) async fn send<S: ShardSys, R: RequestMessage>(
     let frame = encoded.map_err(|error| failed(format!("the request could not be encoded: {error}")))?;
     // An Envelope holds the request without its size.
     let frame = bytes::Bytes::from(frame.concat()).slice(size_of::<i32>()..);
-    let answered =
-        services.shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await;
+    let answered = shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await;
     let mut reader = Reader::new(answered.map_err(|error| match error {
         ErrorCode::REQUEST_TIMED_OUT => ApiError::new(error, "no controller has answered in time"),
         error => failed(format!("the controllers refuse the request from this broker: {}", error.name())),

@@ -27,8 +27,8 @@ use crate::request::Request;
 use crate::request::response::Response;
 use crate::security::Access;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::Append;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming};
 
@@ -48,7 +48,7 @@ const VERSION_WITH_ADDING: i16 = 12;
 /// First version that names topics by id.
 const VERSION_WITH_TOPIC_IDS: i16 = 13;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ProduceRequest = request.decode()?;
     let acks = body.acks;
     let version = request.version;
@@ -70,7 +70,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     }
     if acks != 0 {
         if request.version >= VERSION_WITH_LEADER_HINTS {
-            name_leaders(services, request, &mut response);
+            name_leaders(&services.shard, request, &mut response);
         }
         return request.respond(&response);
     }
@@ -86,9 +86,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 }
 
 /// Adds the leaders of partitions that another broker leads, and the addresses of these brokers.
-fn name_leaders<S: ShardSys>(services: &Services<S>, request: &Request, response: &mut ProduceResponse) {
-    let catalog = services.shard.catalog();
-    let view = services.shard.view(request.origin);
+fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut ProduceResponse) {
+    let catalog = shard.catalog();
+    let view = shard.view(request.origin);
     let mut leaders = Vec::new();
     for topic in &mut response.responses {
         for answer in topic.partition_responses.iter_mut().filter(|answer| wants_leader(answer.error_code)) {
@@ -101,7 +101,7 @@ fn name_leaders<S: ShardSys>(services: &Services<S>, request: &Request, response
             }
         }
     }
-    response.node_endpoints = leading_brokers(services, request, leaders.into_iter())
+    response.node_endpoints = leading_brokers(shard, request, leaders.into_iter())
         .into_iter()
         .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
         .collect();
@@ -128,12 +128,13 @@ impl ResultPosition {
 /// Checks all batches. Gives the response with the errors that are known already, and the batches by the owners that
 /// append them.
 fn check_batches<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     body: ProduceRequest,
 ) -> (ProduceResponse, ByOwner<ResultPosition, AppendItem>) {
-    let catalog = services.shard.catalog();
-    let view = services.shard.view(request.origin);
+    let shard = &services.shard;
+    let catalog = shard.catalog();
+    let view = shard.view(request.origin);
     let mut appends = ByOwner::new();
     let ProduceRequest { acks, topic_data, transactional_id, .. } = body;
     let mut lacks_transactional_id = false;
@@ -149,7 +150,7 @@ fn check_batches<S: ShardSys>(
             let known = || catalog.topic_by_name(&name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
             produce.access.topic(Operation::WRITE, &name).and_then(|()| known())
         };
-        let traffic = topic.ok().map(|topic| services.shard.counters.traffic.of(topic.image.id));
+        let traffic = topic.ok().map(|topic| shard.counters.traffic.of(topic.image.id));
         if let Some(traffic) = &traffic {
             traffic.add(|it| &it.produce_requests, partition_data.len() as u64);
         }

@@ -4,8 +4,6 @@
 //! An owner gives a plan: file, position and length. The shard of the connection reads the records, just before it
 //! sends them, so only the plan crosses shards.
 
-use std::rc::Rc;
-
 use corelane_core::base::{BrokerEpoch, NodeId};
 use corelane_core::fetch_session::SessionFetch;
 use corelane_core::limits::FETCH_SESSION_ERRORS_MAX;
@@ -20,8 +18,8 @@ use crate::replication::throttling;
 use crate::request::Request;
 use crate::request::handover::SessionKey;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::notices::Reader;
+use crate::shard::{Shard, ShardSys};
 use crate::subscription::reading::Lease;
 use crate::subscription::state::Subscription;
 
@@ -30,9 +28,10 @@ const VERSION_WITH_TOPIC_IDS: i16 = 13;
 /// First version whose consumers may read from any replica (KIP-392).
 const VERSION_WITH_ANY_REPLICA: i16 = 11;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: FetchRequest = request.decode()?;
-    let (now, is_of_follower) = (services.shard.sys.now(), replica(&body).is_some());
+    let shard = &services.shard;
+    let (now, is_of_follower) = (shard.sys.now(), replica(&body).is_some());
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
     let is_privileged = is_of_follower && body.session_epoch == 0 && services.security.access(request).may_follow();
     let begun = k01_session::begin(&mut services.fetches.sessions.borrow_mut(), &body, by_id, is_privileged, now);
@@ -45,10 +44,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 
     let deadline = now.plus_ms(u64::try_from(body.max_wait_ms).unwrap_or(0));
     let quota_bytes = if is_of_follower { usize::MAX } else { services.quotas.fetch_bytes_max(request) };
-    let bytes_max =
-        usize::try_from(body.max_bytes).unwrap_or(0).min(services.shard.settings.fetch_bytes_max()).min(quota_bytes);
+    let bytes_max = usize::try_from(body.max_bytes).unwrap_or(0).min(shard.settings.fetch_bytes_max()).min(quota_bytes);
     let bytes_min = u64::try_from(body.min_bytes).unwrap_or(0).min(bytes_max as u64);
-    let lease = Lease::take(&services.fetches, &request.peer, reader(services, request, &body, bytes_max));
+    let lease = Lease::take(&services.fetches, &request.peer, reader(shard, request, &body, bytes_max));
     let router = || FetchRouter::new(services, request, is_of_follower);
     let (mut read, reservation) = loop {
         subscribe(services, &lease.subscription, &fetch);
@@ -71,16 +69,16 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         let session_id = if fetch.is_full() { 0 } else { body.session_id };
         return request.respond(&FetchResponse { session_id, ..Default::default() });
     }
-    count(services, request, &read, is_of_follower);
+    count(shard, request, &read, is_of_follower);
     let session_id = finish(services, &lease.subscription, &fetch, &mut read);
     lease.end(is_worth_keeping);
     request.peer.fetch_session.set(session_id);
-    respond(services, request, session_id, body.isolation_level == READ_COMMITTED, read, reservation)
+    respond(shard, request, session_id, body.isolation_level == READ_COMMITTED, read, reservation)
 }
 
-fn reader<S: ShardSys>(services: &Services<S>, request: &Request, body: &FetchRequest, bytes_max: usize) -> Reader {
+fn reader<S: ShardSys>(shard: &Shard<S>, request: &Request, body: &FetchRequest, bytes_max: usize) -> Reader {
     let replica = replica(body);
-    let reads_by_rack = services.shard.settings.config.cluster.as_ref().is_some_and(|cluster| cluster.reads_by_rack);
+    let reads_by_rack = shard.settings.config.cluster.as_ref().is_some_and(|cluster| cluster.reads_by_rack);
     let has_rack = reads_by_rack && replica.is_none() && !body.rack_id.is_empty();
     Reader {
         version: request.version,
@@ -140,18 +138,13 @@ fn response_bytes<File>(read: &[ReadPartition<File>]) -> usize {
 }
 
 /// Counts the records of a response, for the metrics and the throttle of followers.
-fn count<S: ShardSys>(
-    services: &Services<S>,
-    request: &Request,
-    read: &[ReadPartition<S::File>],
-    is_of_follower: bool,
-) {
+fn count<S: ShardSys>(shard: &Shard<S>, request: &Request, read: &[ReadPartition<S::File>], is_of_follower: bool) {
     let with_records = read.iter().filter(|partition| !partition.records.is_empty());
     let sent = with_records.filter_map(|partition| Some((partition.taken.partition?, partition.records.len())));
     if is_of_follower {
-        throttling::count_sent(&services.shard, sent.clone());
+        throttling::count_sent(shard, sent.clone());
     }
-    k01_traffic::count(services, sent, is_of_follower, request.version);
+    k01_traffic::count(shard, sent, is_of_follower, request.version);
 }
 
 /// Updates the session by a response, and drops the partitions that the response need not mention. Gives the session's id.

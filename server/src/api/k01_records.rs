@@ -13,7 +13,7 @@ use corelane_core::record::legacy::Format;
 use super::k01_down_conversion::{convert, error_code};
 use crate::request::memory_budget::ResponseMemory;
 use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::read::{Range, ReadResult};
 use crate::subscription::table::Taken;
 
@@ -67,7 +67,7 @@ pub(super) async fn read_found<S: ShardSys>(
         // Without a limit on the whole response, the first batch of each partition is sent whatever its size.
         each_is_first: version < VERSION_WITH_BYTES_MAX,
     };
-    read_partitions(services, &mut found, bytes_max, options).await;
+    read_partitions(&services.shard, &mut found, bytes_max, options).await;
     reservation.settle(found.iter().filter(|partition| partition.file.is_none()).map(|p| p.records.len()).sum());
     reservation
 }
@@ -99,7 +99,7 @@ fn from_file<File>(range: &Range<File>, limit: usize, is_first: bool, options: R
 /// Reads whole batches of each partition, up to the limits. The first partition with records gets at least one batch,
 /// whatever its size, so that a consumer always makes progress.
 async fn read_partitions<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     found: &mut [&mut ReadPartition<S::File>],
     bytes_max: usize,
     options: ReadOptions,
@@ -113,9 +113,9 @@ async fn read_partitions<S: ShardSys>(
         if let Some((stand_in, bytes)) = from_file(&range, limit, is_first, options) {
             (partition.records, partition.file) = (stand_in, Some((range.file, range.position, bytes)));
         } else if (limit > 0 && options.may_copy) || is_first {
-            match (copy(services, &range, limit, is_first).await, options.format) {
+            match (copy(shard, &range, limit, is_first).await, options.format) {
                 (Ok(bytes), None) => partition.records = bytes,
-                (Ok(bytes), Some(format)) => convert_into(services, partition, bytes, format, limit).await,
+                (Ok(bytes), Some(format)) => convert_into(shard, partition, bytes, format, limit).await,
                 (Err(error), _) => {
                     tracing::error!(%error, "records could not be read");
                     partition.taken.result = ReadResult::failed(ErrorCode::KAFKA_STORAGE_ERROR);
@@ -131,14 +131,14 @@ async fn read_partitions<S: ShardSys>(
 
 /// Gives a partition its records in the message format of an old client.
 async fn convert_into<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     partition: &mut ReadPartition<S::File>,
     batches: Bytes,
     format: Format,
     limit: usize,
 ) {
     let limit = limit.max(batches.len());
-    match convert(&services.shard.sys, batches, format, partition.taken.wanted.offset, limit).await {
+    match convert(&shard.sys, batches, format, partition.taken.wanted.offset, limit).await {
         Ok(converted) if converted.messages.is_empty() => partition.skip_to = converted.next,
         Ok(converted) => partition.records = converted.messages.into(),
         Err(error) => {
@@ -150,14 +150,14 @@ async fn convert_into<S: ShardSys>(
 
 /// Reads the whole batches of a range that fit `limit`. If `is_first`, the first batch is read whatever its size.
 async fn copy<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     range: &Range<S::File>,
     limit: usize,
     is_first: bool,
 ) -> io::Result<Bytes> {
     let available = usize::try_from(range.bytes).unwrap_or(usize::MAX);
     let wanted = limit.max(HEADER_BYTES).min(available);
-    let chunk = services.shard.sys.read_at(&range.file, range.position, wanted).await?;
+    let chunk = shard.sys.read_at(&range.file, range.position, wanted).await?;
     let limits = ReadLimits {
         start: range.position,
         bytes_max: limit as u64,
@@ -173,5 +173,5 @@ async fn copy<S: ShardSys>(
         return Ok(chunk.slice(..whole));
     }
     // The first batch alone is larger than the limit.
-    services.shard.sys.read_at(&range.file, range.position, whole.min(available)).await
+    shard.sys.read_at(&range.file, range.position, whole.min(available)).await
 }

@@ -16,8 +16,7 @@ use super::metadata_fields::{Broker, leading_brokers, wants_leader};
 use crate::request::memory_budget::ResponseMemory;
 use crate::request::response::{Piece, Response};
 use crate::request::{Request, ServeError};
-use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 use crate::subscription::table::{Taken, is_same_topic};
 
 /// First version whose clients know KAFKA_STORAGE_ERROR.
@@ -38,7 +37,7 @@ pub(super) fn outcome<File>(partition: &ReadPartition<File>) -> Outcome {
 
 /// The response that has these partitions.
 pub(super) fn respond<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     request: &Request,
     session_id: i32,
     read_committed: bool,
@@ -54,21 +53,17 @@ pub(super) fn respond<S: ShardSys>(
                 Some(file) => files.push(file),
                 // Small records are copied between the other fields of the response.
                 None if partition.records.len() < SPLICE_BYTES_MIN => {
-                    services
-                        .shard
-                        .counters
-                        .copied_bytes
-                        .set(services.shard.counters.copied_bytes.get() + partition.records.len() as u64);
+                    shard.counters.copied_bytes.update(|bytes| bytes + partition.records.len() as u64);
                 }
                 None => {}
             }
-            let leader = leader_hint(services, request, &partition.taken);
+            let leader = leader_hint(shard, request, &partition.taken);
             leaders.extend(leader.map(|(id, _)| id));
             partition_data(partition, request.version, read_committed, leader)
         });
         responses.push(FetchableTopicResponse { topic, topic_id, partitions: encoded.collect() });
     }
-    let node_endpoints = leading_brokers(services, request, leaders.into_iter().filter(|id| *id >= NodeId(0)))
+    let node_endpoints = leading_brokers(shard, request, leaders.into_iter().filter(|id| *id >= NodeId(0)))
         .into_iter()
         .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
         .collect();
@@ -88,17 +83,17 @@ pub(super) fn respond<S: ShardSys>(
 
 /// The leader of a partition, with an error that may come from stale metadata of the client.
 fn leader_hint<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     request: &Request,
     taken: &Taken<S::File>,
 ) -> Option<(NodeId, LeaderEpoch)> {
     if request.version < VERSION_WITH_LEADER_HINTS || !wants_leader(taken.result.error) {
         return None;
     }
-    let view = services.shard.view(request.origin);
+    let view = shard.view(request.origin);
     match taken.partition {
         None => taken.result.leader,
-        Some(partition) if services.shard.is_in_cluster() => view.leader(partition),
+        Some(partition) if shard.is_in_cluster() => view.leader(partition),
         Some(partition) => taken.result.leader.map(|(node, epoch)| (view.replica(partition, node), epoch)),
     }
 }

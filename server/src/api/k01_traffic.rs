@@ -1,23 +1,22 @@
 //! Counts what responses to fetches carry, for metrics.
 
-use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// Counts a Fetch, and the bytes of each partition that has records in its response.
 pub(super) fn count<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     sent: impl Iterator<Item = (PartitionKey, usize)>,
     is_of_follower: bool,
     version: i16,
 ) {
     if is_of_follower {
-        services.shard.counters.requests.is_of_follower(version);
+        shard.counters.requests.is_of_follower(version);
     }
-    let catalog = services.shard.catalog();
+    let catalog = shard.catalog();
     // A topic that was deleted meanwhile gets no counters again.
     for (partition, bytes) in sent.filter(|(partition, _)| catalog.topic_by_id(partition.topic).is_some()) {
-        let traffic = services.shard.counters.traffic.of(partition.topic);
+        let traffic = shard.counters.traffic.of(partition.topic);
         if is_of_follower {
             traffic.add(|it| &it.replication_bytes_out, bytes as u64);
         } else {

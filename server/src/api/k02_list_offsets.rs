@@ -7,7 +7,6 @@
 //! | 8, 9, 11 | −4, −5, −6, for tiered storage, which Corelane does not have |
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use corelane_core::base::{LeaderEpoch, Offset, Timestamp};
 use corelane_core::log::segment_offsets::SegmentTime;
@@ -34,7 +33,7 @@ const VERSION_WITH_EPOCHS: i16 = 4;
 /// First version whose clients know OFFSET_NOT_AVAILABLE (KIP-207).
 const VERSION_WITH_NOT_AVAILABLE: i16 = 5;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ListOffsetsRequest = request.decode()?;
     if request.version == 0 {
         return serve_by_segments(services, request, &body).await;
@@ -59,7 +58,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let call = |owner, items| services.shard.call(owner, List(items));
     let access = services.security.access(request);
     let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
-    let found = for_each_partition(services, request, may_see, named, to_item, call).await;
+    let found = for_each_partition(&services.shard, request, may_see, named, to_item, call).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter();
         let partitions = partitions.map(|(index, result)| partition_response(request.version, index, result));
@@ -107,7 +106,7 @@ fn each_once(topics: &[ListOffsetsTopic]) -> Vec<(&KafkaString, Vec<(&ListOffset
 
 /// Version 0: offsets at which segments begin, by the time at which each was last written to.
 async fn serve_by_segments<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     body: &ListOffsetsRequest,
 ) -> HandlerResult<S> {
@@ -128,7 +127,7 @@ async fn serve_by_segments<S: ShardSys>(
     let call = |owner, items| services.shard.call(owner, Segments(items));
     let access = services.security.access(request);
     let may_see = |topic: &str| access.topic(Operation::DESCRIBE, topic);
-    let found = for_each_partition(services, request, may_see, named, to_item, call).await;
+    let found = for_each_partition(&services.shard, request, may_see, named, to_item, call).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(partition_index, offsets)| {
             let (offsets, error) = match offsets.flatten() {

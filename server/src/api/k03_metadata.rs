@@ -1,7 +1,6 @@
 //! Metadata: lists brokers, topics and the leaders of partitions. Creates topics that do not exist, if that is allowed.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::base::Uuid;
 use corelane_core::metadata::is_internal_topic;
@@ -20,10 +19,10 @@ use crate::quota::changes;
 use crate::request::Request;
 use crate::security::Access;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::AutoCreateTopics;
 use crate::shard::listener_view::ListenerView;
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// First version in which an empty list of topics means none. Before, it means all.
@@ -37,8 +36,9 @@ const NO_OPERATIONS: i32 = i32::MIN;
 /// The operations on a topic, a bit for each code (KIP-430).
 pub(super) const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: MetadataRequest = request.decode()?;
+    let shard = &services.shard;
     let wanted = match &body.topics {
         None => None,
         Some(topics) if topics.is_empty() && request.version < VERSION_WITH_NULL_TOPICS => None,
@@ -52,13 +52,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let access = services.security.access(request);
     let mut uncreatable = BTreeSet::new();
     if let Some(wanted) = wanted.filter(|wanted| !wanted.iter().any(has_id))
-        && may_create(services, request, &body)
+        && may_create(shard, request, &body)
     {
         uncreatable = create_missing(services, request, &access, wanted).await;
     }
 
-    let catalog = services.shard.catalog();
-    let view = services.shard.view(request.origin);
+    let catalog = shard.catalog();
+    let view = shard.view(request.origin);
     let mut topics: Vec<MetadataResponseTopic> = match wanted {
         None => {
             let visible = catalog.topics().filter(|topic| access.lists(ResourceType::TOPIC, &topic.image.name));
@@ -76,10 +76,10 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         topic.topic_authorized_operations = allowed.unwrap_or(NO_OPERATIONS);
     }
     request.respond(&MetadataResponse {
-        brokers: brokers(services, request)
+        brokers: brokers(shard, request)
             .map(|Broker { id: node_id, host, port, rack }| MetadataResponseBroker { node_id, host, port, rack })
             .collect(),
-        cluster_id: Some(services.shard.cluster_id().to_string().into()),
+        cluster_id: Some(shard.cluster_id().to_string().into()),
         controller_id: view.this_broker(),
         topics,
         cluster_authorized_operations: if body.include_cluster_authorized_operations
@@ -124,9 +124,9 @@ fn refused(wanted: &[MetadataRequestTopic]) -> MetadataResponse {
     MetadataResponse { topics: refused.collect(), ..Default::default() }
 }
 
-fn may_create<S: ShardSys>(services: &Services<S>, request: &Request, body: &MetadataRequest) -> bool {
+fn may_create<S: ShardSys>(shard: &Shard<S>, request: &Request, body: &MetadataRequest) -> bool {
     let allowed = request.version < VERSION_WITH_AUTO_CREATE_FLAG || body.allow_auto_topic_creation;
-    allowed && services.shard.settings.config.auto_create_topics
+    allowed && shard.settings.config.auto_create_topics
 }
 
 /// Creates the named topics that do not exist, before the response. Kafka responds that they are unknown and creates
@@ -135,7 +135,7 @@ fn may_create<S: ShardSys>(services: &Services<S>, request: &Request, body: &Met
 ///
 /// Returns the names of those that the client may see, if they existed, but not create.
 async fn create_missing<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     access: &Access<'_>,
     wanted: &[MetadataRequestTopic],

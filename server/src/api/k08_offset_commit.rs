@@ -1,8 +1,6 @@
 //! OffsetCommit: stores the offsets of a group. Partitions that do not exist get their error here, and the coordinator
 //! gets the others.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -18,7 +16,7 @@ use crate::shard::ShardSys;
 /// First version that names topics by id.
 const VERSION_WITH_TOPIC_IDS: i16 = 10;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: OffsetCommitRequest = request.decode()?;
     let access = services.security.access(request);
     if let Err(code) = access.group(Operation::READ, &body.group_id) {
@@ -65,7 +63,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         OffsetCommitResponse::default()
     } else {
         let group_id = body.group_id.clone();
-        coordinator::call(services, request, &group_id, body).await
+        coordinator::call(&services.shard, request, &group_id, body).await
     };
     coordinator::add_topics(
         &mut response.topics,

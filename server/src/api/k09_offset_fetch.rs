@@ -1,7 +1,6 @@
 //! OffsetFetch: gives the committed offsets of one group, or of several from version 8 on.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::base::Uuid;
 use corelane_core::group::{OffsetFetch, offset_fetch_groups, offset_fetch_response};
@@ -16,13 +15,13 @@ use corelane_core::security::acl::{Operation, ResourceType};
 use super::{HandlerResult, coordinator};
 use crate::request::Request;
 use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 use crate::task_sync::each_of;
 
 /// First version that names topics by id.
 const VERSION_WITH_TOPIC_IDS: i16 = 10;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: OffsetFetchRequest = request.decode()?;
     let require_stable = body.require_stable;
     let mut seen = BTreeSet::new();
@@ -34,29 +33,30 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 }
 
 async fn fetch<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     mut group: OffsetFetchRequestGroup,
     require_stable: bool,
 ) -> OffsetFetchResponseGroup {
+    let shard = &services.shard;
     let access = services.security.access(request);
     if let Err(code) = access.group(Operation::DESCRIBE, &group.group_id) {
         return coordinator::refuse(request, OffsetFetch { group, require_stable }, code);
     }
     let by_id = request.version >= VERSION_WITH_TOPIC_IDS;
-    let mut unknown = if by_id { take_unknown(services, &mut group) } else { Vec::new() };
+    let mut unknown = if by_id { take_unknown(shard, &mut group) } else { Vec::new() };
     let is_denied = |topic: &mut OffsetFetchRequestTopics| access.topic(Operation::DESCRIBE, &topic.name).is_err();
     let denied = group.topics.iter_mut().flat_map(|topics| topics.extract_if(.., is_denied));
     unknown.extend(denied.map(|topic| without_offsets(topic, ErrorCode::TOPIC_AUTHORIZATION_FAILED)));
     let all = group.topics.is_none();
     let group_id = group.group_id.clone();
-    let mut found = coordinator::call(services, request, &group_id, OffsetFetch { group, require_stable }).await;
+    let mut found = coordinator::call(shard, request, &group_id, OffsetFetch { group, require_stable }).await;
     if all {
         found.topics.retain(|topic| access.lists(ResourceType::TOPIC, &topic.name));
     }
     if by_id && all {
         // A topic without an id has been deleted.
-        let catalog = services.shard.catalog();
+        let catalog = shard.catalog();
         for topic in &mut found.topics {
             topic.topic_id = catalog.topic_by_name(&topic.name).map_or(Uuid::ZERO, |known| known.image.id);
         }
@@ -70,11 +70,8 @@ async fn fetch<S: ShardSys>(
 
 /// Adds the names of topics that are named by id. Removes those that do not exist, and gives their part of the
 /// response.
-fn take_unknown<S: ShardSys>(
-    services: &Services<S>,
-    group: &mut OffsetFetchRequestGroup,
-) -> Vec<OffsetFetchResponseTopics> {
-    let catalog = services.shard.catalog();
+fn take_unknown<S: ShardSys>(shard: &Shard<S>, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
+    let catalog = shard.catalog();
     let mut unknown = Vec::new();
     let Some(topics) = &mut group.topics else { return unknown };
     topics.retain_mut(|topic| match catalog.topic_by_id(topic.topic_id) {

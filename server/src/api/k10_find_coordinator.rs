@@ -1,8 +1,6 @@
 //! FindCoordinator: names the coordinator of a group or a transactional id. The first request
 //! creates `__consumer_offsets` or `__transaction_state`.
 
-use std::rc::Rc;
-
 use corelane_core::base::NodeId;
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::messages::find_coordinator_response::Coordinator;
@@ -24,7 +22,7 @@ const SHARE: i8 = 2;
 /// First version that may ask for several coordinators.
 const VERSION_WITH_KEYS: i16 = 4;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: FindCoordinatorRequest = request.decode()?;
     let mut found = Vec::new();
     if request.version >= VERSION_WITH_KEYS {
@@ -46,12 +44,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     })
 }
 
-async fn find<S: ShardSys>(
-    services: &Rc<Services<S>>,
-    request: &Request,
-    key_type: i8,
-    key: KafkaString,
-) -> Coordinator {
+async fn find<S: ShardSys>(services: &Services<S>, request: &Request, key_type: i8, key: KafkaString) -> Coordinator {
     match locate(services, request, key_type, &key).await {
         Ok(Endpoint { id, host, port, .. }) => {
             Coordinator { key, node_id: id, host: host.into(), port: i32::from(port), ..Default::default() }
@@ -68,7 +61,7 @@ async fn find<S: ShardSys>(
 }
 
 async fn locate<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     key_type: i8,
     key: &str,
@@ -90,7 +83,7 @@ async fn locate<S: ShardSys>(
     };
     let unavailable = |why: String| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
     let (index, owner) =
-        coordinator::find(services, topic, key).await.map_err(|error| unavailable(error.to_string()))?;
+        coordinator::find(&services.shard, topic, key).await.map_err(|error| unavailable(error.to_string()))?;
     let endpoint = services.shard.view(request.origin).coordinator(topic, index, owner);
     endpoint
         .ok_or_else(|| unavailable("no broker coordinates it now, or this listener has no address to tell".to_owned()))

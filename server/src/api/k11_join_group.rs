@@ -1,7 +1,5 @@
 //! JoinGroup: adds a member to its group. The response comes when all members have joined.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::messages::JoinGroupRequest;
 use corelane_core::security::acl::Operation;
 
@@ -10,7 +8,7 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: JoinGroupRequest = request.decode()?;
     let group_id = body.group_id.clone();
     request.respond(&coordinator::call_if_authorized(services, request, Operation::READ, &group_id, body).await)

@@ -1,7 +1,5 @@
 //! DescribeGroups: describes groups, their members and the assignment of each.
 
-use std::rc::Rc;
-
 use corelane_core::group::DescribeGroup;
 use corelane_core::protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
@@ -15,7 +13,7 @@ use crate::task_sync::each_of;
 /// First version that may ask for the allowed operations.
 const VERSION_WITH_OPERATIONS: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeGroupsRequest = request.decode()?;
     let described = answered(body.groups).map(async |group_id| {
         let typed = DescribeGroup(group_id.clone());

@@ -1,7 +1,5 @@
 //! ListGroups: lists the groups of all coordinators of this broker.
 
-use std::rc::Rc;
-
 use corelane_core::group::short_list_filter;
 use corelane_core::protocol::messages::{ListGroupsRequest, ListGroupsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
@@ -13,14 +11,15 @@ use crate::shard::ShardSys;
 use crate::shard::calls::ListGroups;
 use crate::task_sync::all_of;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: ListGroupsRequest = request.decode()?;
+    let shard = &services.shard;
     for filter in [&mut body.states_filter, &mut body.types_filter] {
         *filter = short_list_filter(filter);
     }
-    let view = services.shard.view(request.origin);
-    let context = || Box::new(coordinator::context(services, request));
-    let lists = view.shards().map(|to| services.shard.call(to, ListGroups(context(), body.clone())));
+    let view = shard.view(request.origin);
+    let context = || Box::new(coordinator::context(shard, request));
+    let lists = view.shards().map(|to| shard.call(to, ListGroups(context(), body.clone())));
     let mut response = ListGroupsResponse::default();
     for list in all_of(lists.collect()).await.into_iter().flatten() {
         if response.error_code.is_none() {

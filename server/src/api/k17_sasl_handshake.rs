@@ -4,8 +4,6 @@
 //! and on listeners without SASL. Kafka lists this API and SaslAuthenticate on every listener, and clients infer the age of a
 //! broker from them.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
@@ -15,7 +13,7 @@ use crate::request::{Request, ServeError};
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(_services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(_services: &Services<S>, request: &Request) -> HandlerResult<S> {
     mechanism(request)?;
     answer(request, ErrorCode::ILLEGAL_SASL_STATE, std::iter::empty())
 }

@@ -2,7 +2,6 @@
 //! know.
 
 use std::ops::RangeInclusive;
-use std::rc::Rc;
 
 use corelane_core::limits::SOFTWARE_NAME_BYTES_MAX;
 use corelane_core::metadata::{KRAFT_VERSION, cluster_features, supported_features};
@@ -22,7 +21,8 @@ use crate::shard::ShardSys;
 /// First version whose clients accept a feature with the minimum 0 (KAFKA-17492).
 const VERSION_WITH_ZERO_MINIMUMS: i16 = 4;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let shard = &services.shard;
     if !super::is_served(request) {
         // Every client can read version 0. The response has the range to choose from.
         let response = ApiVersionsResponse {
@@ -45,15 +45,15 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             .peer
             .set_software(ClientSoftware { name: KafkaString::copied(name), version: KafkaString::copied(version) });
     }
-    let catalog = services.shard.catalog();
+    let catalog = shard.catalog();
     let shown = |min_level: i16| request.version >= VERSION_WITH_ZERO_MINIMUMS || min_level > 0;
-    let known = if services.shard.is_in_cluster() { cluster_features() } else { supported_features() };
+    let known = if shard.is_in_cluster() { cluster_features() } else { supported_features() };
     let supported = known.iter().filter(|feature| shown(feature.min_supported_version));
     let image = &catalog.image;
     let finalized = image.features.iter().map(|(name, level)| (name.as_str(), *level));
     let finalized = finalized.chain([(KRAFT_VERSION, image.kraft_version)]);
     request.respond(&ApiVersionsResponse {
-        api_keys: served(services.shard.is_in_cluster())
+        api_keys: served(shard.is_in_cluster())
             .filter(|(key, _)| has_telemetry || !is_telemetry(*key))
             .filter_map(|api| passed_on(&catalog, &api))
             .collect(),

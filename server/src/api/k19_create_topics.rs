@@ -5,7 +5,6 @@
 //! open the logs.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::config::{TopicOverrides, describe_topic};
@@ -20,9 +19,9 @@ use crate::quota::changes;
 use crate::request::Request;
 use crate::security::{Access, repeated};
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::{CreateTopics, Producers};
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
@@ -30,22 +29,23 @@ const VERSION_WITH_QUOTA: i16 = 6;
 /// First version whose response describes the new topic.
 const VERSION_WITH_DETAILS: i16 = 5;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: CreateTopicsRequest = request.decode()?;
-    let view = services.shard.view(request.origin);
+    let shard = &services.shard;
+    let view = shard.view(request.origin);
     for assignment in body.topics.iter_mut().flat_map(|topic| &mut topic.assignments) {
         assignment.broker_ids.iter_mut().for_each(|id| *id = view.node(*id));
     }
     let access = services.security.access(request);
     let mut rejected = take_denied(&access, &mut body);
     rejected.extend(take_throttled(services, request, &mut body).await);
-    let mut topics = match services.shard.call(CONTROLLER_SHARD, CreateTopics(body.clone())).await {
+    let mut topics = match shard.call(CONTROLLER_SHARD, CreateTopics(body.clone())).await {
         Ok(answers) => {
             let by_name: BTreeMap<&str, _> = body.topics.iter().map(|topic| (&*topic.name, topic)).collect();
             let mut topics = Vec::with_capacity(answers.len());
             for (name, outcome) in answers {
                 let unopened = match &outcome {
-                    Ok(created) if !body.validate_only => unopened_logs(services, created.id).await,
+                    Ok(created) if !body.validate_only => unopened_logs(shard, created.id).await,
                     _ => 0,
                 };
                 topics.push(match outcome {
@@ -90,7 +90,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                             error_message: None,
                             num_partitions: created.partition_count,
                             replication_factor: created.replication_factor,
-                            configs: (request.version >= VERSION_WITH_DETAILS).then(|| configs(services, &overrides)),
+                            configs: (request.version >= VERSION_WITH_DETAILS).then(|| configs(shard, &overrides)),
                             ..Default::default()
                         }
                     }
@@ -131,7 +131,7 @@ fn take_denied(access: &Access<'_>, body: &mut CreateTopicsRequest) -> Vec<Creat
 /// Takes out the topics that are too much for the client's quota, and gives their part of the response. Topics that cannot be
 /// made do not count.
 async fn take_throttled<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     body: &mut CreateTopicsRequest,
 ) -> Vec<CreatableTopicResult> {
@@ -148,17 +148,17 @@ async fn take_throttled<S: ShardSys>(
 }
 
 /// The number of partitions of a topic whose logs are not open.
-async fn unopened_logs<S: ShardSys>(services: &Rc<Services<S>>, topic: TopicId) -> usize {
+async fn unopened_logs<S: ShardSys>(shard: &Shard<S>, topic: TopicId) -> usize {
     let mut by_owner: BTreeMap<ShardId, Vec<PartitionKey>> = BTreeMap::new();
-    if let Some(topic) = services.shard.catalog().topic_by_id(topic) {
+    if let Some(topic) = shard.catalog().topic_by_id(topic) {
         for index in (0..).take(topic.image.partition_count()).map(PartitionIndex) {
             let key = PartitionKey { topic: topic.image.id, index };
-            by_owner.entry(services.shard.owner_of(key)).or_default().push(key);
+            by_owner.entry(shard.owner_of(key)).or_default().push(key);
         }
     }
     let mut unopened = 0;
     for (owner, keys) in by_owner {
-        let logs = services.shard.call(owner, Producers(keys)).await;
+        let logs = shard.call(owner, Producers(keys)).await;
         unopened += logs.iter().filter(|log| log.is_none()).count();
     }
     unopened
@@ -176,8 +176,8 @@ fn refused(name: String, error: &ApiError) -> CreatableTopicResult {
     }
 }
 
-fn configs<S: ShardSys>(services: &Rc<Services<S>>, overrides: &TopicOverrides) -> Vec<CreatableTopicConfigs> {
-    let rows = describe_topic(&services.shard.catalog().broker, overrides, None);
+fn configs<S: ShardSys>(shard: &Shard<S>, overrides: &TopicOverrides) -> Vec<CreatableTopicConfigs> {
+    let rows = describe_topic(&shard.catalog().broker, overrides, None);
     let configs = rows.into_iter().map(|row| CreatableTopicConfigs {
         name: row.name.into(),
         value: row.value.map(Into::into),

@@ -1,7 +1,5 @@
 //! DeleteTopics: deletes topics by name, or by id from version 6 on.
 
-use std::rc::Rc;
-
 use corelane_core::base::Uuid;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -24,15 +22,16 @@ const VERSION_WITH_QUOTA: i16 = 5;
 /// First version whose clients know TOPIC_DELETION_DISABLED.
 const VERSION_WITH_DISABLED: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DeleteTopicsRequest = request.decode()?;
+    let shard = &services.shard;
     let mut unwanted: Vec<(Option<String>, Uuid)> = if request.version >= VERSION_WITH_IDS {
         body.topics.iter().map(|topic| (topic.name.as_ref().map(ToString::to_string), topic.topic_id)).collect()
     } else {
         body.topic_names.iter().map(|name| (Some(name.to_string()), Uuid::ZERO)).collect()
     };
     let mut rejected = Vec::new();
-    if services.shard.settings.config.delete_topics {
+    if shard.settings.config.delete_topics {
         rejected = take_denied(services, request, &mut unwanted);
         rejected.extend(take_throttled(services, request, &mut unwanted).await);
     }
@@ -45,12 +44,12 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         });
         results.collect::<Vec<_>>()
     };
-    let mut responses: Vec<DeletableTopicResult> = if !services.shard.settings.config.delete_topics {
+    let mut responses: Vec<DeletableTopicResult> = if !shard.settings.config.delete_topics {
         let disabled = request.version >= VERSION_WITH_DISABLED;
         let code = if disabled { ErrorCode::TOPIC_DELETION_DISABLED } else { ErrorCode::INVALID_REQUEST };
         failed(code, "delete.topic.enable is false on this broker")
     } else {
-        match services.shard.call(CONTROLLER_SHARD, DeleteTopics(unwanted.clone())).await {
+        match shard.call(CONTROLLER_SHARD, DeleteTopics(unwanted.clone())).await {
             Ok(deletions) => deletions
                 .into_iter()
                 .map(|deletion| DeletableTopicResult {
@@ -103,7 +102,7 @@ fn take_denied<S: ShardSys>(
 
 /// Takes out the topics whose deletion is too much for the client's quota, and gives their part of the response.
 async fn take_throttled<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     unwanted: &mut Vec<(Option<String>, Uuid)>,
 ) -> Vec<DeletableTopicResult> {

@@ -2,8 +2,6 @@
 //!
 //! The new starts of the logs are on the device before the response leaves, and followers have deleted the same.
 
-use std::rc::Rc;
-
 use corelane_core::base::Offset;
 use corelane_core::limits::{DELETE_RECORDS_RETRY_MS, DELETE_RECORDS_TRIES_MAX};
 use corelane_core::metadata::is_internal_topic;
@@ -19,19 +17,20 @@ use super::by_owner::for_each_partition;
 use crate::catalog::Catalog;
 use crate::request::Request;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::{DeleteRecords, WriteCheckpoints};
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::cleanup::retention::DeleteRecordsItem;
 
 /// The offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DeleteRecordsRequest = request.decode()?;
-    let catalog = services.shard.catalog();
-    let deadline = services.shard.sys.now().plus_ms(u64::try_from(body.timeout_ms).unwrap_or(0));
+    let shard = &services.shard;
+    let catalog = shard.catalog();
+    let deadline = shard.sys.now().plus_ms(u64::try_from(body.timeout_ms).unwrap_or(0));
     let named = body.topics.iter().map(|topic| {
         let may_delete = may_delete(&catalog, &topic.name);
         let partitions = topic.partitions.iter();
@@ -42,13 +41,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         let before = (offset != HIGH_WATERMARK).then_some(Offset(offset));
         Ok(DeleteRecordsItem { partition: key?, before, deadline })
     };
-    let call = |owner, items| services.shard.call(owner, DeleteRecords(items));
+    let call = |owner, items| shard.call(owner, DeleteRecords(items));
     let access = services.security.access(request);
     let is_allowed = |topic: &str| access.topic(Operation::DELETE, topic);
-    let found = for_each_partition(services, request, is_allowed, named, to_item, call).await;
+    let found = for_each_partition(shard, request, is_allowed, named, to_item, call).await;
     let is_any_deleted =
         found.iter().flat_map(|(_, partitions)| partitions).any(|(_, start)| matches!(start, Ok(Ok(_))));
-    let written = if is_any_deleted { write_checkpoints(services).await } else { Ok(()) };
+    let written = if is_any_deleted { write_checkpoints(shard).await } else { Ok(()) };
     let topics = found.into_iter().map(|(name, partitions)| {
         let partitions = partitions.into_iter().map(|(partition_index, start)| {
             let start = start.flatten().and_then(|start| written.map(|()| start));
@@ -79,15 +78,15 @@ fn may_delete(catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
 }
 
 /// Writes down where the logs begin. On a full disk this is tried again, because the deletion is about to free room.
-async fn write_checkpoints<S: ShardSys>(services: &Rc<Services<S>>) -> Result<(), ErrorCode> {
+async fn write_checkpoints<S: ShardSys>(shard: &Shard<S>) -> Result<(), ErrorCode> {
     let mut tries = 0;
     loop {
-        let Err(error) = services.shard.call(CONTROLLER_SHARD, WriteCheckpoints).await else { return Ok(()) };
+        let Err(error) = shard.call(CONTROLLER_SHARD, WriteCheckpoints).await else { return Ok(()) };
         tries += 1;
-        if tries == DELETE_RECORDS_TRIES_MAX || services.shard.stopping.get() {
+        if tries == DELETE_RECORDS_TRIES_MAX || shard.stopping.get() {
             tracing::error!(%error, "where the logs begin could not be written down");
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
-        services.shard.sys.sleep_until(services.shard.sys.now().plus_ms(DELETE_RECORDS_RETRY_MS)).await;
+        shard.sys.sleep_until(shard.sys.now().plus_ms(DELETE_RECORDS_RETRY_MS)).await;
     }
 }

@@ -3,8 +3,6 @@
 //! Each shard hands out ids from its own block. A block is recorded in the metadata log before its first id is used, so
 //! no id is given twice.
 
-use std::rc::Rc;
-
 use corelane_core::base::{ProducerEpoch, ProducerId};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
@@ -19,7 +17,7 @@ use crate::shard::ShardSys;
 /// First version whose clients know PRODUCER_FENCED.
 const VERSION_WITH_FENCE: i16 = 4;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: InitProducerIdRequest = request.decode()?;
     let known = (body.producer_id, body.producer_epoch);
     let access = services.security.access(request);

@@ -1,7 +1,5 @@
 //! OffsetForLeaderEpoch: gives the end offsets of leader epochs. Consumers notice truncated logs by it (KIP-320).
 
-use std::rc::Rc;
-
 use corelane_core::base::{LeaderEpoch, Offset};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::offset_for_leader_epoch_request::OffsetForLeaderPartition;
@@ -18,7 +16,7 @@ use crate::shard::calls::EpochEnds;
 use crate::storage::PartitionKey;
 use crate::storage::read::{EpochEndItem, EpochEndResult};
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: OffsetForLeaderEpochRequest = request.decode()?;
     let to_item = |key: Result<PartitionKey, ErrorCode>, partition: &OffsetForLeaderPartition| {
         Ok(EpochEndItem {
@@ -35,7 +33,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let access = services.security.access(request);
     let is_broker = access.has_cluster(Operation::CLUSTER_ACTION);
     let may_see = |topic: &str| if is_broker { Ok(()) } else { access.topic(Operation::DESCRIBE, topic) };
-    let found = for_each_partition(services, request, may_see, named, to_item, call).await;
+    let found = for_each_partition(&services.shard, request, may_see, named, to_item, call).await;
     let topics = found.into_iter().map(|(topic, partitions)| {
         let partitions = partitions.into_iter().map(|(partition, result)| {
             let EpochEndResult { error, epoch, end } =

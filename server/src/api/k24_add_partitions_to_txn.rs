@@ -4,7 +4,6 @@
 //! producers that write there (KIP-890).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 use corelane_core::base::{ProducerEpoch, ProducerId};
 use corelane_core::coordinator::TransactionVerification;
@@ -31,7 +30,7 @@ const VERSION_WITH_FENCE: i16 = 2;
 /// First version that only brokers send.
 const VERSION_OF_BROKERS: i16 = 4;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AddPartitionsToTxnRequest = request.decode()?;
     let access = services.security.access(request);
     if request.version >= VERSION_OF_BROKERS {
@@ -79,7 +78,7 @@ const MISSING: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
 
 /// Answers the leader of partitions about one of its producers.
 async fn serve_leader<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     body: AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
     let catalog = services.shard.catalog();

@@ -1,7 +1,6 @@
 //! AddOffsetsToTxn: adds the offsets of a group to a transaction, for clients that do so before they commit them.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::protocol::ErrorCode;
@@ -16,7 +15,7 @@ use crate::shard::ShardSys;
 /// First version whose clients know PRODUCER_FENCED.
 const VERSION_WITH_FENCE: i16 = 2;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AddOffsetsToTxnRequest = request.decode()?;
     let access = services.security.access(request);
     let allowed = access.transactional_id(Operation::WRITE, &body.transactional_id);
@@ -24,7 +23,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         return request.respond(&AddOffsetsToTxnResponse { error_code, ..Default::default() });
     }
     // Clients look for the coordinator of the group only after this, so `__consumer_offsets` may not exist yet.
-    let code = match coordinator::find(services, OFFSETS_TOPIC_NAME, &body.group_id).await {
+    let code = match coordinator::find(&services.shard, OFFSETS_TOPIC_NAME, &body.group_id).await {
         Ok((index, _)) => {
             let producer = transactions::producer(body.producer_id, body.producer_epoch);
             let partition = transactions::partition(OFFSETS_TOPIC_NAME, index.0);

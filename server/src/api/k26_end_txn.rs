@@ -1,7 +1,5 @@
 //! EndTxn: commits or aborts a transaction.
 
-use std::rc::Rc;
-
 use corelane_core::base::{ProducerEpoch, ProducerId};
 use corelane_core::protocol::messages::{EndTxnRequest, EndTxnResponse};
 use corelane_core::security::acl::Operation;
@@ -17,7 +15,7 @@ const VERSION_WITH_FENCE: i16 = 2;
 /// First version whose response has the producer id and epoch for the next transaction (KIP-890).
 const VERSION_WITH_IDENTITY: i16 = 5;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: EndTxnRequest = request.decode()?;
     let raises_epoch = request.version >= VERSION_WITH_IDENTITY;
     let end = EndTxn {

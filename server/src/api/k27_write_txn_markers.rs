@@ -1,8 +1,6 @@
 //! WriteTxnMarkers: ends transactions in single partitions. Coordinators on other brokers send it, and so do operators for
 //! hanging transactions, which no coordinator knows any more (KIP-664).
 
-use std::rc::Rc;
-
 use corelane_core::base::{ProducerEpoch, ProducerId};
 use corelane_core::limits::{COORDINATOR_MARKER_WAIT_MS, MARKER_WAIT_MS_MAX};
 use corelane_core::protocol::ErrorCode;
@@ -27,8 +25,9 @@ use crate::storage::append::MarkerItem;
 /// Both Apache Kafka and Corelane begin the client id of a coordinator so.
 const BROKER_CLIENT_ID_PREFIX: &str = "broker-";
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: WriteTxnMarkersRequest = request.decode()?;
+    let shard = &services.shard;
     let to_item = |key: Result<PartitionKey, ErrorCode>, marker: &WritableTxnMarker| {
         Ok(MarkerItem {
             partition: key?,
@@ -45,12 +44,12 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     // Replicas may take for ever. A coordinator asks again, and other markers share its request. An operator's tool does not.
     let is_coordinator = request.client_id.as_deref().is_some_and(|id| id.starts_with(BROKER_CLIENT_ID_PREFIX));
     let wait_ms = if is_coordinator { COORDINATOR_MARKER_WAIT_MS } else { MARKER_WAIT_MS_MAX };
-    let deadline = services.shard.is_in_cluster().then(|| services.shard.sys.now().plus_ms(wait_ms));
-    let call = |owner, items| services.shard.call(owner, WriteMarkers(items, deadline));
+    let deadline = shard.is_in_cluster().then(|| shard.sys.now().plus_ms(wait_ms));
+    let call = |owner, items| shard.call(owner, WriteMarkers(items, deadline));
     let access = services.security.access(request);
     let allowed = if access.has_cluster(Operation::ALTER) { Ok(()) } else { access.cluster(Operation::CLUSTER_ACTION) };
     // The topics of all markers, one after the other.
-    let mut written = for_each_partition(services, request, |_| allowed, named, to_item, call).await.into_iter();
+    let mut written = for_each_partition(shard, request, |_| allowed, named, to_item, call).await.into_iter();
     let markers = body.markers.iter().map(|marker| {
         let topics = written.by_ref().take(marker.topics.len()).map(|(name, partitions)| {
             let partitions = partitions.into_iter().map(|(partition_index, result)| WritableTxnMarkerPartitionResult {

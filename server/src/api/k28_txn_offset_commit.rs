@@ -1,8 +1,6 @@
 //! TxnOffsetCommit: stores offsets of a group, which count once the transaction is committed. Partitions that do not
 //! exist get their error here, and the coordinator of the group gets the others.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -15,7 +13,7 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: TxnOffsetCommitRequest = request.decode()?;
     let access = services.security.access(request);
     let allowed = access.transactional_id(Operation::WRITE, &body.transactional_id);
@@ -46,7 +44,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         TxnOffsetCommitResponse::default()
     } else {
         let group_id = body.group_id.clone();
-        coordinator::call(services, request, &group_id, body).await
+        coordinator::call(&services.shard, request, &group_id, body).await
     };
     coordinator::add_topics(
         &mut response.topics,

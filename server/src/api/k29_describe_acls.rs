@@ -1,7 +1,6 @@
 //! DescribeAcls: lists the access control lists that a filter selects, by resource.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use corelane_core::protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use corelane_core::protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
@@ -12,7 +11,7 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeAclsRequest = request.decode()?;
     let refused =
         |(error_code, error_message)| DescribeAclsResponse { error_code, error_message, ..Default::default() };

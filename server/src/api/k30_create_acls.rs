@@ -1,7 +1,5 @@
 //! CreateAcls: adds access control lists. They act on every shard before the response.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_acls_request::AclCreation;
 use corelane_core::protocol::messages::create_acls_response::AclCreationResult;
@@ -11,18 +9,18 @@ use corelane_core::security::acl::{Acl, Operation, PatternType, Permission, Reso
 use super::{HandlerResult, acls};
 use crate::request::Request;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::CreateAcls;
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let CreateAclsRequest { creations } = request.decode()?;
     let result = |(error_code, error_message)| AclCreationResult { error_code, error_message };
     let count = creations.len();
     let results = match acls::check(services, request, Operation::ALTER, "No Authorizer is configured.") {
         Err(error) => vec![result(error); count],
         Ok(()) => {
-            warn_of_idle_ranges(services, &creations);
+            warn_of_idle_ranges(&services.shard, &creations);
             let wanted = creations.into_iter().map(|creation| Acl {
                 resource_type: ResourceType(creation.resource_type),
                 resource_name: creation.resource_name,
@@ -48,10 +46,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 }
 
 /// Kafka 4.3 stores such an ACL too, and it never holds for anybody.
-fn warn_of_idle_ranges<S: ShardSys>(services: &Services<S>, creations: &[AclCreation]) {
-    if !services.shard.catalog().image.acls.has_address_ranges
-        && creations.iter().any(|creation| creation.host.contains('/'))
-    {
+fn warn_of_idle_ranges<S: ShardSys>(shard: &Shard<S>, creations: &[AclCreation]) {
+    if !shard.catalog().image.acls.has_address_ranges && creations.iter().any(|creation| creation.host.contains('/')) {
         tracing::warn!(
             "an ACL for a range of addresses holds for nobody until metadata.version is raised to 32 (4.4-IV1) with \
              kafka-features"

@@ -1,7 +1,5 @@
 //! DeleteAcls: deletes the access control lists that filters select, and lists them.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use corelane_core::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
@@ -14,7 +12,7 @@ use crate::shard::ShardSys;
 use crate::shard::calls::DeleteAcls;
 use crate::shard::topology::CONTROLLER_SHARD;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let DeleteAclsRequest { filters } = request.decode()?;
     let refused =
         |(error_code, error_message)| DeleteAclsFilterResult { error_code, error_message, ..Default::default() };

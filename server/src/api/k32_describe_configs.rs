@@ -1,6 +1,5 @@
 //! DescribeConfigs: lists the settings of topics, brokers and groups with their sources, and the levels of loggers.
 
-use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::config::{
@@ -20,7 +19,7 @@ use super::{HandlerResult, without_repeats};
 use crate::request::Request;
 use crate::security::words;
 use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -30,7 +29,7 @@ const LOGGER_SOURCE: i8 = 6;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: DescribeConfigsRequest = request.decode()?;
     let mut is_answered = without_repeats();
     body.resources.retain(|resource| is_answered((resource.resource_type, resource.resource_name.clone())));
@@ -47,9 +46,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             };
         }
         if resource.resource_type == BROKER_LOGGER {
-            return loggers(services, request, resource);
+            return loggers(&services.shard, request, resource);
         }
-        let (error, message, rows) = match rows(services, request, resource) {
+        let (error, message, rows) = match rows(&services.shard, request, resource) {
             Ok(rows) => (ErrorCode::NONE, Some(KafkaString::EMPTY), rows),
             Err((code, message)) => (code, Some(message.into()), Vec::new()),
         };
@@ -66,17 +65,17 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 
 /// Loggers and their levels (KIP-412).
 fn loggers<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     request: &Request,
     resource: &DescribeConfigsResource,
 ) -> DescribeConfigsResult {
     let name = &*resource.resource_name;
-    let node = services.shard.settings.config.node_id.to_string();
+    let node = shard.settings.config.node_id.to_string();
     let problem = if name.is_empty() {
         Some("Broker id must not be empty".to_owned())
     } else if name.parse::<i32>().is_err() {
         Some(format!("Broker id must be an integer, but it is: {name}"))
-    } else if services.shard.view(request.origin).node_name(name) != node {
+    } else if shard.view(request.origin).node_name(name) != node {
         Some(format!("Unexpected broker id, expected {node} but received {name}"))
     } else {
         None
@@ -85,7 +84,7 @@ fn loggers<S: ShardSys>(
         None => true,
         Some(keys) => keys.iter().any(|key| **key == *logger),
     };
-    let levels = services.shard.settings.log.levels();
+    let levels = shard.settings.log.levels();
     let configs = levels.all().filter(|(logger, _)| problem.is_none() && is_wanted(logger));
     let configs = configs.map(|(logger, level)| DescribeConfigsResourceResult {
         name: logger.to_owned().into(),
@@ -103,7 +102,7 @@ fn loggers<S: ShardSys>(
 }
 
 fn rows<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     request: &Request,
     resource: &DescribeConfigsResource,
 ) -> Result<Vec<ConfigRow>, (ErrorCode, String)> {
@@ -111,7 +110,7 @@ fn rows<S: ShardSys>(
     let keys: Option<Vec<&str>> =
         resource.configuration_keys.as_ref().map(|keys| keys.iter().map(|key| &**key).collect());
     let keys = keys.as_deref();
-    let catalog = services.shard.catalog();
+    let catalog = shard.catalog();
     let broker = &catalog.broker;
     match resource.resource_type {
         TOPIC => {
@@ -124,7 +123,7 @@ fn rows<S: ShardSys>(
         }
         // The default for all brokers shows only settings that were changed at run time.
         BROKER if name.is_empty() => Ok(describe_all_brokers(broker, keys)),
-        BROKER if services.shard.view(request.origin).node_name(name) == broker.node_id.to_string() => {
+        BROKER if shard.view(request.origin).node_name(name) == broker.node_id.to_string() => {
             Ok(describe_broker(broker, keys))
         }
         BROKER if name.parse::<i32>().is_err() => {

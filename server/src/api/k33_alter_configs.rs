@@ -1,7 +1,6 @@
 //! AlterConfigs: replaces all settings of a resource. Settings that it does not name get their defaults.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use corelane_core::config::{BROKER, TOPIC, why_idle};
 use corelane_core::metadata::{ConfigOperation, ConfigResourceKind};
@@ -15,37 +14,38 @@ use super::{HandlerResult, forwarded, renewal};
 use crate::request::Request;
 use crate::security::words;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::AlterConfigs;
 use crate::shard::errors::Changed;
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterConfigsRequest = request.decode()?;
+    let shard = &services.shard;
     let mut denied = denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
     for (resource, denied) in body.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
         let set = resource.configs.iter().map(|config| (&*config.name, ConfigOperation::Set(config.value.as_deref())));
         let mut name = resource.resource_name.clone();
-        name_node(services, request, resource.resource_type, &mut name);
-        *denied = renewal::store_error(services, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
+        name_node(shard, request, resource.resource_type, &mut name);
+        *denied = renewal::store_error(shard, resource.resource_type, &name, &set.collect::<Vec<_>>(), false).await;
     }
     let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);
     command.resources.retain(|_| !is_denied.next().unwrap_or_default());
     for resource in &mut command.resources {
-        name_node(services, request, resource.resource_type, &mut resource.resource_name);
+        name_node(shard, request, resource.resource_type, &mut resource.resource_name);
     }
     let others = command.resources.len();
     let mut of_others = match others {
         0 if !denied.is_empty() => Vec::new(),
-        _ if services.shard.is_in_cluster() => {
-            let answered = forwarded::send(services, request, &command).await.map(|response| {
+        _ if shard.is_in_cluster() => {
+            let answered = forwarded::send(shard, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
                 answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(services.shard.call(CONTROLLER_SHARD, AlterConfigs(command)).await, others),
+        _ => outcomes(shard.call(CONTROLLER_SHARD, AlterConfigs(command)).await, others),
     }
     .into_iter();
     let answers = body.resources.iter().zip(denied);
@@ -53,7 +53,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         answers.filter_map(|(resource, denied)| Some((resource, denied.or_else(|| of_others.next())?))).collect();
     for (resource, (error, _)) in &answers {
         if error.is_none() && !body.validate_only {
-            log_idle(services, resource.resource_type, resource.configs.iter().map(|config| &*config.name));
+            log_idle(shard, resource.resource_type, resource.configs.iter().map(|config| &*config.name));
         }
     }
     let responses = answers.into_iter().map(|(resource, (error_code, error_message))| AlterConfigsResourceResponse {
@@ -81,23 +81,23 @@ pub(super) fn denied<'a, S: ShardSys>(
 }
 
 /// Logs accepted settings that do nothing here. The protocol has no field for a notice.
-pub(super) fn log_idle<'a, S: ShardSys>(services: &Services<S>, kind: i8, names: impl Iterator<Item = &'a str>) {
+pub(super) fn log_idle<'a, S: ShardSys>(shard: &Shard<S>, kind: i8, names: impl Iterator<Item = &'a str>) {
     let table = match ConfigResourceKind(kind) {
         ConfigResourceKind::BROKER => BROKER,
         ConfigResourceKind::TOPIC => TOPIC,
         _ => return,
     };
     for name in names {
-        if let Some(reason) = why_idle(table, name, services.shard.is_in_cluster()) {
+        if let Some(reason) = why_idle(table, name, shard.is_in_cluster()) {
             tracing::warn!(setting = name, reason, "a setting was stored that has no effect");
         }
     }
 }
 
 /// Replaces the name of a broker as the client knows it by its name in the metadata.
-pub(super) fn name_node<S: ShardSys>(services: &Services<S>, request: &Request, kind: i8, name: &mut KafkaString) {
+pub(super) fn name_node<S: ShardSys>(shard: &Shard<S>, request: &Request, kind: i8, name: &mut KafkaString) {
     if matches!(ConfigResourceKind(kind), ConfigResourceKind::BROKER | ConfigResourceKind::BROKER_LOGGER) {
-        *name = services.shard.view(request.origin).node_name(name).into();
+        *name = shard.view(request.origin).node_name(name).into();
     }
 }
 

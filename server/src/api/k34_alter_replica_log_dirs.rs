@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::rc::Rc;
 
 use corelane_core::base::PartitionIndex;
 use corelane_core::protocol::ErrorCode;
@@ -18,21 +17,17 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::storage::PartitionKey;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterReplicaLogDirsRequest = request.decode()?;
+    let shard = &services.shard;
     let allowed = services.security.access(request).cluster(Operation::ALTER);
-    let catalog = services.shard.catalog();
+    let catalog = shard.catalog();
     let directories = &catalog.start.directories;
     // With one directory every replica is in it.
     let has_choice = allowed.is_ok() && directories.0.len() > 1;
-    let checkpoint_offsets =
-        if has_choice { services.shard.checkpoint_offsets(services.shard.everybody()).await } else { Vec::new() };
-    let locations: BTreeMap<_, _> = checkpoint_offsets
-        .iter()
-        .map(|checkpoint_offsets| {
-            ((checkpoint_offsets.topic.as_str(), checkpoint_offsets.index.0), checkpoint_offsets.directory)
-        })
-        .collect();
+    let checkpoint_offsets = if has_choice { shard.checkpoint_offsets(shard.everybody()).await } else { Vec::new() };
+    let locations: BTreeMap<_, _> =
+        checkpoint_offsets.iter().map(|log| ((log.topic.as_str(), log.index.0), log.directory)).collect();
     let is_elsewhere =
         |topic: &str, index: i32, target: usize| locations.get(&(topic, index)).is_some_and(|it| *it != target);
     let mut results = Vec::new();

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::limits::TOPIC_NAME_BYTES_MAX;
@@ -16,10 +15,11 @@ use corelane_core::security::acl::Operation;
 use super::HandlerResult;
 use crate::request::Request;
 use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeLogDirsRequest = request.decode()?;
+    let shard = &services.shard;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         return request.respond(&DescribeLogDirsResponse { error_code, ..Default::default() });
     }
@@ -29,18 +29,16 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         let named = topics.flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index)));
         named.collect()
     });
-    let start = Arc::clone(&services.shard.catalog().start);
+    let start = Arc::clone(&shard.catalog().start);
     let mut topics: Vec<BTreeMap<String, Vec<DescribeLogDirsPartition>>> =
         vec![BTreeMap::new(); start.directories.0.len()];
-    for checkpoint_offsets in services.shard.checkpoint_offsets(services.shard.view(request.origin).shards()).await {
-        if wanted
-            .as_ref()
-            .is_none_or(|wanted| wanted.contains(&(checkpoint_offsets.topic.as_str(), checkpoint_offsets.index.0)))
-            && let Some(topics) = topics.get_mut(checkpoint_offsets.directory)
+    for log in shard.checkpoint_offsets(shard.view(request.origin).shards()).await {
+        if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(log.topic.as_str(), log.index.0)))
+            && let Some(topics) = topics.get_mut(log.directory)
         {
-            topics.entry(checkpoint_offsets.topic).or_default().push(DescribeLogDirsPartition {
-                partition_index: checkpoint_offsets.index,
-                partition_size: i64::try_from(checkpoint_offsets.bytes).unwrap_or(i64::MAX),
+            topics.entry(log.topic).or_default().push(DescribeLogDirsPartition {
+                partition_index: log.index,
+                partition_size: i64::try_from(log.bytes).unwrap_or(i64::MAX),
                 // A leader does not lag behind itself.
                 offset_lag: 0,
                 is_future_key: false,
@@ -50,17 +48,17 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let mut results = Vec::new();
     for (directory, topics) in start.directories.0.iter().zip(topics).filter(|(directory, _)| directory.has_partitions)
     {
-        results.push(describe(services, &directory.path, topics).await);
+        results.push(describe(shard, &directory.path, topics).await);
     }
     request.respond(&DescribeLogDirsResponse { results, ..Default::default() })
 }
 
 async fn describe<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    shard: &Shard<S>,
     directory: &Path,
     topics: BTreeMap<String, Vec<DescribeLogDirsPartition>>,
 ) -> DescribeLogDirsResult {
-    let space = services.shard.sys.disk_space(directory.to_owned()).await;
+    let space = shard.sys.disk_space(directory.to_owned()).await;
     if let Err(error) = &space {
         tracing::warn!(%error, directory = %directory.display(), "the file system does not say what it holds");
     }

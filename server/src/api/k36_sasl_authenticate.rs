@@ -3,8 +3,6 @@
 //! `connection::login` serves it on listeners with SASL. Here come those that are out of place. Without SASL a connection
 //! counts as logged in from the start, as in Kafka.
 
-use std::rc::Rc;
-
 use bytes::Bytes;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -15,7 +13,7 @@ use crate::request::{Request, ServeError};
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(_services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(_services: &Services<S>, request: &Request) -> HandlerResult<S> {
     token(request)?;
     let message = "SaslAuthenticate request received after successful authentication";
     error_response(request, ErrorCode::ILLEGAL_SASL_STATE, message.to_owned())

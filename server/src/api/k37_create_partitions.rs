@@ -1,7 +1,6 @@
 //! CreatePartitions: adds partitions to topics.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -21,7 +20,7 @@ use crate::shard::topology::CONTROLLER_SHARD;
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const VERSION_WITH_QUOTA: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: CreatePartitionsRequest = request.decode()?;
     let view = services.shard.view(request.origin);
     for assignment in body.topics.iter_mut().filter_map(|topic| topic.assignments.as_mut()).flatten() {
@@ -78,7 +77,7 @@ fn take_denied(access: &Access<'_>, body: &mut CreatePartitionsRequest) -> Vec<C
 /// Takes out the topics whose new partitions are too much for the client's quota, and gives their part of the response.
 /// Topics that cannot get them do not count.
 async fn take_throttled<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     body: &mut CreatePartitionsRequest,
 ) -> Vec<CreatePartitionsTopicResult> {

@@ -1,7 +1,5 @@
 //! CreateDelegationToken: gives the client a token by which others can log in as it, or as another user (KIP-48, KIP-373).
 
-use std::rc::Rc;
-
 use corelane_core::metadata::TokenChange;
 use corelane_core::protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -16,8 +14,9 @@ use crate::shard::ShardSys;
 /// First version that may ask for a token for another principal.
 const VERSION_WITH_OWNERS: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: CreateDelegationTokenRequest = request.decode()?;
+    let shard = &services.shard;
     let requester = request.peer.principal();
     // Without a named owner, the client is the owner.
     let named =
@@ -26,7 +25,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let principal_name = named(&body.owner_principal_name, requester.name.clone());
     let owner = format!("{principal_type}:{principal_name}");
     let created = match check(services, request, &body, &owner) {
-        Ok(()) if services.shard.is_in_cluster() => return forwarded::serve(services, request).await,
+        Ok(()) if shard.is_in_cluster() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let renewers = body.renewers.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name).into());
             let create = TokenChange::Create {
@@ -35,7 +34,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                 renewers: renewers.collect(),
                 lifetime_ms: body.max_lifetime_ms,
             };
-            change(services, create).await
+            change(shard, create).await
         }
         Err(code) => Err(code),
     };
@@ -56,7 +55,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         ..Default::default()
     };
     match created.and_then(|token| {
-        Ok((services.shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?, token))
+        Ok((shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?, token))
     }) {
         Ok((rules, token)) => {
             answer.issue_timestamp_ms = token.issue_timestamp;
@@ -76,7 +75,7 @@ fn check<S: ShardSys>(
     body: &CreateDelegationTokenRequest,
     owner: &str,
 ) -> Result<(), ErrorCode> {
-    check_client(services, request)?;
+    check_client(&services.shard, request)?;
     if *owner != request.peer.principal().to_string() {
         services.security.access(request).tokens_of(Operation::CREATE_TOKENS, owner)?;
     }

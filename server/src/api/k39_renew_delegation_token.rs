@@ -1,7 +1,5 @@
 //! RenewDelegationToken: has a token live longer.
 
-use std::rc::Rc;
-
 use corelane_core::metadata::TokenChange;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
@@ -12,13 +10,14 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: RenewDelegationTokenRequest = request.decode()?;
-    let renewed = match check_client(services, request) {
-        Ok(()) if services.shard.is_in_cluster() => return forwarded::serve(services, request).await,
+    let shard = &services.shard;
+    let renewed = match check_client(shard, request) {
+        Ok(()) if shard.is_in_cluster() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let by = request.peer.principal().to_string().into();
-            change(services, TokenChange::Renew { hmac: body.hmac, by, period_ms: body.renew_period_ms }).await
+            change(shard, TokenChange::Renew { hmac: body.hmac, by, period_ms: body.renew_period_ms }).await
         }
         Err(code) => Err(code),
     };

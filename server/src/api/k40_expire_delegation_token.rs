@@ -1,7 +1,5 @@
 //! ExpireDelegationToken: has a token end, now or at some time. Who has logged in by it stays until then.
 
-use std::rc::Rc;
-
 use corelane_core::metadata::TokenChange;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{ExpireDelegationTokenRequest, ExpireDelegationTokenResponse};
@@ -12,13 +10,14 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ExpireDelegationTokenRequest = request.decode()?;
-    let expired = match check_client(services, request) {
-        Ok(()) if services.shard.is_in_cluster() => return forwarded::serve(services, request).await,
+    let shard = &services.shard;
+    let expired = match check_client(shard, request) {
+        Ok(()) if shard.is_in_cluster() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let by = request.peer.principal().to_string().into();
-            change(services, TokenChange::Expire { hmac: body.hmac, by, period_ms: body.expiry_time_period_ms }).await
+            change(shard, TokenChange::Expire { hmac: body.hmac, by, period_ms: body.expiry_time_period_ms }).await
         }
         Err(code) => Err(code),
     };

@@ -2,7 +2,6 @@
 //! renew, and others only with the right to.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::metadata::may_renew;
 use corelane_core::protocol::ErrorCode;
@@ -20,10 +19,11 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeDelegationTokenRequest = request.decode()?;
-    let rules = check_client(services, request)
-        .and_then(|()| services.shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED));
+    let shard = &services.shard;
+    let rules = check_client(shard, request)
+        .and_then(|()| shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED));
     let rules = match rules {
         Ok(rules) => rules,
         Err(error_code) => {
@@ -36,7 +36,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         names.collect::<BTreeSet<_>>()
     });
     let access = services.security.access(request);
-    let catalog = services.shard.catalog();
+    let catalog = shard.catalog();
     let tokens = catalog.image.delegation_tokens().filter(|token| {
         let mut named = token.renewers.iter().chain([&token.owner]);
         // No list is everybody, and an empty one nobody.

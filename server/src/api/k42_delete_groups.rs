@@ -1,7 +1,6 @@
 //! DeleteGroups: deletes groups without members, and their offsets.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::group::DeleteGroup;
 use corelane_core::protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
@@ -13,7 +12,7 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DeleteGroupsRequest = request.decode()?;
     // As in Kafka, a group that is named several times has one result.
     let mut seen = BTreeSet::new();

@@ -1,7 +1,5 @@
 //! ElectLeaders: needs no election, because the only node leads every partition.
 
-use std::rc::Rc;
-
 use corelane_core::base::PartitionIndex;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -18,7 +16,7 @@ use crate::shard::ShardSys;
 /// Types of election: preferred and unclean.
 const ELECTION_TYPES: std::ops::RangeInclusive<i8> = 0..=1;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ElectLeadersRequest = request.decode()?;
     if let Err(code) = services.security.access(request).cluster(Operation::ALTER) {
         let refused = refused(body, code, words(code).into());

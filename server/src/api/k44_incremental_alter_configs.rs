@@ -1,7 +1,5 @@
 //! IncrementalAlterConfigs: changes single settings of a resource (KIP-339), and levels of loggers (KIP-412).
 
-use std::rc::Rc;
-
 use corelane_core::config::LogLevelChange;
 use corelane_core::metadata::{ConfigOperation, ConfigResourceKind};
 use corelane_core::protocol::ErrorCode;
@@ -17,23 +15,23 @@ use crate::shard::ShardSys;
 use crate::shard::calls::IncrementalAlterConfigs;
 use crate::shard::topology::CONTROLLER_SHARD;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: IncrementalAlterConfigsRequest = request.decode()?;
+    let shard = &services.shard;
     let mut denied = denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
     for (resource, denied) in body.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
         let changes = resource.configs.iter().map(|config| {
             (&*config.name, ConfigOperation::from_number(config.config_operation, config.value.as_deref()))
         });
         let mut name = resource.resource_name.clone();
-        name_node(services, request, resource.resource_type, &mut name);
-        *denied =
-            renewal::store_error(services, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
+        name_node(shard, request, resource.resource_type, &mut name);
+        *denied = renewal::store_error(shard, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
     }
     let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);
     command.resources.retain(|_| !is_denied.next().unwrap_or_default());
     for resource in &mut command.resources {
-        name_node(services, request, resource.resource_type, &mut resource.resource_name);
+        name_node(shard, request, resource.resource_type, &mut resource.resource_name);
     }
     // Loggers belong to this process. They are not in the metadata.
     let is_logger = |kind| ConfigResourceKind(kind) == ConfigResourceKind::BROKER_LOGGER;
@@ -43,21 +41,21 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let validate_only = command.validate_only;
     let mut of_others = match others {
         0 if !body.resources.is_empty() => Vec::new(),
-        _ if services.shard.is_in_cluster() => {
-            let answered = forwarded::send(services, request, &command).await.map(|response| {
+        _ if shard.is_in_cluster() => {
+            let answered = forwarded::send(shard, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
                 answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(services.shard.call(CONTROLLER_SHARD, IncrementalAlterConfigs(command)).await, others),
+        _ => outcomes(shard.call(CONTROLLER_SHARD, IncrementalAlterConfigs(command)).await, others),
     }
     .into_iter();
     // This node's name is the only one that is right.
-    let node = services.shard.settings.config.node_id.to_string();
+    let node = shard.settings.config.node_id.to_string();
     let is_named_twice = loggers.iter().filter(|resource| *resource.resource_name == *node).nth(1).is_some();
     let mut of_loggers = loggers.iter().map(|resource| match level_changes(resource, &node, is_named_twice) {
-        Ok(changes) => match services.shard.settings.log.change(&changes, validate_only) {
+        Ok(changes) => match shard.settings.log.change(&changes, validate_only) {
             Ok(()) => (ErrorCode::NONE, None),
             Err((code, message)) => (code, Some(message.into())),
         },
@@ -71,7 +69,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let responses = answers.map(|(resource, (error_code, error_message))| {
         if error_code.is_none() && !validate_only {
             let set = resource.configs.iter().filter(|config| config.value.is_some());
-            log_idle(services, resource.resource_type, set.map(|config| &*config.name));
+            log_idle(shard, resource.resource_type, set.map(|config| &*config.name));
         }
         AlterConfigsResourceResponse {
             error_code,

@@ -1,7 +1,5 @@
 //! AlterPartitionReassignments: moves replicas to other nodes. With one node they can only stay.
 
-use std::rc::Rc;
-
 use corelane_core::base::PartitionIndex;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::alter_partition_reassignments_response::{
@@ -16,13 +14,14 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterPartitionReassignmentsRequest = request.decode()?;
+    let shard = &services.shard;
     let denied = services.security.access(request).cluster(Operation::ALTER).err();
     let denied = denied.map(|code| (code, Some(words(code).to_owned())));
-    let catalog = services.shard.catalog();
-    let view = services.shard.view(request.origin);
-    let node = services.shard.settings.config.node_id.0;
+    let catalog = shard.catalog();
+    let view = shard.view(request.origin);
+    let node = shard.settings.config.node_id.0;
     let responses = body.topics.into_iter().map(|wanted| {
         let topic = catalog.topic_by_name(&wanted.name);
         let partitions = wanted.partitions.into_iter().map(|partition| {

@@ -1,7 +1,5 @@
 //! ListPartitionReassignments: always empty, because replicas cannot move with one node.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -14,7 +12,7 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ListPartitionReassignmentsRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into());

@@ -1,8 +1,6 @@
 //! OffsetDelete: deletes offsets of a group for topics that it is not subscribed to. Partitions that do not exist get
 //! their error here.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::OffsetDeleteRequest;
 use corelane_core::protocol::messages::offset_delete_response::{
@@ -15,7 +13,7 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: OffsetDeleteRequest = request.decode()?;
     let access = services.security.access(request);
     if let Err(code) = access.group(Operation::DELETE, &body.group_id) {
@@ -43,7 +41,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     }
     body.topics.retain(|topic| !topic.partitions.is_empty());
     let group_id = body.group_id.clone();
-    let mut response = coordinator::call(services, request, &group_id, body).await;
+    let mut response = coordinator::call(&services.shard, request, &group_id, body).await;
     if response.error_code.is_none() {
         coordinator::add_topics(
             &mut response.topics,

@@ -1,7 +1,6 @@
 //! DescribeClientQuotas: lists the quotas that a filter selects, by entity.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use corelane_core::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
@@ -24,7 +23,7 @@ const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeClientQuotasRequest = request.decode()?;
     let denied = services.security.access(request).cluster(Operation::DESCRIBE_CONFIGS).err();
     let denied = denied.map(|code| (code, words(code).to_owned()));

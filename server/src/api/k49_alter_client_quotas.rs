@@ -1,8 +1,6 @@
 //! AlterClientQuotas: sets and removes the quotas of clients and addresses (KIP-546). They act on every shard before the
 //! response.
 
-use std::rc::Rc;
-
 use corelane_core::metadata::{AlteredQuotas, named_address};
 use corelane_core::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use corelane_core::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
@@ -13,11 +11,11 @@ use super::HandlerResult;
 use crate::request::Request;
 use crate::security::words;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::AlterClientQuotas;
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: AlterClientQuotasRequest = request.decode()?;
     let refuse_all = |body: &AlterClientQuotasRequest, code, why: &str| -> Vec<AlteredQuotas> {
         body.entries.iter().map(|entry| (entry.entity.clone(), Err(ApiError::new(code, why.to_owned())))).collect()
@@ -25,7 +23,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let answers = match services.security.access(request).cluster(Operation::ALTER_CONFIGS) {
         Err(code) => refuse_all(&body, code, words(code)),
         Ok(()) => {
-            let mut answers = take_unresolvable(services, &mut body).await;
+            let mut answers = take_unresolvable(&services.shard, &mut body).await;
             let altered = services.shard.call(CONTROLLER_SHARD, AlterClientQuotas(body.clone())).await;
             answers.extend(
                 altered.unwrap_or_else(|why| refuse_all(&body, ErrorCode::KAFKA_STORAGE_ERROR, &why.to_string())),
@@ -46,14 +44,11 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 }
 
 /// Takes out the entries about hosts that nobody knows, and gives their answers.
-async fn take_unresolvable<S: ShardSys>(
-    services: &Services<S>,
-    body: &mut AlterClientQuotasRequest,
-) -> Vec<AlteredQuotas> {
+async fn take_unresolvable<S: ShardSys>(shard: &Shard<S>, body: &mut AlterClientQuotasRequest) -> Vec<AlteredQuotas> {
     let mut answers = Vec::new();
     for entry in std::mem::take(&mut body.entries) {
         match named_address(&entry) {
-            Some(host) if services.shard.sys.resolve(host.to_string(), 0).await.is_err() => {
+            Some(host) if shard.sys.resolve(host.to_string(), 0).await.is_err() => {
                 let message = format!("{host} is not a valid IP or resolvable host.");
                 answers.push((entry.entity, Err(ApiError::new(ErrorCode::INVALID_REQUEST, message))));
             }

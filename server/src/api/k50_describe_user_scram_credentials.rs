@@ -2,7 +2,6 @@
 //! away.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_user_scram_credentials_response::{
@@ -18,7 +17,7 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeUserScramCredentialsRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into());

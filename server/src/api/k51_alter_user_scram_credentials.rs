@@ -2,7 +2,6 @@
 //! from then on; those who have logged in stay.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use corelane_core::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
@@ -17,7 +16,7 @@ use crate::shard::ShardSys;
 use crate::shard::calls::AlterScramCredentials;
 use crate::shard::topology::CONTROLLER_SHARD;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterUserScramCredentialsRequest = request.decode()?;
     let deleted = body.deletions.iter().map(|deletion| deletion.name.clone());
     let users: BTreeSet<KafkaString> = deleted.chain(body.upsertions.iter().map(|set| set.name.clone())).collect();

@@ -1,7 +1,5 @@
 //! DescribeQuorum: describes the quorum of the metadata log. This node is its only voter.
 
-use std::rc::Rc;
-
 use corelane_core::base::{PartitionIndex, Uuid};
 use corelane_core::metadata::METADATA_TOPIC_NAME;
 use corelane_core::protocol::ErrorCode;
@@ -24,16 +22,17 @@ use crate::shard::topology::CONTROLLER_SHARD;
 /// First version whose response has directories and the endpoints of nodes.
 const VERSION_WITH_NODES: i16 = 2;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeQuorumRequest = request.decode()?;
+    let shard = &services.shard;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into()).filter(|_| request.version >= VERSION_WITH_NODES);
         return request.respond(&DescribeQuorumResponse { error_code, error_message, ..Default::default() });
     }
-    let catalog = services.shard.catalog();
-    let node = services.shard.settings.config.node_id;
+    let catalog = shard.catalog();
+    let node = shard.settings.config.node_id;
     let position = catalog.image.position;
-    let now = services.shard.sys.wall();
+    let now = shard.sys.wall();
     let with_nodes = request.version >= VERSION_WITH_NODES;
     let directory = catalog.image.broker(node).and_then(|broker| broker.log_dirs.first().copied());
     let directory = directory.filter(|_| with_nodes);
@@ -68,7 +67,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let topics: Vec<TopicData> = topics.collect();
     // The controller has no listener of its own. Its endpoint is the listener that received this request.
     let answered = topics.iter().flat_map(|topic| &topic.partitions).any(|partition| partition.error_code.is_none());
-    let reached = services.shard.view(request.origin).endpoint(CONTROLLER_SHARD).filter(|_| with_nodes && answered);
+    let reached = shard.view(request.origin).endpoint(CONTROLLER_SHARD).filter(|_| with_nodes && answered);
     let nodes = reached.map(|Endpoint { host, port, .. }| {
         let name = controller_endpoint().listener.into();
         Node { node_id: node, listeners: vec![Listener { name, host: host.into(), port }] }

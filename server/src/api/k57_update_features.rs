@@ -1,7 +1,5 @@
 //! UpdateFeatures: changes the finalized levels of features.
 
-use std::rc::Rc;
-
 use corelane_core::metadata::{Decision, FeatureUpdate, UpgradeType, update_features};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::update_features_response::UpdatableFeatureResult;
@@ -23,7 +21,7 @@ const VERSION_WITHOUT_RESULTS: i16 = 2;
 /// The message of an updated feature. Kafka does not use null here.
 const NO_ERROR: &str = "NONE";
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: UpdateFeaturesRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::ALTER) {
         let error_message = Some(words(error_code).into());

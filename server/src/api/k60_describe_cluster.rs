@@ -1,7 +1,5 @@
 //! DescribeCluster: lists the brokers of the cluster.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use corelane_core::protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
@@ -18,8 +16,9 @@ pub(super) const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeClusterRequest = request.decode()?;
+    let shard = &services.shard;
     if body.endpoint_type != BROKERS {
         let (code, message) = match body.endpoint_type {
             CONTROLLERS => (
@@ -35,14 +34,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             ..Default::default()
         });
     }
-    let fenced =
-        if body.include_fenced_brokers { services.shard.view(request.origin).fenced_brokers() } else { Vec::new() };
+    let fenced = if body.include_fenced_brokers { shard.view(request.origin).fenced_brokers() } else { Vec::new() };
     let fenced = fenced.into_iter().map(|endpoint| (Broker::from(endpoint), true));
-    let listed = brokers(services, request).map(|broker| (broker, false)).chain(fenced);
+    let listed = brokers(shard, request).map(|broker| (broker, false)).chain(fenced);
     request.respond(&DescribeClusterResponse {
         endpoint_type: BROKERS,
-        cluster_id: services.shard.cluster_id().to_owned().into(),
-        controller_id: services.shard.view(request.origin).this_broker(),
+        cluster_id: shard.cluster_id().to_owned().into(),
+        controller_id: shard.view(request.origin).this_broker(),
         brokers: listed
             .map(|(Broker { id, host, port, rack }, is_fenced)| DescribeClusterBroker {
                 broker_id: id,

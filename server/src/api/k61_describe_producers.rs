@@ -1,7 +1,6 @@
 //! DescribeProducers: lists the producers that have written to partitions lately.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use corelane_core::base::Offset;
 use corelane_core::metadata::check_topic_name;
@@ -22,23 +21,24 @@ use crate::storage::transactions::producers::ActiveProducer;
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let mut body: DescribeProducersRequest = request.decode()?;
+    let shard = &services.shard;
     let (mut is_answered, mut numbers) = (without_repeats(), BTreeMap::new());
     for (position, topic) in body.topics.iter_mut().enumerate() {
         // A number stands for the name, so that a long one is not compared for each partition.
         let number = *numbers.entry(topic.name.clone()).or_insert(position);
         topic.partition_indexes.retain(|index| is_answered((number, *index)));
     }
-    let catalog = services.shard.catalog();
+    let catalog = shard.catalog();
     let named = body.topics.iter().map(|topic| (&topic.name, topic.partition_indexes.iter().map(|index| (*index, ()))));
-    let call = |owner, keys| services.shard.call(owner, Producers(keys));
+    let call = |owner, keys| shard.call(owner, Producers(keys));
     let access = services.security.access(request);
     let may_see = |topic: &str| match check_topic_name(topic) {
         Ok(()) => access.topic(Operation::READ, topic),
         Err(_) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
     };
-    let found = for_each_partition(services, request, may_see, named, |key, ()| key, call).await;
+    let found = for_each_partition(shard, request, may_see, named, |key, ()| key, call).await;
     let topics = found.into_iter().map(|(name, partitions)| {
         let is_denied = partitions.iter().any(|(_, found)| found.as_ref().err() == Some(&DENIED));
         let failure = if is_denied { Some((DENIED, words(DENIED).to_owned())) } else { topic_error(&catalog, name) };

@@ -1,7 +1,5 @@
 //! UnregisterBroker: removes a broker that is gone for good. This node is the only broker, so the request is refused.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use corelane_core::security::acl::Operation;
@@ -12,7 +10,7 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let UnregisterBrokerRequest { broker_id, .. } = request.decode()?;
     let (error, message) = if let Err(code) = services.security.access(request).cluster(Operation::ALTER) {
         (code, words(code).to_owned())

@@ -1,7 +1,5 @@
 //! DescribeTransactions: describes the state of transactional ids (KIP-664).
 
-use std::rc::Rc;
-
 use corelane_core::protocol::messages::describe_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
@@ -13,7 +11,7 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeTransactionsRequest = request.decode()?;
     let access = &services.security.access(request);
     let described = answered(body.transactional_ids).map(async |transactional_id| {

@@ -1,7 +1,5 @@
 //! ListTransactions: lists the transactional ids of all coordinators of this broker (KIP-664, KIP-1152).
 
-use std::rc::Rc;
-
 use corelane_core::base::ProducerId;
 use corelane_core::limits::PATTERN_MATCHES_AT_ONCE_MAX;
 use corelane_core::pattern;
@@ -17,21 +15,20 @@ use crate::shard::ShardSys;
 use crate::shard::calls::ListTransactions;
 use crate::task_sync::all_of;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ListTransactionsRequest = request.decode()?;
+    let shard = &services.shard;
     let failed = |code: ErrorCode| ListTransactionsResponse { error_code: code, ..Default::default() };
     // A pattern needs no rights, so helper threads compile and match it.
     let pattern = match body.transactional_id_pattern.filter(|text| !text.is_empty()) {
         None => None,
-        Some(text) => {
-            match services.coordination.patterns.run(&services.shard.sys, move || pattern::of_request(&text)).await {
-                Ok(pattern) => Some(pattern),
-                Err(why) => {
-                    tracing::debug!(why, "a pattern of transactional ids was refused");
-                    return request.respond(&failed(ErrorCode::INVALID_REGULAR_EXPRESSION));
-                }
+        Some(text) => match services.coordination.patterns.run(&shard.sys, move || pattern::of_request(&text)).await {
+            Ok(pattern) => Some(pattern),
+            Err(why) => {
+                tracing::debug!(why, "a pattern of transactional ids was refused");
+                return request.respond(&failed(ErrorCode::INVALID_REGULAR_EXPRESSION));
             }
-        }
+        },
     };
     let (mut states, unknown_state_filters): (Vec<_>, _) =
         body.state_filters.into_iter().partition(|name| TransactionState::of_name(name).is_some());
@@ -48,8 +45,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         // The filter names only unknown states, so it matches nothing.
         return request.respond(&response);
     }
-    let view = services.shard.view(request.origin);
-    let lists = view.shards().map(|to| services.shard.call(to, ListTransactions(filter.clone())));
+    let view = shard.view(request.origin);
+    let lists = view.shards().map(|to| shard.call(to, ListTransactions(filter.clone())));
     for list in all_of(lists.collect()).await {
         match list {
             Ok(list) => response.transaction_states.extend(list),
@@ -61,7 +58,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     if let Some(pattern) = pattern {
         let search = (pattern, std::mem::take(&mut response.transaction_states), Vec::new());
         let searched =
-            services.coordination.patterns.run_steps(&services.shard.sys, search, |(pattern, unmatched, matching)| {
+            services.coordination.patterns.run_steps(&shard.sys, search, |(pattern, unmatched, matching)| {
                 let some = unmatched.drain(unmatched.len().saturating_sub(PATTERN_MATCHES_AT_ONCE_MAX)..);
                 matching.extend(some.filter(|state| pattern.is_match(&state.transactional_id)));
                 unmatched.is_empty()

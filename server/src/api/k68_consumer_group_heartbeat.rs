@@ -1,7 +1,5 @@
 //! ConsumerGroupHeartbeat: takes the subscription of a member, and gives it its assignment (KIP-848).
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use corelane_core::security::acl::Operation;
@@ -12,7 +10,7 @@ use crate::security::Access;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ConsumerGroupHeartbeatRequest = request.decode()?;
     if !coordinator::has_consumer_protocol(&services.shard.catalog()) {
         let error_code = ErrorCode::UNSUPPORTED_VERSION;
@@ -22,7 +20,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         return request.respond(&ConsumerGroupHeartbeatResponse { error_code, ..Default::default() });
     }
     let group_id = body.group_id.clone();
-    request.respond(&coordinator::call(services, request, &group_id, body).await)
+    request.respond(&coordinator::call(&services.shard, request, &group_id, body).await)
 }
 
 /// Whether the client may take part in the group and see the topics that it names. The coordinator checks those of a pattern.

@@ -2,7 +2,6 @@
 //! member.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::group::DescribeConsumerGroup;
 use corelane_core::protocol::ErrorCode;
@@ -17,7 +16,7 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ConsumerGroupDescribeRequest = request.decode()?;
     let is_served = coordinator::has_consumer_protocol(&services.shard.catalog());
     let access = &services.security.access(request);
@@ -33,7 +32,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         if let Err(code) = access.group(Operation::DESCRIBE, &group_id) {
             return refused(code);
         }
-        let described = coordinator::call(services, request, &group_id, DescribeConsumerGroup(group_id.clone())).await;
+        let described =
+            coordinator::call(&services.shard, request, &group_id, DescribeConsumerGroup(group_id.clone())).await;
         if shows_all(access, &described) {
             return described;
         }

@@ -1,7 +1,5 @@
 //! GetTelemetrySubscriptions: tells a client which of its own metrics are wanted (KIP-714).
 
-use std::rc::Rc;
-
 use corelane_core::base::Uuid;
 use corelane_core::protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -15,8 +13,9 @@ use crate::shard::ShardSys;
 /// The best first.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: GetTelemetrySubscriptionsRequest = request.decode()?;
+    let shard = &services.shard;
     let refuse = |error_code| {
         let response = GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
         request.respond(&response)
@@ -25,13 +24,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         return refuse(ErrorCode::UNSUPPORTED_VERSION);
     }
     let instance = match body.client_instance_id {
-        Uuid::ZERO => Uuid::from_random(services.shard.random_bits()),
+        Uuid::ZERO => Uuid::from_random(shard.random_bits()),
         known => known,
     };
-    let (client, now) = (telemetry::client(request, instance), services.shard.sys.now());
+    let (client, now) = (telemetry::client(request, instance), shard.sys.now());
     let (wanted, recorded) = {
         let mut clients = services.metrics.telemetry_clients.borrow_mut();
-        let wanted = clients.wanted(&client, &services.shard.catalog().image);
+        let wanted = clients.wanted(&client, &shard.catalog().image);
         let recorded = clients.asked(instance, &wanted, now);
         (wanted, recorded)
     };
@@ -43,7 +42,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         subscription_id: wanted.subscription_id,
         accepted_compression_types: CODECS.iter().map(|codec| *codec as i8).collect(),
         push_interval_ms: wanted.interval_ms,
-        telemetry_max_bytes: i32::try_from(telemetry::bytes_max(services)).unwrap_or(i32::MAX),
+        telemetry_max_bytes: i32::try_from(telemetry::bytes_max(shard)).unwrap_or(i32::MAX),
         // Counters are to be shown as they are at the client.
         delta_temporality: false,
         requested_metrics: wanted.metrics.into_iter().map(KafkaString::from).collect(),

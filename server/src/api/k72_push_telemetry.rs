@@ -1,7 +1,5 @@
 //! PushTelemetry: takes the metrics of a client, and hands them to the admin plane (KIP-714).
 
-use std::rc::Rc;
-
 use corelane_core::base::Uuid;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{PushTelemetryRequest, PushTelemetryResponse};
@@ -12,22 +10,23 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let push: PushTelemetryRequest = request.decode()?;
     let error_code = take(services, request, push).err().unwrap_or(ErrorCode::NONE);
     request.respond(&PushTelemetryResponse { error_code, ..Default::default() })
 }
 
 fn take<S: ShardSys>(services: &Services<S>, request: &Request, push: PushTelemetryRequest) -> Result<(), ErrorCode> {
+    let shard = &services.shard;
     let queries = services.metrics.telemetry().ok_or(ErrorCode::UNSUPPORTED_VERSION)?;
     if push.client_instance_id == Uuid::ZERO {
         return Err(ErrorCode::INVALID_REQUEST);
     }
     let client = telemetry::client(request, push.client_instance_id);
-    let bytes_max = telemetry::bytes_max(services);
+    let bytes_max = telemetry::bytes_max(shard);
     let mut clients = services.metrics.telemetry_clients.borrow_mut();
-    let wanted = clients.wanted(&client, &services.shard.catalog().image);
-    let codec = clients.pushed(&push, &wanted, bytes_max, services.shard.sys.now())?;
+    let wanted = clients.wanted(&client, &shard.catalog().image);
+    let codec = clients.pushed(&push, &wanted, bytes_max, shard.sys.now())?;
     if push.metrics.is_empty() || wanted.metrics.is_empty() {
         return Ok(());
     }

@@ -1,7 +1,5 @@
 //! ListConfigResources: lists the resources that have settings (KIP-1142).
 
-use std::rc::Rc;
-
 use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::list_config_resources_response::ConfigResource;
@@ -24,7 +22,7 @@ const KINDS: [ConfigResourceKind; 5] = [
 /// First version that may ask for other kinds than client metrics.
 const VERSION_WITH_KINDS: i16 = 1;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: ListConfigResourcesRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE_CONFIGS) {
         return request.respond(&ListConfigResourcesResponse { error_code, ..Default::default() });

@@ -1,7 +1,6 @@
 //! DescribeTopicPartitions: describes topics and their partitions in pages (KIP-966).
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::base::PartitionIndex;
 use corelane_core::limits::DESCRIBE_PARTITIONS_MAX;
@@ -24,7 +23,7 @@ use crate::shard::ShardSys;
 use crate::shard::listener_view::ListenerView;
 use crate::storage::PartitionKey;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: DescribeTopicPartitionsRequest = request.decode()?;
     let catalog = services.shard.catalog();
     if body.cursor.as_ref().is_some_and(|cursor| !is_usable(cursor, &body)) {

@@ -6,9 +6,8 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
 
 use crate::request::Request;
-use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::listener_view::{Endpoint, ListenerView};
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// A broker at the address that the client of a listener can connect to.
@@ -26,14 +25,14 @@ impl From<Endpoint> for Broker {
 }
 
 /// The brokers that the client can connect to.
-pub(super) fn brokers<S: ShardSys>(services: &Services<S>, request: &Request) -> impl Iterator<Item = Broker> {
-    services.shard.view(request.origin).brokers().into_iter().map(Broker::from)
+pub(super) fn brokers<S: ShardSys>(shard: &Shard<S>, request: &Request) -> impl Iterator<Item = Broker> {
+    shard.view(request.origin).brokers().into_iter().map(Broker::from)
 }
 
 /// The brokers whose ids are in `leaders`. With their addresses a client can go to the new leader of a partition
 /// without asking for metadata first (KIP-951).
 pub(super) fn leading_brokers<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     request: &Request,
     leaders: impl Iterator<Item = NodeId>,
 ) -> Vec<Broker> {
@@ -42,7 +41,7 @@ pub(super) fn leading_brokers<S: ShardSys>(
     if leaders.is_empty() {
         return Vec::new();
     }
-    brokers(services, request).filter(|broker| leaders.contains(&broker.id)).collect()
+    brokers(shard, request).filter(|broker| leaders.contains(&broker.id)).collect()
 }
 
 /// Whether a response with this error names the leader (KIP-951).

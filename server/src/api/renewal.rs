@@ -8,8 +8,7 @@ use corelane_core::metadata::{ConfigOperation, ConfigOverrides, ConfigResource, 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
 
-use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 
 /// What settings of single listeners begin with.
 const OF_LISTENERS: &str = "listener.name.";
@@ -28,7 +27,7 @@ enum RenewalError {
 /// The error code and message for a resource whose new settings name stores that cannot be used. `is_incremental`: settings
 /// that are not named stay.
 pub(super) async fn store_error<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     kind: i8,
     name: &str,
     operations: &[(&str, ConfigOperation<'_>)],
@@ -38,17 +37,17 @@ pub(super) async fn store_error<S: ShardSys>(
     if ConfigResourceKind(kind) != ConfigResourceKind::BROKER || !operations.iter().any(is_of_listener) {
         return None;
     }
-    let checked = check(services, name, operations, is_incremental).await;
+    let checked = check(shard, name, operations, is_incremental).await;
     checked.err().map(|why| (ErrorCode::INVALID_REQUEST, Some(why.to_string().into())))
 }
 
 async fn check<S: ShardSys>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     name: &str,
     operations: &[(&str, ConfigOperation<'_>)],
     is_incremental: bool,
 ) -> Result<(), RenewalError> {
-    let (catalog, fixed) = (services.shard.catalog(), &services.shard.settings.config);
+    let (catalog, fixed) = (shard.catalog(), &shard.settings.config);
     let own = ConfigResource { kind: ConfigResourceKind::BROKER, name: fixed.node_id.to_string() };
     if !name.is_empty() && name != own.name {
         return Err(RenewalError::OtherBroker { expected: own.name, received: name.to_owned() });
@@ -68,7 +67,7 @@ async fn check<S: ShardSys>(
     let config = fixed.with_dynamic(&next, &Arc::default());
     let is_named = |listener| operations.iter().any(|(key, _)| fixed.listener_of_store(key) == Some(listener));
     for listener in (0..fixed.listeners.len()).filter(|listener| is_named(*listener)) {
-        catalog.tls.reopen(&services.shard.sys, &config, listener).await?;
+        catalog.tls.reopen(&shard.sys, &config, listener).await?;
     }
     Ok(())
 }

@@ -5,8 +5,7 @@ use corelane_core::protocol::ApiKey;
 use corelane_core::telemetry::TelemetryClient;
 
 use crate::request::Request;
-use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 
 /// Whether an API is served only where there is an admin plane, which takes the metrics.
 pub(super) fn is_telemetry(key: ApiKey) -> bool {
@@ -25,7 +24,7 @@ pub(super) fn client(request: &Request, instance: Uuid) -> TelemetryClient {
 }
 
 /// Bytes that one push may have, compressed and opened (`telemetry.max.bytes`).
-pub(super) fn bytes_max<S: ShardSys>(services: &Services<S>) -> usize {
-    let set = services.shard.settings.config.value("telemetry.max.bytes").and_then(|text| text.trim().parse().ok());
+pub(super) fn bytes_max<S: ShardSys>(shard: &Shard<S>) -> usize {
+    let set = shard.settings.config.value("telemetry.max.bytes").and_then(|text| text.trim().parse().ok());
     set.unwrap_or(1024 * 1024)
 }

@@ -1,7 +1,6 @@
 //! Requests on transactions go to the coordinator of their transactional id.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::base::{PartitionIndex, ProducerEpoch, ProducerId};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -16,7 +15,7 @@ use crate::shard::ShardSys;
 
 /// Asks the coordinator of a transactional id.
 pub(super) async fn call<S: ShardSys, Q: TypedRequest<TransactionRequest, Answer>>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     transactional_id: &str,
     typed: Q,
@@ -34,7 +33,7 @@ pub(super) async fn call<S: ShardSys, Q: TypedRequest<TransactionRequest, Answer
 
 /// Adds partitions to a transaction, for a client that does so itself.
 pub(super) async fn add<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
     transactional_id: KafkaString,
     producer: ProducerIdAndEpoch,

@@ -157,23 +157,18 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
     /// Sends the responses that are ready, then receives more of a request of which so many bytes are missing. Gives
     /// whether the connection is still open.
     async fn receive(&mut self, missing_bytes: usize) -> bool {
-        let Self { shard, transport, responses, peer, .. } = *self;
+        let Self { shard, connections, transport, responses, peer, .. } = *self;
         if peer.muted_until.get().is_some() && !self.large.holds_memory() && !self.wait_while_muted().await {
             return false;
         }
         let mut copied_bytes = 0;
-        let step = self.large.step(
-            &self.connections.request_budget,
-            &mut self.buffer,
-            missing_bytes,
-            self.now,
-            &mut copied_bytes,
-        );
+        let step =
+            self.large.step(&connections.request_budget, &mut self.buffer, missing_bytes, self.now, &mut copied_bytes);
         let holds_more = transport.holds_more();
         if matches!(step, Step::Wait { .. }) || responses.has_ready() || !holds_more {
             self.write_deferred();
         }
-        if self.connections.services.fetches.feeds.has_woken_readers.take() && responses.has_ready() {
+        if connections.services.fetches.feeds.has_woken_readers.take() && responses.has_ready() {
             // Consumers get new records before their producer gets its response. Otherwise they would wait for this
             // send, and for the next request of the producer.
             shard.sys.yield_now().await;
@@ -190,8 +185,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 &mut copied_bytes,
             ),
             Step::Wait { bytes } => {
-                let Some(memory) = wait_for_memory(shard, &self.connections.request_budget, responses, bytes).await
-                else {
+                let Some(memory) = wait_for_memory(shard, &connections.request_budget, responses, bytes).await else {
                     return false;
                 };
                 self.large.grow(memory, &mut self.buffer, missing_bytes, shard.sys.now(), &mut copied_bytes)
@@ -245,7 +239,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
 
     /// Begins to serve a request, and serves it to its end unless it overlaps with others.
     async fn begin(&mut self, received: ReceivedFrame) -> Result<(), End<S>> {
-        let Self { shard, responses, .. } = *self;
+        let Self { shard, connections, responses, .. } = *self;
         let ReceivedFrame { frame, mut memory, is_more_at_hand } = received;
         let is_large = frame.len() >= EXACT_RECEIVE_BYTES_MIN;
         let request =
@@ -259,8 +253,8 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             }
         }
         // Of a client with a limit nothing more is read until it is known whether it has to wait.
-        let overlaps = matches!(request.key, ApiKey::Produce | ApiKey::Fetch)
-            && !self.connections.services.quotas.is_limited(&request);
+        let overlaps =
+            matches!(request.key, ApiKey::Produce | ApiKey::Fetch) && !connections.services.quotas.is_limited(&request);
         if !overlaps || !responses.has_capacity() || !shard.outbox.has_capacity() {
             self.wait_until_admitted(overlaps).await;
         }
@@ -272,12 +266,12 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         shard.counters.stages.add(Stage::Socket, self.received_at, begun);
         shard.counters.requests.begun(request.key, request.version);
         let number = responses.push(request.key, self.received_at);
-        let mut handler = api::serve(Rc::clone(&self.connections.services), request);
+        let mut handler = api::serve(Rc::clone(&connections.services), request);
         if !overlaps {
             let mut response = handler.await;
             if let Response::Postponed(postponed) = response {
                 response = match self.grant(*postponed, &mut memory).await {
-                    Ok(request) => api::serve(Rc::clone(&self.connections.services), request).await,
+                    Ok(request) => api::serve(Rc::clone(&connections.services), request).await,
                     Err(refused) => refused,
                 };
             }
@@ -294,7 +288,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             shard.write_batcher.set_enabled(false);
             first_poll = match self.grant(*postponed, &mut memory).await {
                 Ok(request) => {
-                    handler = api::serve(Rc::clone(&self.connections.services), request);
+                    handler = api::serve(Rc::clone(&connections.services), request);
                     shard.write_batcher.set_enabled(is_more_at_hand);
                     poll_once::<S>(&mut handler)
                 }
@@ -325,7 +319,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         postponed: Postponed,
         memory: &mut Vec<RequestMemory>,
     ) -> Result<Request, Response<S::File>> {
-        let Self { shard, responses, .. } = *self;
+        let Self { shard, connections, responses, .. } = *self;
         let bytes = postponed.bytes;
         if bytes > shard.settings.request_bytes_max() {
             return Err(postponed.refuse());
@@ -333,15 +327,13 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let more = match memory
             .iter()
             .find_map(RequestMemory::more)
-            .or_else(|| self.connections.request_budget.take(bytes, false))
+            .or_else(|| connections.request_budget.take(bytes, false))
         {
             Some(more) => more,
             None => {
                 self.write_deferred();
                 responses.flush().await;
-                wait_for_memory(shard, &self.connections.request_budget, responses, bytes)
-                    .await
-                    .ok_or(Response::Close)?
+                wait_for_memory(shard, &connections.request_budget, responses, bytes).await.ok_or(Response::Close)?
             }
         };
         memory.push(more);

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -54,7 +53,7 @@ impl<S: ShardSys> AcquiredDirectory<S> {
 /// Takes the other data directories, which must be of the same node as the first. That one forgets a clean stop of which not
 /// all of them know.
 pub(super) async fn acquire_others<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    shard: &Shard<S>,
     first: &mut AcquiredDirectory<S>,
 ) -> Result<Vec<AcquiredDirectory<S>>, StartError> {
     let mut others: Vec<AcquiredDirectory<S>> = Vec::new();
@@ -87,10 +86,7 @@ pub(super) async fn acquire_others<S: ShardSys>(
 }
 
 /// Takes a data directory for this node: a single one, or a broker of a cluster, as the settings say.
-pub(super) async fn acquire<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
-    root: &Path,
-) -> Result<AcquiredDirectory<S>, StartError> {
+pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredDirectory<S>, StartError> {
     let sys = &shard.sys;
     let is_of_cluster = shard.settings.config.cluster.is_some();
     let broken = |error: &io::Error| {
@@ -146,16 +142,9 @@ pub(super) async fn acquire<S: ShardSys>(
 
 /// Has the next start believe what is written from now on. Not before every log has been checked: one that was killed, or
 /// could not be read, in the middle of it would be taken for whole.
-pub(super) async fn note_recovered<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
-    root: &Path,
-    run: &mut RunFile,
-) -> io::Result<()> {
+pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &mut RunFile) -> io::Result<()> {
     let checkpoint_offsets = shard.checkpoint_offsets(shard.everybody()).await;
-    let recovered = checkpoint_offsets
-        .iter()
-        .filter(|checkpoint_offsets| checkpoint_offsets.availability == Availability::Open)
-        .count();
+    let recovered = checkpoint_offsets.iter().filter(|log| log.availability == Availability::Open).count();
     if recovered < shard.catalog().held_partitions() {
         tracing::warn!("not every log could be recovered; the next start will check all of them again");
         return Ok(());
@@ -180,7 +169,7 @@ async fn refuse_unformatted<S: ShardSys>(sys: &S, root: &Path) -> Result<(), Sta
 
 /// Refuses the directory of a single node to a broker of a cluster, and the other way round: the one decides on what its
 /// metadata log says, the other is told by controllers.
-async fn refuse_other_role<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path, run: &RunFile) -> Result<(), StartError> {
+async fn refuse_other_role<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &RunFile) -> Result<(), StartError> {
     let quorum_state = root.join(format!("{METADATA_TOPIC_NAME}-0")).join("quorum-state");
     // What is wrong with these files is said where they are needed.
     let Ok(meta) = MetaProperties::parse(&read_text(&shard.sys, root.join(META_PROPERTIES)).await?) else {
@@ -243,7 +232,7 @@ async fn refuse_foreign<S: ShardSys>(sys: &S, root: &Path) -> Result<(), StartEr
 }
 
 /// Reads who this directory belongs to, or makes it ours if it is empty.
-async fn load_or_create_identity<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> Result<MetaProperties, StartError> {
+async fn load_or_create_identity<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<MetaProperties, StartError> {
     let sys = &shard.sys;
     let node_id = shard.settings.config.node_id;
     let path = root.join(META_PROPERTIES);
@@ -294,7 +283,7 @@ async fn load_or_create_identity<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path)
 }
 
 /// Removes what topics that were deleted before a crash left.
-pub(super) async fn remove_deleted<S: ShardSys>(shard: &Rc<Shard<S>>, root: &Path) -> io::Result<()> {
+pub(super) async fn remove_deleted<S: ShardSys>(shard: &Shard<S>, root: &Path) -> io::Result<()> {
     for entry in shard.sys.list(root.to_owned()).await? {
         let stage = PartitionDirectory::parse(&entry.name).map(|directory| directory.stage);
         if entry.is_directory && matches!(stage, Some(DirectoryStage::Deleted(_))) {

@@ -49,7 +49,7 @@ impl<S: ShardSys> OpenListener<S> {
     }
 }
 
-pub(super) async fn listen<S: ShardSys>(shard: &Rc<Shard<S>>) -> Result<Vec<OpenListener<S>>, StartError> {
+pub(super) async fn listen<S: ShardSys>(shard: &Shard<S>) -> Result<Vec<OpenListener<S>>, StartError> {
     let settings = &shard.settings;
     let mut all = Vec::new();
     for (index, (listener, addresses)) in settings.config.listeners.iter().zip(&settings.addresses).enumerate() {
@@ -78,7 +78,7 @@ pub(super) async fn listen<S: ShardSys>(shard: &Rc<Shard<S>>) -> Result<Vec<Open
 
 /// Listens on one port of each address. The ports of a core-direct listener follow each other, if it names any.
 async fn open_port<S: ShardSys>(
-    shard: &Rc<Shard<S>>,
+    shard: &Shard<S>,
     name: &str,
     addresses: &[SocketAddr],
     to: Option<ShardId>,
@@ -117,7 +117,7 @@ async fn open_port<S: ShardSys>(
 
 /// Listens, and waits for the port if it is in use: the kernel takes a ring apart after its process has ended, so a broker
 /// that was killed may hold its port a little longer than it lived.
-async fn listen_at<S: ShardSys>(shard: &Rc<Shard<S>>, address: SocketAddr) -> io::Result<S::Listener> {
+async fn listen_at<S: ShardSys>(shard: &Shard<S>, address: SocketAddr) -> io::Result<S::Listener> {
     let deadline = shard.sys.now().plus_ms(PORT_WAIT_MS_MAX);
     loop {
         match shard.sys.listen(address) {

@@ -56,6 +56,7 @@ use crate::services::{Services, housekeeping};
 use crate::settings::Settings;
 use crate::shard::calls::{ChangeToken, CloseLogs, LogStats, Mail, StopServing};
 use crate::shard::partitions::OpenFailure;
+use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
 use crate::storage::files::checkpoints::CheckpointOffsets;
@@ -126,7 +127,7 @@ pub async fn run<S: ShardSys>(
     if shard.is_in_cluster() {
         sys.spawn("in-sync replicas", Rc::clone(&services.leading).keep_isr());
     }
-    if sys.shard() != ShardId(0) {
+    if sys.shard() != CONTROLLER_SHARD {
         exit.take().await;
         return Ok(());
     }
@@ -285,7 +286,7 @@ async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>) {
 async fn remove_expired_tokens<S: ShardSys>(shard: Rc<Shard<S>>) {
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(shard.settings.config.token_check_ms())).await;
-        if let Err(why) = shard.call(ShardId(0), ChangeToken(TokenChange::RemoveExpired)).await {
+        if let Err(why) = shard.call(CONTROLLER_SHARD, ChangeToken(TokenChange::RemoveExpired)).await {
             tracing::warn!(%why, "delegation tokens that have ended could not be removed");
         }
     }
