@@ -1,9 +1,9 @@
-//! What an operator can do about an error of the data directory, said wherever such an error is.
+//! Start errors, and the remedies that messages add to errors of the data directory.
 
 use std::path::Path;
 use std::{fmt, io};
 
-/// Why a node could not start: what is wrong, and how to mend it.
+/// A node could not start. The text names the problem and its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct StartError(pub String);
@@ -15,7 +15,7 @@ pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
     error.raw_os_error() == Some(TOO_MANY_OPEN_FILES)
 }
 
-/// An error of the disk, followed by what mends it where that is known.
+/// Displays an I/O error, followed by its remedy if one is known.
 pub(crate) struct WithRemedy<'a>(pub(crate) &'a io::Error);
 
 impl fmt::Display for WithRemedy<'_> {

@@ -1,7 +1,7 @@
 //! Keeps the messages of a shard in order when a ring is full.
 //!
-//! A message that finds no room waits in a queue, and all later ones for that shard wait behind it. The shard reads no requests
-//! meanwhile. So a queue holds only the messages of requests, calls and feeds that are in progress.
+//! A message for a full ring waits in a queue, and all later ones for that shard wait behind it. The shard reads no
+//! requests meanwhile. So a queue holds only the messages of requests, calls and feeds that are in progress.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -12,7 +12,7 @@ use corelane_core::base::ShardId;
 use crate::sys::Sys;
 use crate::task_sync::Signal;
 
-/// The way from one shard to the others.
+/// The outgoing messages of one shard.
 pub(crate) struct Outbox<S: Sys> {
     sys: S,
     /// No queue is empty.
@@ -64,7 +64,7 @@ impl<S: Sys> Outbox<S> {
         self.blocked().is_none()
     }
 
-    /// Waits until that is so.
+    /// Waits until [`has_capacity`](Self::has_capacity) holds.
     pub(crate) async fn wait_for_capacity(&self) {
         while let Some(to) = self.blocked() {
             self.flushed(to).await;

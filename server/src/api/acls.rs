@@ -1,4 +1,4 @@
-//! What the three requests on access control lists have in common: who may send them, and that there must be an authorizer.
+//! The checks that DescribeAcls, CreateAcls and DeleteAcls share.
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
@@ -12,10 +12,11 @@ use crate::shard::ShardSys;
 /// Error code and message of a refused request.
 pub(super) type Refused = (ErrorCode, Option<KafkaString>);
 
-/// Whether a client may see or change ACLs.
+/// Checks that a client may see or change ACLs.
 ///
 /// # Errors
-/// It may not, or there is no authorizer; `without` is then Kafka's message. MirrorMaker copies no ACLs when it gets this error.
+/// The client is not authorized, or there is no authorizer. In the second case `without` is Kafka's message, and
+/// MirrorMaker reacts by copying no ACLs.
 pub(super) fn check<S: ShardSys>(
     services: &Services<S>,
     request: &Request,

@@ -1,4 +1,4 @@
-//! Requests that name partitions. Each shard that owns some of them is asked once, for all of them together.
+//! Groups the partitions of a request by the shard that owns them, and calls each of these shards once.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -11,15 +11,15 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::task_sync::all_of;
 
-/// The results for one topic: for each partition its index, and what its owner says or why it was not asked.
+/// For each partition of one topic: its index, and the owner's result or the error that prevented the call.
 pub(super) type PartitionResults<R> = Vec<(i32, Result<R, ErrorCode>)>;
 
-/// Asks the owners of all partitions that a request names. The results have the order of the request.
+/// Calls the owners of all partitions that a request names. The results are in request order.
 ///
-/// `may_ask` says for the name of each topic whether the client may ask about it, before anybody looks whether it exists.
-/// `topics` gives the name of each topic, and the index of each partition with what the request says about it.
-/// `question` makes the question to the owner from that; the key of a partition that does not exist is an error. `ask`
-/// puts the questions to one owner, which has one result for each.
+/// - `authorize` checks each topic name, before the existence of the topic matters.
+/// - `topics` yields each topic name, and the index and request data of each partition.
+/// - `to_item` builds the item for the owner. It gets an error as the key of a partition that does not exist.
+/// - `call` sends items to one owner, which returns one result for each.
 pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Output = Vec<R>>>(
     shard: &Shard<S>,
     request: &Request,
@@ -45,7 +45,7 @@ pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Outpu
             let added = authorized
                 .and_then(|()| to_item(key, partition))
                 .and_then(|item| by_owner.add(key.and_then(|key| view.route(key)), position, item));
-            // The owner's result replaces the error of a partition that was asked for.
+            // The owner's result replaces this error if the item was added.
             of_topic.push((index, Err(added.err().unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR))));
         }
         results.push((name, of_topic));
@@ -58,7 +58,7 @@ pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Outpu
     results
 }
 
-/// Questions to the owners of partitions, each with the place of its result in the response.
+/// Items for the owners of partitions, each with the position of its result in the response.
 pub(super) struct ByOwner<P, Q> {
     owners: BTreeMap<ShardId, (Vec<P>, Vec<Q>)>,
 }
@@ -68,10 +68,10 @@ impl<P, Q> ByOwner<P, Q> {
         Self { owners: BTreeMap::new() }
     }
 
-    /// Adds a question to the owner that `route` names.
+    /// Adds an item for the owner that `route` names.
     ///
     /// # Errors
-    /// That of `route`: the client has to ask another broker.
+    /// Returns the error of `route`, which sends the client to another broker.
     pub(super) fn add(&mut self, route: Result<ShardId, ErrorCode>, position: P, item: Q) -> Result<(), ErrorCode> {
         let (positions, items) = self.owners.entry(route?).or_default();
         positions.push(position);
@@ -79,13 +79,13 @@ impl<P, Q> ByOwner<P, Q> {
         Ok(())
     }
 
-    /// The shards that will be asked.
+    /// The shards that will be called.
     pub(super) fn owners(&self) -> impl Iterator<Item = ShardId> {
         self.owners.keys().copied()
     }
 
-    /// Asks all owners at the same time, each once. `ask` gives one result for each question. The first polls happen in
-    /// the order of the shards, before this waits for any of them.
+    /// Calls all owners concurrently, each once. `call` returns one result for each item. Every call is polled once, in
+    /// shard order, before any is awaited.
     pub(super) async fn call_all<R, F: Future<Output = Vec<R>>>(
         self,
         call: impl Fn(ShardId, Vec<Q>) -> F,

@@ -19,8 +19,8 @@ use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
-/// The operations on a group, a bit for each code (KIP-430): read, delete, describe, and describe and alter of its
-/// settings.
+/// The operations on a group, one bit for each code (KIP-430): Read, Delete, Describe, DescribeConfigs and
+/// AlterConfigs.
 pub(super) const GROUP_OPERATIONS: i32 = 0b1101_0100_1000;
 
 /// Name of the consumer protocol in `group.coordinator.rebalance.protocols`.
@@ -33,7 +33,7 @@ pub(super) fn has_consumer_protocol(catalog: &Catalog) -> bool {
         && protocols.split(',').any(|protocol| protocol.trim() == CONSUMER_PROTOCOL)
 }
 
-/// The client, as a coordinator needs to know it.
+/// Collects the facts about the client that a coordinator needs.
 pub(super) fn context<S: ShardSys>(shard: &Shard<S>, request: &Request) -> RequestContext {
     RequestContext {
         version: request.version,
@@ -53,7 +53,7 @@ pub(super) fn coordinator_of<S: ShardSys>(shard: &Shard<S>, group_id: &str) -> O
 }
 
 /// The partition of an internal topic that an id maps to, and the shard that coordinates it. Creates the topic if it
-/// does not exist. The error is the reason why it could not.
+/// does not exist.
 pub(super) async fn find<S: ShardSys>(
     shard: &Shard<S>,
     topic: &'static str,
@@ -67,7 +67,7 @@ pub(super) async fn find<S: ShardSys>(
     shard.coordinator_of(topic, id).ok_or(ChangeError::TopicPending(topic))
 }
 
-/// Asks the coordinator of a group, if the client may do something with the group.
+/// Sends a request to the coordinator of a group, if the client is authorized for `operation` on the group.
 pub(super) async fn call_if_authorized<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
     services: &Services<S>,
     request: &Request,
@@ -81,12 +81,12 @@ pub(super) async fn call_if_authorized<S: ShardSys, Q: TypedRequest<GroupRequest
     }
 }
 
-/// The answer to a question that no coordinator is asked.
+/// Builds an error response without calling a coordinator.
 pub(super) fn refuse<Q: TypedRequest<GroupRequest, Answer>>(request: &Request, typed: Q, code: ErrorCode) -> Q::Answer {
     Q::response_from(typed.into_request().refuse(request.version, code))
 }
 
-/// Asks the coordinator of a group.
+/// Sends a request to the coordinator of a group.
 pub(super) async fn call<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
     shard: &Shard<S>,
     request: &Request,
@@ -104,8 +104,8 @@ pub(super) async fn call<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
     Q::response_from(*shard.call(owner, Group(Box::new(group_call))).await)
 }
 
-/// Adds the topics that a handler has refused to the coordinator's answer. `join` moves the partitions of a topic that is there
-/// already, which `key` tells.
+/// Adds the topics that a handler has rejected to the coordinator's response. If a topic with the same `key` is there
+/// already, `join` merges their partitions.
 pub(super) fn add_topics<T, K: Ord>(
     topics: &mut Vec<T>,
     more: Vec<T>,

@@ -1,4 +1,4 @@
-//! What the requests on delegation tokens have in common: who may ask, and how a change is made.
+//! The code that the delegation token APIs share.
 
 use corelane_core::config::SecurityProtocol;
 use corelane_core::metadata::TokenChange;
@@ -11,12 +11,12 @@ use crate::shard::calls::ChangeToken;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 
-/// The value of every timestamp of a refusal.
+/// The value of every timestamp in an error response.
 pub(super) const NO_TIMESTAMP: i64 = -1;
 /// The type of every principal.
 pub(super) const USER: &str = "User";
 
-/// Whether the client may ask for tokens at all: it must have said who it is, and not by a token.
+/// Checks that the client may use the token APIs: it must be authenticated, and not by a token.
 pub(super) fn check_client<S: ShardSys>(shard: &Shard<S>, request: &Request) -> Result<(), ErrorCode> {
     let protocol = shard.settings.config.security.get(request.origin.listener).map(|security| security.protocol);
     let principal = request.peer.principal();
@@ -28,7 +28,7 @@ pub(super) fn check_client<S: ShardSys>(shard: &Shard<S>, request: &Request) -> 
     if is_known && !principal.is_by_token { Ok(()) } else { Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED) }
 }
 
-/// Has shard 0 change a token. Gives it as it then is.
+/// Changes a token on shard 0, and returns its new state.
 pub(super) async fn change<S: ShardSys>(
     shard: &Shard<S>,
     change: TokenChange,
@@ -39,13 +39,13 @@ pub(super) async fn change<S: ShardSys>(
     shard.call(CONTROLLER_SHARD, ChangeToken(change)).await.unwrap_or(Err(ErrorCode::KAFKA_STORAGE_ERROR))
 }
 
-/// A principal in two parts, as responses have it.
+/// Splits a principal into type and name.
 pub(super) fn parts(principal: &str) -> (KafkaString, KafkaString) {
     let (kind, name) = principal.split_once(':').unwrap_or((USER, principal));
     (KafkaString::copied(kind), KafkaString::copied(name))
 }
 
-/// When a token ends that was to be changed. As in Kafka, it depends on the refusal what stands there instead.
+/// The expiry timestamp for the response. As in Kafka, its value after a failure depends on the error.
 pub(super) fn expiry(changed: &Result<DelegationTokenRecord, ErrorCode>) -> i64 {
     match changed {
         Ok(token) => token.expiration_timestamp,

@@ -1,4 +1,4 @@
-//! Requests that only the controllers of a cluster answer. They go on to them byte for byte, and so do the responses.
+//! Forwards requests to the controllers of a cluster. Requests and responses pass through unchanged.
 
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{Reader, Writer};
@@ -12,11 +12,11 @@ use crate::shard::calls::Forward;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 
-/// What only a cluster offers, because its controllers do. They serve all versions.
+/// The APIs that only a cluster offers. Its controllers serve all their versions.
 pub(super) const OF_CONTROLLERS: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
 
-/// Whether a broker of a cluster passes such requests on. AlterConfigs and IncrementalAlterConfigs are not among them: a part of
-/// what they name belongs to this process, and only the rest goes on ([`ask`]).
+/// Whether a broker of a cluster forwards this API. AlterConfigs and IncrementalAlterConfigs are not listed: some of
+/// their resources belong to this process, and only the others are forwarded, by [`send`].
 pub(super) fn is_forwarded(key: ApiKey) -> bool {
     let is_of_controllers = OF_CONTROLLERS.contains(&key);
     is_of_controllers
@@ -41,7 +41,7 @@ pub(super) fn is_forwarded(key: ApiKey) -> bool {
         )
 }
 
-/// Whether this broker looks at such requests before it passes them on.
+/// Whether this broker checks such requests before it forwards them.
 pub(super) fn is_checked_here(key: ApiKey) -> bool {
     matches!(key, ApiKey::CreateDelegationToken | ApiKey::RenewDelegationToken | ApiKey::ExpireDelegationToken)
 }
@@ -54,8 +54,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             let pieces = [bytes::Bytes::copy_from_slice(&size), response];
             Ok(Response::Frame(pieces.into_iter().map(Piece::Bytes).collect(), None))
         }
-        // As in Kafka: a controller that does not know the request's version cannot answer in it. After any other failure the
-        // client connects again, and asks again.
+        // As in Kafka, the connection closes: a controller that lacks the request's version cannot answer in it. After
+        // any other failure the client reconnects and retries.
         Err(error) => {
             let (api, version) = (request.key.name(), request.version);
             let why = if error == ErrorCode::UNSUPPORTED_VERSION { "the controllers lack this version" } else { "" };
@@ -65,7 +65,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
 }
 
-/// Passes on `body` in place of the one that the client has sent. The controllers check and log it as the client's.
+/// Forwards `body` in place of the client's own. The controllers authorize and log it as the client's request.
 ///
 /// # Errors
 /// The controllers have not answered.

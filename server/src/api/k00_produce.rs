@@ -33,7 +33,7 @@ use crate::storage::PartitionKey;
 use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming};
 
 /// Shortest timeout of a request. In Kafka even a timeout of 0 succeeds, because it writes before it checks the time.
-/// Here the way to another shard takes some of the time.
+/// Here the call to another shard takes some of the time.
 const TIMEOUT_MS_MIN: u64 = 1_000;
 /// Last version that carries message formats 0 and 1.
 const VERSION_MAX_WITH_MESSAGES: i16 = 2;
@@ -107,12 +107,12 @@ fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut
         .collect();
 }
 
-/// The place of a result in the response.
+/// The position of a result in the response.
 struct ResultPosition {
     topic: usize,
     partition: usize,
     index: i32,
-    /// Bytes of the records, and where they count if they are refused.
+    /// The size of the records, which is added to `traffic` if they are rejected.
     bytes: usize,
     traffic: Option<Rc<TopicTraffic>>,
 }
@@ -125,8 +125,7 @@ impl ResultPosition {
     }
 }
 
-/// Checks all batches. Gives the response with the errors that are known already, and the batches by the owners that
-/// append them.
+/// Checks all batches. Returns the response with the errors found so far, and the valid batches grouped by owner.
 fn check_batches<S: ShardSys>(
     services: &Services<S>,
     request: &Request,
@@ -189,7 +188,7 @@ fn check_batches<S: ShardSys>(
     (ProduceResponse { responses, ..Default::default() }, appends)
 }
 
-/// The fields of a request that count for each of its batches.
+/// The fields of a request that apply to all its batches.
 struct Produce<'a, S: ShardSys> {
     services: &'a Services<S>,
     request: &'a Request,
@@ -197,12 +196,12 @@ struct Produce<'a, S: ShardSys> {
     access: Access<'a>,
     acks: i16,
     transactional_id: Option<KafkaString>,
-    /// Whether the client may write with this id. Only records of a transaction ask.
+    /// Whether the client may write with this id. Only transactional records trigger the check.
     may_use_id: OnceCell<bool>,
 }
 
 impl<S: ShardSys> Produce<'_, S> {
-    /// Checks the records of one partition as far as that needs no state of the partition; `None` if there are none.
+    /// Runs the checks that need no partition state. Returns `None` if there are no records.
     fn check(
         &self,
         topic: Result<&Arc<Topic>, ErrorCode>,
@@ -228,8 +227,8 @@ impl<S: ShardSys> Produce<'_, S> {
         (-1..=1).contains(&self.acks)
     }
 
-    /// Whether the records belong to a transaction, and the request does not say to which or the client may not write
-    /// there. Invalid acks come first.
+    /// Whether the records are transactional and the request has no transactional id that the client may use. The error
+    /// for invalid acks takes precedence.
     fn lacks_transactional_id(&self, records: &ProducedRecords) -> bool {
         if self.transactional_id.is_some() && !self.access.has_authorizer() {
             return false;
@@ -258,8 +257,8 @@ impl<S: ShardSys> Produce<'_, S> {
         Ok(())
     }
 
-    /// Validates the records if that is quick. Others go on unopened, and a helper thread of the owner validates them:
-    /// there they keep their place in the queue of the partition.
+    /// Validates the records if that is quick. Otherwise a helper thread of the owner validates them, while they keep
+    /// their position in the partition's queue.
     fn check_records(
         &self,
         rules: &Arc<AppendRules>,

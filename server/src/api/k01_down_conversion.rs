@@ -25,7 +25,6 @@ pub(super) async fn convert<S: ShardSys>(
     sys.spawn_blocking(move || down::down_convert(&run, format, first_offset, bytes_max)).await
 }
 
-/// The error code of the partition.
 pub(super) fn error_code(error: ConversionError) -> ErrorCode {
     match error {
         ConversionError::UnknownToOldFormats => ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,

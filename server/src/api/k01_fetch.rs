@@ -1,5 +1,5 @@
-//! Fetch: brings the connection's [subscription](crate::subscription) up to date, waits for more records if there are too few,
-//! and reads them.
+//! Fetch: brings the connection's [subscription](crate::subscription) up to date, waits for more records if there are
+//! too few, and reads them.
 //!
 //! An owner gives a plan: file, position and length. The shard of the connection reads the records, just before it
 //! sends them, so only the plan crosses shards.
@@ -59,7 +59,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             break (read, reservation);
         }
     };
-    // A client needs no rights to name partitions that it cannot read.
+    // Any client can name partitions that it cannot read, so a subscription with many errors is not kept.
     let errors = read.iter().filter(|partition| !partition.taken.result.error.is_none()).count();
     let errors_max = FETCH_SESSION_ERRORS_MAX.min(lease.subscription.table.borrow().len() / 2);
     let is_worth_keeping = !has_long_name && errors <= errors_max;
@@ -90,7 +90,7 @@ fn reader<S: ShardSys>(shard: &Shard<S>, request: &Request, body: &FetchRequest,
     }
 }
 
-/// The broker that a request comes from, unless that is a consumer.
+/// The follower that sent the request; `None` for a consumer.
 fn replica(body: &FetchRequest) -> Option<(NodeId, Option<BrokerEpoch>)> {
     let state = &body.replica_state;
     if state.replica_id >= 0 {
@@ -117,8 +117,8 @@ fn subscribe<S: ShardSys>(
     }
 }
 
-/// Moves the offsets of an old client past batches that convert to no message, as it would ask for them for ever. Gives
-/// whether there were any. Such a client has no session.
+/// Advances the offsets of an old client past batches that convert to no message, which it would otherwise fetch for
+/// ever. Returns whether there were any. Such a client has no session.
 fn skip_unconvertible<File>(fetch: &mut SessionFetch<SessionKey>, read: &[ReadPartition<File>]) -> bool {
     let mut any = false;
     for ((_, wanted), partition) in fetch.wanted.iter_mut().zip(read) {
@@ -130,7 +130,7 @@ fn skip_unconvertible<File>(fetch: &mut SessionFetch<SessionKey>, read: &[ReadPa
     any
 }
 
-/// About what the response takes. Partitions without records hardly count, and are mostly left out.
+/// Estimates the size of the response. Partitions without records are small and mostly omitted, so they are ignored.
 fn response_bytes<File>(read: &[ReadPartition<File>]) -> usize {
     const PARTITION_BYTES: usize = 40;
     let records = read.iter().map(|partition| partition.records.len()).filter(|bytes| *bytes > 0);
@@ -147,7 +147,8 @@ fn count<S: ShardSys>(shard: &Shard<S>, request: &Request, read: &[ReadPartition
     k01_traffic::count(shard, sent, is_of_follower, request.version);
 }
 
-/// Updates the session by a response, and drops the partitions that the response need not mention. Gives the session's id.
+/// Updates the session by a response, and drops the partitions that the response need not mention. Returns the
+/// session's id.
 fn finish<S: ShardSys>(
     services: &Services<S>,
     subscription: &Subscription<S::File>,

@@ -27,7 +27,7 @@ pub(super) struct ReadPartition<File> {
     pub(super) records: Bytes,
     /// Records that are sent from their file.
     pub(super) file: Option<(File, FilePosition, u32)>,
-    /// All batches convert to no message for this old client. The next batch begins here.
+    /// The offset of the next batch, if the batches that were read convert to no message for an old client.
     pub(super) skip_to: Option<Offset>,
 }
 
@@ -72,12 +72,12 @@ pub(super) async fn read_found<S: ShardSys>(
     reservation
 }
 
-/// How the records of one response get to the socket.
+/// Decides how the records of one response reach the socket.
 #[derive(Clone, Copy)]
 struct ReadOptions {
     /// Ranges of at least this size are sent from their file.
     file_bytes_min: u64,
-    /// There is memory for the other records.
+    /// The memory budget allows copying the smaller ranges.
     may_copy: bool,
     /// The message format of an old client.
     format: Option<Format>,

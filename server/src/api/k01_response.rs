@@ -35,7 +35,6 @@ pub(super) fn outcome<File>(partition: &ReadPartition<File>) -> Outcome {
     }
 }
 
-/// The response that has these partitions.
 pub(super) fn respond<S: ShardSys>(
     shard: &Shard<S>,
     request: &Request,
@@ -81,7 +80,7 @@ pub(super) fn respond<S: ShardSys>(
     Ok(Response::Frame(pieces.collect(), Some(reservation)))
 }
 
-/// The leader of a partition, with an error that may come from stale metadata of the client.
+/// The current leader of a partition, if its error may come from stale metadata in the client.
 fn leader_hint<S: ShardSys>(
     shard: &Shard<S>,
     request: &Request,

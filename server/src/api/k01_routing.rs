@@ -1,4 +1,4 @@
-//! Decides for the partitions of a Fetch whether the client may read them here, and which shard is asked.
+//! Authorizes the partitions of a Fetch, and finds the shard that owns each.
 
 use corelane_core::base::{ShardId, TopicId};
 use corelane_core::protocol::ErrorCode;
@@ -18,13 +18,13 @@ use crate::subscription::table::Router;
 /// First version whose clients know zstd (KIP-110).
 const VERSION_WITH_ZSTD: i16 = 10;
 
-/// Routes the partitions of one request, by the metadata and the rights as they are now.
+/// Routes the partitions of one request by the current metadata and ACLs.
 pub(super) struct FetchRouter<'a, S: ShardSys> {
     catalog: ShardCatalog,
     view: ListenerView<'a, S>,
     access: Access<'a>,
     version: i16,
-    /// For a follower, whether it may read. It needs a right on the cluster, and none on topics.
+    /// For a follower, whether it may read. It needs ClusterAction on the cluster, and no topic ACLs.
     may_follow: Option<bool>,
 }
 

@@ -1,7 +1,7 @@
-//! The partitions that a Fetch names, as its session keeps them.
+//! Converts the partitions of a Fetch to the keys of its session.
 //!
-//! This happens before any right is checked. So the partitions of a topic share one copy of its name, and no session keeps a
-//! name that is longer than a topic's can be.
+//! This happens before authorization, so memory is bounded: the partitions of a topic share one copy of its name, and
+//! no session keeps a name that is too long for a topic.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ pub(super) fn begin(
     sessions.begin(SessionRequest { id: body.session_id, epoch, by_id, is_of_follower, wanted, forgotten }, now)
 }
 
-/// Whether a request has a name that is longer than a topic's can be.
+/// Whether a request has a name that is too long for a topic.
 pub(super) fn has_long_name(body: &FetchRequest) -> bool {
     body.topics.iter().any(|topic| topic.topic.len() > TOPIC_NAME_BYTES_MAX)
 }

@@ -1,4 +1,4 @@
-//! Counts what responses to fetches carry, for metrics.
+//! Counts the traffic of Fetch responses, for metrics.
 
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
@@ -14,7 +14,7 @@ pub(super) fn count<S: ShardSys>(
         shard.counters.requests.is_of_follower(version);
     }
     let catalog = shard.catalog();
-    // A topic that was deleted meanwhile gets no counters again.
+    // The counters of a topic that was deleted meanwhile must not be created again.
     for (partition, bytes) in sent.filter(|(partition, _)| catalog.topic_by_id(partition.topic).is_some()) {
         let traffic = shard.counters.traffic.of(partition.topic);
         if is_of_follower {

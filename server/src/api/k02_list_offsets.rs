@@ -82,8 +82,8 @@ fn target(timestamp: i64, version: i16) -> Result<ListTarget, ErrorCode> {
     }
 }
 
-/// The partitions of a request by topic, each once, and whether the request repeats it. Kafka answers a repeated
-/// partition once, with an error.
+/// Groups the partitions of a request by topic, without duplicates, and flags those that were repeated. Kafka answers a
+/// repeated partition once, with an error.
 fn each_once(topics: &[ListOffsetsTopic]) -> Vec<(&KafkaString, Vec<(&ListOffsetsPartition, bool)>)> {
     let mut found = Vec::new();
     let mut positions = BTreeMap::new();
@@ -104,7 +104,7 @@ fn each_once(topics: &[ListOffsetsTopic]) -> Vec<(&KafkaString, Vec<(&ListOffset
     found
 }
 
-/// Version 0: offsets at which segments begin, by the time at which each was last written to.
+/// Version 0: lists the base offsets of segments, selected by their modification time.
 async fn serve_by_segments<S: ShardSys>(
     services: &Services<S>,
     request: &Request,

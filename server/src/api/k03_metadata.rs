@@ -116,7 +116,7 @@ fn once_each(wanted: &[MetadataRequestTopic]) -> impl Iterator<Item = &MetadataR
 fn refused(wanted: &[MetadataRequestTopic]) -> MetadataResponse {
     let refused = wanted.iter().map(|wanted| MetadataResponseTopic {
         error_code: ErrorCode::INVALID_REQUEST,
-        // These versions have no name that is null.
+        // The name is not nullable in these versions.
         name: Some(wanted.name.clone().unwrap_or_default()),
         topic_id: wanted.topic_id,
         ..Default::default()
@@ -130,10 +130,10 @@ fn may_create<S: ShardSys>(shard: &Shard<S>, request: &Request, body: &MetadataR
 }
 
 /// Creates the named topics that do not exist, before the response. Kafka responds that they are unknown and creates
-/// them in the background. Here clients need no second try, and clients that cannot handle the error (pykafka) work. In a
-/// cluster the response waits for the controllers only briefly.
+/// them in the background. Here clients need no second try, and clients that cannot handle the error (pykafka) work. In
+/// a cluster the response waits for the controllers only briefly.
 ///
-/// Returns the names of those that the client may see, if they existed, but not create.
+/// Returns the missing topics that the client may describe but not create.
 async fn create_missing<S: ShardSys>(
     services: &Services<S>,
     request: &Request,

@@ -25,7 +25,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let body: OffsetFetchRequest = request.decode()?;
     let require_stable = body.require_stable;
     let mut seen = BTreeSet::new();
-    // Groups of which all offsets are wanted have one answer each, as `distinct` says.
+    // A request for all offsets of a group is answered only once, even if it is repeated.
     let groups = offset_fetch_groups(&body, request.version).into_iter();
     let groups = groups.filter(|group| group.topics.is_some() || seen.insert(group.group_id.clone()));
     let fetched = each_of(groups.map(|group| fetch(services, request, group, require_stable))).await;
@@ -68,8 +68,7 @@ async fn fetch<S: ShardSys>(
     found
 }
 
-/// Adds the names of topics that are named by id. Removes those that do not exist, and gives their part of the
-/// response.
+/// Adds the names of topics that are named by id. Removes those that do not exist, and returns their results.
 fn take_unknown<S: ShardSys>(shard: &Shard<S>, group: &mut OffsetFetchRequestGroup) -> Vec<OffsetFetchResponseTopics> {
     let catalog = shard.catalog();
     let mut unknown = Vec::new();

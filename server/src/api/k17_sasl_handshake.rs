@@ -1,8 +1,8 @@
 //! SaslHandshake: begins a login by one of the mechanisms that the listener has.
 //!
-//! `connection::login` serves it on listeners with SASL. Here come those that are out of place: after a login without an end,
-//! and on listeners without SASL. Kafka lists this API and SaslAuthenticate on every listener, and clients infer the age of a
-//! broker from them.
+//! `connection::login` serves it during a login. This handler gets only unexpected requests: in a session that never
+//! expires, and on listeners without SASL. Kafka lists this API and SaslAuthenticate on every listener, and clients
+//! infer the age of a broker from them.
 
 use corelane_core::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};

@@ -78,7 +78,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     })
 }
 
-/// The versions of an API, as far as the controllers know them too if its requests go on to them.
+/// The versions of an API. Those of a forwarded API are limited to the versions that the controllers know.
 fn passed_on(catalog: &Catalog, api: &(ApiKey, RangeInclusive<i16>)) -> Option<ApiVersion> {
     let ours = entry(api);
     match catalog.start.controller_versions.get().filter(|_| is_forwarded(api.0)) {

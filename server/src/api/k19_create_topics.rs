@@ -66,7 +66,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                         configs: Some(Vec::new()),
                         ..Default::default()
                     },
-                    // The client has made it, and does not see its settings.
+                    // The client may create the topic, but may not describe its settings.
                     Ok(created) if request.version >= VERSION_WITH_DETAILS && !access.sees_configs(&name) => {
                         CreatableTopicResult {
                             name: name.into(),
@@ -113,7 +113,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&CreateTopicsResponse { topics, ..Default::default() })
 }
 
-/// Takes out the topics that the client may not create, and gives their part of the response.
+/// Removes the topics that the client may not create, and returns their results.
 fn take_denied(access: &Access<'_>, body: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
     if !access.has_authorizer() || access.has_cluster(Operation::CREATE) {
         return Vec::new();
@@ -128,8 +128,8 @@ fn take_denied(access: &Access<'_>, body: &mut CreateTopicsRequest) -> Vec<Creat
     denied.map(|topic| refused(topic.name.to_string(), &error)).collect()
 }
 
-/// Takes out the topics that are too much for the client's quota, and gives their part of the response. Topics that cannot be
-/// made do not count.
+/// Removes the topics that exceed the client's quota, and returns their results. Topics that cannot be created do not
+/// count.
 async fn take_throttled<S: ShardSys>(
     services: &Services<S>,
     request: &Request,

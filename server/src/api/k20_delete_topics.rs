@@ -66,8 +66,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&DeleteTopicsResponse { responses, ..Default::default() })
 }
 
-/// Takes out the topics that the client may not delete, and gives their part of the response. A client that may not even
-/// describe a topic does not learn the name that belongs to an id.
+/// Removes the topics that the client may not delete, and returns their results. A client that may not even describe a
+/// topic does not learn the name that belongs to an id.
 fn take_denied<S: ShardSys>(
     services: &Services<S>,
     request: &Request,
@@ -100,7 +100,7 @@ fn take_denied<S: ShardSys>(
     refused.collect()
 }
 
-/// Takes out the topics whose deletion is too much for the client's quota, and gives their part of the response.
+/// Removes the topics whose deletion exceeds the client's quota, and returns their results.
 async fn take_throttled<S: ShardSys>(
     services: &Services<S>,
     request: &Request,

@@ -1,6 +1,6 @@
 //! DeleteRecords: deletes the oldest records of partitions.
 //!
-//! The new starts of the logs are on the device before the response leaves, and followers have deleted the same.
+//! Before the response is sent, the new log start offsets are durable and the followers have deleted the same records.
 
 use corelane_core::base::Offset;
 use corelane_core::limits::{DELETE_RECORDS_RETRY_MS, DELETE_RECORDS_TRIES_MAX};
@@ -77,7 +77,7 @@ fn may_delete(catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
     }
 }
 
-/// Writes down where the logs begin. On a full disk this is tried again, because the deletion is about to free room.
+/// Checkpoints the log start offsets. Retries on a full disk, because the deletion is about to free space.
 async fn write_checkpoints<S: ShardSys>(shard: &Shard<S>) -> Result<(), ErrorCode> {
     let mut tries = 0;
     loop {

@@ -1,7 +1,7 @@
 //! AddPartitionsToTxn: adds partitions to transactions.
 //!
-//! Up to version 3, clients do so before they write. Later versions are for brokers: the leaders of partitions ask for the
-//! producers that write there (KIP-890).
+//! Up to version 3, clients send it before they write. Later versions are for brokers: a partition leader sends it on
+//! behalf of its producers (KIP-890).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,13 +76,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
 /// The error for a partition that does not exist.
 const MISSING: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
 
-/// Answers the leader of partitions about one of its producers.
+/// Verifies or adds the partitions of one transaction for their leader.
 async fn serve_leader<S: ShardSys>(
     services: &Services<S>,
     body: AddPartitionsToTxnTransaction,
 ) -> AddPartitionsToTxnResult {
     let catalog = services.shard.catalog();
-    // Each claim hashes the transactional id, so a partition that is named again is claimed once.
+    // Each verification hashes the transactional id, so a repeated partition is verified only once.
     let is_complete = has_all(&catalog, &body.topics);
     let distinct: BTreeSet<(&str, i32)> = named(&body.topics).filter(|_| is_complete).collect();
     let verifications = distinct.into_iter().map(|(topic, index)| {

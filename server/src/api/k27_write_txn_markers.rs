@@ -1,5 +1,5 @@
-//! WriteTxnMarkers: ends transactions in single partitions. Coordinators on other brokers send it, and so do operators for
-//! hanging transactions, which no coordinator knows any more (KIP-664).
+//! WriteTxnMarkers: ends transactions in single partitions. Coordinators on other brokers send it, and so do operators
+//! for hanging transactions, which no coordinator knows any more (KIP-664).
 
 use corelane_core::base::{ProducerEpoch, ProducerId};
 use corelane_core::limits::{COORDINATOR_MARKER_WAIT_MS, MARKER_WAIT_MS_MAX};
@@ -22,7 +22,7 @@ use crate::shard::calls::WriteMarkers;
 use crate::storage::PartitionKey;
 use crate::storage::append::MarkerItem;
 
-/// Both Apache Kafka and Corelane begin the client id of a coordinator so.
+/// The prefix of a coordinator's client id, in both Apache Kafka and Corelane.
 const BROKER_CLIENT_ID_PREFIX: &str = "broker-";
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
@@ -41,7 +41,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let topics = marker.topics.iter();
         topics.map(move |topic| (&topic.name, topic.partition_indexes.iter().map(move |index| (*index, marker))))
     });
-    // Replicas may take for ever. A coordinator asks again, and other markers share its request. An operator's tool does not.
+    // Replication may stall. A coordinator gets a short wait, because it retries and other markers share its request.
+    // An operator's tool does not retry.
     let is_coordinator = request.client_id.as_deref().is_some_and(|id| id.starts_with(BROKER_CLIENT_ID_PREFIX));
     let wait_ms = if is_coordinator { COORDINATOR_MARKER_WAIT_MS } else { MARKER_WAIT_MS_MAX };
     let deadline = shard.is_in_cluster().then(|| shard.sys.now().plus_ms(wait_ms));

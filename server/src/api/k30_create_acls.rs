@@ -1,4 +1,4 @@
-//! CreateAcls: adds access control lists. They act on every shard before the response.
+//! CreateAcls: adds access control lists. Every shard applies them before the response is sent.
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_acls_request::AclCreation;
@@ -45,7 +45,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&CreateAclsResponse { results, ..Default::default() })
 }
 
-/// Kafka 4.3 stores such an ACL too, and it never holds for anybody.
+/// Warns of ACLs for address ranges while the metadata version lacks them. As in Kafka 4.3, such an ACL is stored but
+/// never matches.
 fn warn_of_idle_ranges<S: ShardSys>(shard: &Shard<S>, creations: &[AclCreation]) {
     if !shard.catalog().image.acls.has_address_ranges && creations.iter().any(|creation| creation.host.contains('/')) {
         tracing::warn!(

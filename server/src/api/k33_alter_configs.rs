@@ -65,8 +65,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&AlterConfigsResponse { responses: responses.collect(), ..Default::default() })
 }
 
-/// For each resource the error code and message, if the client may not change its settings. This is asked before anybody
-/// looks at the new values.
+/// Returns an error for each resource whose settings the client may not change. Authorization comes before validation.
 pub(super) fn denied<'a, S: ShardSys>(
     services: &Services<S>,
     request: &Request,
@@ -101,12 +100,10 @@ pub(super) fn name_node<S: ShardSys>(shard: &Shard<S>, request: &Request, kind: 
     }
 }
 
-/// Type and name of a resource.
 type Resource = (i8, KafkaString);
-/// Error code and message.
 type Outcome = (ErrorCode, Option<KafkaString>);
 
-/// The outcome for each resource. The controllers answer in an order of their own, and only once about a repeated resource.
+/// Returns the outcomes in request order. The controllers use their own order, and list a repeated resource only once.
 pub(super) fn in_order(
     answered: &Result<BTreeMap<Resource, Outcome>, ApiError>,
     resources: impl Iterator<Item = Resource>,

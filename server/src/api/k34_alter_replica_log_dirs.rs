@@ -1,4 +1,5 @@
-//! AlterReplicaLogDirs: moves replicas to another data directory. Nothing moves yet: only what a replica is in is accepted.
+//! AlterReplicaLogDirs: moves replicas to another data directory. Moves are not implemented, so only a replica's
+//! current directory is accepted.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -24,7 +24,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         return request.respond(&DescribeLogDirsResponse { error_code, ..Default::default() });
     }
     let wanted: Option<BTreeSet<(&str, i32)>> = body.topics.as_ref().map(|topics| {
-        // No topic has a longer name, and each of its partitions would compare it.
+        // No topic has a longer name, and it would be compared once for each partition.
         let topics = topics.iter().filter(|topic| topic.topic.len() <= TOPIC_NAME_BYTES_MAX);
         let named = topics.flat_map(|topic| topic.partitions.iter().map(|index| (&*topic.topic, *index)));
         named.collect()

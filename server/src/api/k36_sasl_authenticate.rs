@@ -1,7 +1,7 @@
 //! SaslAuthenticate: a step of a login.
 //!
-//! `connection::login` serves it on listeners with SASL. Here come those that are out of place. Without SASL a connection
-//! counts as logged in from the start, as in Kafka.
+//! `connection::login` serves it during a login. This handler gets only requests that arrive at other times. As in
+//! Kafka, a connection without SASL counts as authenticated from the start.
 
 use bytes::Bytes;
 use corelane_core::protocol::ErrorCode;
@@ -19,13 +19,13 @@ pub(super) async fn serve<S: ShardSys>(_services: &Services<S>, request: &Reques
     error_response(request, ErrorCode::ILLEGAL_SASL_STATE, message.to_owned())
 }
 
-/// What the client sends in this step.
+/// Decodes the client's SASL token.
 pub(crate) fn token(request: &Request) -> Result<Bytes, ServeError> {
     let body: SaslAuthenticateRequest = request.decode()?;
     Ok(body.auth_bytes)
 }
 
-/// The broker's part of the step. The last one says for how long the client may stay, or 0 if there is no end.
+/// Responds with the broker's SASL token. The last step carries the session lifetime, or 0 for no limit.
 pub(crate) fn answer<F>(request: &Request, token: Bytes, lifetime_ms: u64) -> Result<Response<F>, ServeError> {
     let session_lifetime_ms = i64::try_from(lifetime_ms).unwrap_or(i64::MAX);
     // Kafka's text is empty here, not null.

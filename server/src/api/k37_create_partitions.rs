@@ -61,7 +61,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&CreatePartitionsResponse { results, ..Default::default() })
 }
 
-/// Takes out the topics that the client may not change.
+/// Removes the topics that the client may not change.
 fn take_denied(access: &Access<'_>, body: &mut CreatePartitionsRequest) -> Vec<CreatePartitionsTopic> {
     if !access.has_authorizer() {
         return Vec::new();
@@ -74,8 +74,8 @@ fn take_denied(access: &Access<'_>, body: &mut CreatePartitionsRequest) -> Vec<C
     body.topics.extract_if(.., is_denied).collect()
 }
 
-/// Takes out the topics whose new partitions are too much for the client's quota, and gives their part of the response.
-/// Topics that cannot get them do not count.
+/// Removes the topics whose new partitions exceed the client's quota, and returns their results. Topics that fail
+/// validation do not count.
 async fn take_throttled<S: ShardSys>(
     services: &Services<S>,
     request: &Request,

@@ -1,4 +1,5 @@
-//! CreateDelegationToken: gives the client a token by which others can log in as it, or as another user (KIP-48, KIP-373).
+//! CreateDelegationToken: issues a token that authenticates its holder as the client, or as another user (KIP-48,
+//! KIP-373).
 
 use corelane_core::metadata::TokenChange;
 use corelane_core::protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
@@ -68,7 +69,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&answer)
 }
 
-/// What a broker asks before the controllers do.
+/// The checks that a broker makes before the controllers see the request.
 fn check<S: ShardSys>(
     services: &Services<S>,
     request: &Request,

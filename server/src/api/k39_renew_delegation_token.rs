@@ -1,4 +1,4 @@
-//! RenewDelegationToken: has a token live longer.
+//! RenewDelegationToken: extends the lifetime of a token.
 
 use corelane_core::metadata::TokenChange;
 use corelane_core::protocol::ErrorCode;

@@ -1,4 +1,4 @@
-//! ExpireDelegationToken: has a token end, now or at some time. Who has logged in by it stays until then.
+//! ExpireDelegationToken: expires a token, now or after a period. Sessions that used it remain valid until then.
 
 use corelane_core::metadata::TokenChange;
 use corelane_core::protocol::ErrorCode;

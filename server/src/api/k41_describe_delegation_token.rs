@@ -1,5 +1,5 @@
-//! DescribeDelegationToken: lists tokens with their signatures, which are passwords. A client sees those that it owns or may
-//! renew, and others only with the right to.
+//! DescribeDelegationToken: lists tokens with their HMACs, which are passwords. A client sees the tokens that it owns
+//! or may renew. It needs an ACL to see others.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +39,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let catalog = shard.catalog();
     let tokens = catalog.image.delegation_tokens().filter(|token| {
         let mut named = token.renewers.iter().chain([&token.owner]);
-        // No list is everybody, and an empty one nobody.
+        // A null list selects all owners, and an empty list selects none.
         owners.as_ref().is_none_or(|owners| named.any(|name| owners.contains(&**name)))
             && (may_renew(token, &client)
                 || access.lists(ResourceType::DELEGATION_TOKEN, &token.token_id)

@@ -59,7 +59,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&ElectLeadersResponse { replica_election_results, ..Default::default() })
 }
 
-/// The response to a request that is refused as a whole: the error stands at each named partition too.
+/// The response to a request that is rejected as a whole. Each named partition repeats the error.
 fn refused(body: ElectLeadersRequest, error_code: ErrorCode, message: KafkaString) -> ElectLeadersResponse {
     let refused =
         |index: i32| PartitionResult { partition_id: index, error_code, error_message: Some(message.clone()) };

@@ -51,7 +51,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         _ => outcomes(shard.call(CONTROLLER_SHARD, IncrementalAlterConfigs(command)).await, others),
     }
     .into_iter();
-    // This node's name is the only one that is right.
+    // Only this node's id is a valid resource name.
     let node = shard.settings.config.node_id.to_string();
     let is_named_twice = loggers.iter().filter(|resource| *resource.resource_name == *node).nth(1).is_some();
     let mut of_loggers = loggers.iter().map(|resource| match level_changes(resource, &node, is_named_twice) {
@@ -92,7 +92,7 @@ enum LoggerResourceError {
     Duplicate,
 }
 
-/// The changes to the levels of `node`'s loggers. The error says why the resource is not this node.
+/// Returns the requested level changes, if the resource is `node`.
 fn level_changes<'a>(
     resource: &'a AlterConfigsResource,
     node: &str,

@@ -55,7 +55,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     })
 }
 
-/// The error for an assignment, in Kafka's words; `None` if the replicas are there already.
+/// The error for an assignment, with Kafka's message; `None` if the replicas are there already.
 fn judge(replicas: Option<&[i32]>, node: i32) -> Option<(ErrorCode, Option<String>)> {
     let Some(replicas) = replicas else {
         return Some((ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, None));

@@ -16,7 +16,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let body: ListPartitionReassignmentsRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into());
-        // As in Kafka, it names what was asked for.
+        // As in Kafka, the error response lists the requested partitions.
         let partition = |index: &i32| OngoingPartitionReassignment { partition_index: *index, ..Default::default() };
         let topics = body.topics.into_iter().flatten().map(|topic| OngoingTopicReassignment {
             name: topic.name,

@@ -48,7 +48,7 @@ fn entries(body: &DescribeClientQuotasRequest, quotas: &ClientQuotas) -> Vec<Ent
         let entity: Vec<(KafkaString, Option<KafkaString>)> = entity.parts().collect();
         let is_selected = body.components.iter().all(|component| {
             entity.iter().any(|(kind, name)| {
-                // The default entity has no name, and a filter for it no text.
+                // The default entity has a null name, and its filter has a null match string.
                 *kind == component.entity_type && (component.match_type == SPECIFIED || *name == component.r#match)
             })
         });
@@ -61,7 +61,7 @@ fn entries(body: &DescribeClientQuotasRequest, quotas: &ClientQuotas) -> Vec<Ent
     entries
 }
 
-/// The error for a wrong filter, in Kafka's words.
+/// The error for a wrong filter, with Kafka's message.
 fn fault(body: &DescribeClientQuotasRequest) -> Option<(ErrorCode, String)> {
     let mut seen = BTreeSet::new();
     let wrong_component = body.components.iter().find_map(|component| {

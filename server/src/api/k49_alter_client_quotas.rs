@@ -1,5 +1,5 @@
-//! AlterClientQuotas: sets and removes the quotas of clients and addresses (KIP-546). They act on every shard before the
-//! response.
+//! AlterClientQuotas: sets and removes the quotas of clients and addresses (KIP-546). Every shard applies them before
+//! the response is sent.
 
 use corelane_core::metadata::{AlteredQuotas, named_address};
 use corelane_core::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
@@ -43,7 +43,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() })
 }
 
-/// Takes out the entries about hosts that nobody knows, and gives their answers.
+/// Removes the entries whose hosts cannot be resolved, and returns their errors.
 async fn take_unresolvable<S: ShardSys>(shard: &Shard<S>, body: &mut AlterClientQuotasRequest) -> Vec<AlteredQuotas> {
     let mut answers = Vec::new();
     for entry in std::mem::take(&mut body.entries) {

@@ -1,5 +1,4 @@
-//! DescribeUserScramCredentials: lists the users who can log in by SCRAM (KIP-554), without what would give their passwords
-//! away.
+//! DescribeUserScramCredentials: lists the users that have SCRAM credentials (KIP-554). It omits salts and keys.
 
 use std::collections::BTreeMap;
 

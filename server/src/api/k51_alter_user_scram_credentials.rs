@@ -1,5 +1,5 @@
-//! AlterUserScramCredentials: sets and deletes the credentials by which users log in by SCRAM (KIP-554). They hold for logins
-//! from then on; those who have logged in stay.
+//! AlterUserScramCredentials: sets and deletes SCRAM credentials (KIP-554). Changes apply to later logins, and existing
+//! sessions continue.
 
 use std::collections::BTreeSet;
 

@@ -54,7 +54,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&DescribeProducersResponse { topics: topics.collect(), ..Default::default() })
 }
 
-/// Why no partition of a topic can be described, in Kafka's words.
+/// The error that applies to all partitions of a topic, with Kafka's message.
 fn topic_error(catalog: &Catalog, name: &str) -> Option<(ErrorCode, String)> {
     if let Err(error) = check_topic_name(quoted(name)) {
         return Some((ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()));

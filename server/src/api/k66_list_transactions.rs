@@ -19,7 +19,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let body: ListTransactionsRequest = request.decode()?;
     let shard = &services.shard;
     let failed = |code: ErrorCode| ListTransactionsResponse { error_code: code, ..Default::default() };
-    // A pattern needs no rights, so helper threads compile and match it.
+    // Any client may send a pattern, so helper threads compile and match it.
     let pattern = match body.transactional_id_pattern.filter(|text| !text.is_empty()) {
         None => None,
         Some(text) => match services.coordination.patterns.run(&shard.sys, move || pattern::of_request(&text)).await {
@@ -32,7 +32,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     };
     let (mut states, unknown_state_filters): (Vec<_>, _) =
         body.state_filters.into_iter().partition(|name| TransactionState::of_name(name).is_some());
-    // Each transaction is compared with each of them.
+    // Duplicates are removed because each transaction is compared with each state.
     states.sort_unstable();
     states.dedup();
     let filter = ListFilter {

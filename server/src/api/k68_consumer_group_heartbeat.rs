@@ -23,7 +23,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     request.respond(&coordinator::call(&services.shard, request, &group_id, body).await)
 }
 
-/// Whether the client may take part in the group and see the topics that it names. The coordinator checks those of a pattern.
+/// Checks that the client may read the group and describe the topics that it names. The coordinator checks the topics
+/// that match a pattern.
 fn check(access: &Access<'_>, body: &ConsumerGroupHeartbeatRequest) -> Result<(), ErrorCode> {
     access.group(Operation::READ, &body.group_id)?;
     body.subscribed_topic_names.iter().flatten().try_for_each(|topic| access.topic(Operation::DESCRIBE, topic))

@@ -1,4 +1,4 @@
-//! GetTelemetrySubscriptions: tells a client which of its own metrics are wanted (KIP-714).
+//! GetTelemetrySubscriptions: lists the metrics that a client should push (KIP-714).
 
 use corelane_core::base::Uuid;
 use corelane_core::protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
@@ -10,7 +10,7 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-/// The best first.
+/// In order of preference.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
@@ -43,7 +43,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         accepted_compression_types: CODECS.iter().map(|codec| *codec as i8).collect(),
         push_interval_ms: wanted.interval_ms,
         telemetry_max_bytes: i32::try_from(telemetry::bytes_max(shard)).unwrap_or(i32::MAX),
-        // Counters are to be shown as they are at the client.
+        // Cumulative counters can be exported unchanged.
         delta_temporality: false,
         requested_metrics: wanted.metrics.into_iter().map(KafkaString::from).collect(),
         ..Default::default()

@@ -30,7 +30,7 @@ fn take<S: ShardSys>(services: &Services<S>, request: &Request, push: PushTeleme
     if push.metrics.is_empty() || wanted.metrics.is_empty() {
         return Ok(());
     }
-    // They must not hold the whole frame, nor the memory of a large request.
+    // The copy keeps the queued metrics from holding the whole frame in memory.
     let metrics = bytes::Bytes::copy_from_slice(&push.metrics);
     let push = ClientPush { client, interval_ms: wanted.interval_ms, codec, metrics, bytes_max };
     // The client sends its metrics again after its interval.

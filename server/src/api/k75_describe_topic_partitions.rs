@@ -86,7 +86,8 @@ fn refused(body: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResp
     DescribeTopicPartitionsResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// Describes at most `room` partitions of a topic from `first` on. Gives the next partition too, if there is one.
+/// Describes at most `capacity` partitions of a topic from `first` on. Also returns the next partition, if there is
+/// one.
 fn describe<S: ShardSys>(
     view: &ListenerView<'_, S>,
     catalog: &Catalog,

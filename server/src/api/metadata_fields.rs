@@ -37,7 +37,7 @@ pub(super) fn leading_brokers<S: ShardSys>(
     leaders: impl Iterator<Item = NodeId>,
 ) -> Vec<Broker> {
     let leaders: Vec<NodeId> = leaders.collect();
-    // This is nearly always so.
+    // The common case.
     if leaders.is_empty() {
         return Vec::new();
     }
@@ -49,7 +49,6 @@ pub(super) fn wants_leader(error: ErrorCode) -> bool {
     matches!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH)
 }
 
-/// The fields of a partition.
 pub(super) struct PartitionFields {
     pub(super) error_code: ErrorCode,
     pub(super) leader_id: NodeId,

@@ -1,5 +1,5 @@
-//! The handlers of requests. Each API key has a file, whose `serve` decodes the request, asks the owners of the data
-//! and encodes the response.
+//! The request handlers. Each API key has a file, whose `serve` decodes the request, calls the owners of the data and
+//! encodes the response.
 //!
 //! [`SERVED`] lists the APIs and versions that ApiVersions advertises and the broker accepts. A version is listed only
 //! if every field of it works. As in Kafka, any other request closes the connection.
@@ -104,8 +104,8 @@ macro_rules! apis {
         /// The APIs that are served, and in which versions.
         pub const SERVED: &[(ApiKey, RangeInclusive<i16>)] = &[$((ApiKey::$api, $versions),)*];
 
-        /// Runs the handler of a request. Each API has a future of its own, so one that waits takes the memory that its
-        /// handler needs, not what the largest handler would.
+        /// Runs the handler of a request. Each API has its own future, so a waiting request takes only the memory of
+        /// its own handler and not that of the largest.
         fn handle<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S> {
             let goes_on = forwarded::is_forwarded(request.key) && !forwarded::is_checked_here(request.key);
             if goes_on && services.shard.is_in_cluster() {
@@ -211,8 +211,8 @@ fn served(is_in_cluster: bool) -> impl Iterator<Item = (ApiKey, RangeInclusive<i
     SERVED.iter().cloned().chain(of_controllers.map(|key| (key, key.versions())))
 }
 
-/// Tells for each name in a request whether to answer it. Of names that come again, only the first are answered: a name has a
-/// few bytes, and the answer about it may take thousands of times as many.
+/// Returns a filter that limits how many repeated names of a request are answered. A name has a few bytes, and its
+/// result may take thousands of times as many.
 fn without_repeats<T: Ord>() -> impl FnMut(T) -> bool {
     let (mut seen, mut repeats) = (BTreeSet::new(), 0);
     move |name| {
@@ -222,7 +222,7 @@ fn without_repeats<T: Ord>() -> impl FnMut(T) -> bool {
     }
 }
 
-/// A topic's name for a message that stands at each of its partitions. A request may name a topic with 32 KB.
+/// Truncates a topic name for an error message that each partition repeats. A name in a request may have 32 KB.
 fn quoted(name: &str) -> &str {
     &name[..name.floor_char_boundary(QUOTED_NAME_BYTES_MAX)]
 }

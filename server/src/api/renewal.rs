@@ -1,5 +1,5 @@
-//! New key stores and trust stores of this broker: they are opened before a request for them is recorded, so that the client
-//! learns what is wrong with them.
+//! Validates new key stores and trust stores of this broker. They are opened before the change is recorded, so that the
+//! client gets the error.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use corelane_core::protocol::wire::KafkaString;
 
 use crate::shard::{Shard, ShardSys};
 
-/// What settings of single listeners begin with.
+/// The prefix of per-listener settings.
 const OF_LISTENERS: &str = "listener.name.";
 
 /// New stores cannot be used.
@@ -24,8 +24,8 @@ enum RenewalError {
     Store(#[from] ConfigError),
 }
 
-/// The error code and message for a resource whose new settings name stores that cannot be used. `is_incremental`: settings
-/// that are not named stay.
+/// Returns an error if the new settings of a resource name unusable stores. With `is_incremental`, settings that the
+/// request does not name keep their values.
 pub(super) async fn store_error<S: ShardSys>(
     shard: &Shard<S>,
     kind: i8,

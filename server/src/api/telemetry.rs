@@ -1,4 +1,4 @@
-//! What both requests of client telemetry need.
+//! The code that GetTelemetrySubscriptions and PushTelemetry share.
 
 use corelane_core::base::Uuid;
 use corelane_core::protocol::ApiKey;
@@ -23,7 +23,7 @@ pub(super) fn client(request: &Request, instance: Uuid) -> TelemetryClient {
     }
 }
 
-/// Bytes that one push may have, compressed and opened (`telemetry.max.bytes`).
+/// The size limit of one push, both compressed and decompressed (`telemetry.max.bytes`).
 pub(super) fn bytes_max<S: ShardSys>(shard: &Shard<S>) -> usize {
     let set = shard.settings.config.value("telemetry.max.bytes").and_then(|text| text.trim().parse().ok());
     set.unwrap_or(1024 * 1024)

@@ -13,7 +13,7 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-/// Asks the coordinator of a transactional id.
+/// Sends a request to the coordinator of a transactional id.
 pub(super) async fn call<S: ShardSys, Q: TypedRequest<TransactionRequest, Answer>>(
     services: &Services<S>,
     request: &Request,
@@ -31,7 +31,7 @@ pub(super) async fn call<S: ShardSys, Q: TypedRequest<TransactionRequest, Answer
     Q::response_from(services.coordination.ask_transaction(transactional_id, body).await)
 }
 
-/// Adds partitions to a transaction, for a client that does so itself.
+/// Adds partitions to a transaction, for clients that request this explicitly.
 pub(super) async fn add<S: ShardSys>(
     services: &Services<S>,
     request: &Request,
@@ -45,12 +45,11 @@ pub(super) async fn add<S: ShardSys>(
     call(services, request, &id, body).await.err().unwrap_or(ErrorCode::NONE)
 }
 
-/// The producer that a request names.
 pub(super) fn producer(id: i64, epoch: i16) -> ProducerIdAndEpoch {
     ProducerIdAndEpoch { id: ProducerId(id), epoch: ProducerEpoch(epoch) }
 }
 
-/// The partition that a request names. The name is copied, so it does not keep the frame in memory.
+/// Copies the topic name, so that the result does not keep the frame in memory.
 pub(super) fn partition(topic: &str, index: i32) -> TopicPartition {
     TopicPartition { topic: KafkaString::copied(topic), index: PartitionIndex(index) }
 }

@@ -26,7 +26,7 @@ pub(super) struct InProgress<S: ShardSys> {
 }
 
 impl<S: ShardSys> InProgress<S> {
-    /// Queues the response if it is ready now; the caller then flushes the queue. Otherwise a task takes over.
+    /// Queues the response if it is ready now; the caller then flushes the queue. Otherwise spawns a task.
     pub(super) fn finish_or_spawn(mut self, shard: &Shard<S>, responses: &Rc<ResponseQueue<S>>) {
         match poll_once::<S>(&mut self.handler) {
             Poll::Ready(response) => responses.complete(self.number, response, shard.sys.now()),

@@ -1,9 +1,9 @@
 //! Receiving large requests.
 //!
-//! A request of which less than [`EXACT_RECEIVE_BYTES_MIN`] are missing comes through buffers that the connections of a
-//! shard share, and is copied once, unless it is [read ahead](super::read_ahead). The rest of a larger request is
-//! received straight into its place. Its memory is reserved before, in two steps, because any client can announce a
-//! large request: first for a part, and for all of it once that part has come.
+//! If fewer than [`EXACT_RECEIVE_BYTES_MIN`] bytes of a request are missing, they arrive through the shard's shared
+//! buffers and are copied once, unless they are [read ahead](super::read_ahead). The rest of a larger request is
+//! received straight into its own buffer. Its memory is reserved in two steps, because any client can announce a large
+//! request: first for one part, and for the rest once that part has arrived.
 
 use bytes::BytesMut;
 use corelane_core::base::Monotonic;
@@ -42,12 +42,11 @@ pub(super) enum Step {
 }
 
 impl LargeRequest {
-    /// Whether it holds memory.
     pub(super) fn holds_memory(&self) -> bool {
         !self.memory.is_empty()
     }
 
-    /// Resets the state for the next request. Gives the memory of the complete one, which its handler holds from now
+    /// Resets the state for the next request. Returns the memory of the complete one, which its handler holds from now
     /// on.
     pub(super) fn complete(&mut self) -> Vec<RequestMemory> {
         std::mem::take(self).memory
@@ -86,8 +85,8 @@ impl LargeRequest {
         (spare < missing && spare < EXACT_RECEIVE_BYTES_MIN).then_some(missing)
     }
 
-    /// Makes room for the part that `memory` was reserved for, and for the size of the next request. Gives the number
-    /// of bytes that may be received now.
+    /// Grows the buffer by the part that `memory` was reserved for, and by the size field of the next request. Returns
+    /// the number of bytes that may be received now.
     pub(super) fn grow(
         &mut self,
         memory: RequestMemory,
@@ -115,7 +114,7 @@ impl LargeRequest {
     }
 }
 
-/// The number of bytes of a large request, and of the size behind it, that the buffer has room for.
+/// How many bytes of a large request, and of the size field after it, fit into the buffer.
 fn receivable(buffer: &BytesMut, missing: usize) -> usize {
     (missing + SIZE_BYTES).min(buffer.capacity() - buffer.len())
 }
@@ -128,7 +127,7 @@ fn is_quick(came_bytes: usize, elapsed_ms: u64) -> Option<bool> {
     (elapsed_ms >= QUICK_PROOF_MS).then_some(false)
 }
 
-/// Waits for memory. The socket is not read meanwhile. Gives `None` if the connection is closed before there is some.
+/// Waits for memory. The socket is not read meanwhile. Returns `None` if the connection is closed before there is some.
 pub(super) async fn wait_for_memory<S: ShardSys>(
     shard: &Shard<S>,
     budget: &RequestBudget,

@@ -48,7 +48,6 @@ impl Liveness {
         self.check_at.set(at);
     }
 
-    /// Whether the connection waits for memory.
     pub(crate) fn waits_for_memory(&self) -> bool {
         self.waits_for_memory.get()
     }
@@ -57,7 +56,7 @@ impl Liveness {
         self.waits_for_memory.set(waits);
     }
 
-    /// Notes that `came_bytes` have come of a large request, which holds memory since `since`.
+    /// Notes that `came_bytes` of a large request have arrived. The request has held memory since `since`.
     pub(super) fn receives_large(&self, since: Monotonic, came_bytes: usize) {
         self.due.set(Some(since.plus_ms(FRAME_WAIT_MS + came_bytes as u64 / FRAME_BYTES_PER_MS_MIN)));
     }

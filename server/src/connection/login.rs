@@ -2,7 +2,7 @@
 //!
 //! Until a client has logged in, its requests are served here, one at a time: ApiVersions, SaslHandshake, and then the
 //! mechanism's tokens, in SaslAuthenticate requests or, after version 0 of SaslHandshake, as bare frames. Anything else
-//! closes the connection. A client whose session ends may log in anew on the same connection (KIP-368), and comes here again.
+//! closes the connection. Re-authentication on the same connection (KIP-368) is served here too.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -36,16 +36,16 @@ use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardCatalog, ShardSys};
 use crate::transport::Transport;
 
-/// What logins on one listener are checked against.
+/// The credentials that logins on one listener are checked against.
 struct KnownUsers<'a> {
     sasl: &'a SaslConfig,
     catalog: ShardCatalog,
-    /// By which bearer tokens are signed.
+    /// The keys that verify bearer tokens.
     keys: Option<Arc<KeySet>>,
     /// The delegation token that the client names.
     token: Option<TokenLogin>,
     now: Timestamp,
-    /// A token names a key that is not there.
+    /// Set when a bearer token names an unknown key.
     lacks_key: Cell<bool>,
 }
 
@@ -58,7 +58,7 @@ impl Users for KnownUsers<'_> {
         self.catalog.image.scram_credential(name, hash)
     }
 
-    /// The id of the cluster is random, and only those who have logged in can ask for it.
+    /// The cluster id is random, and only authenticated clients can request it.
     fn secret(&self) -> &[u8] {
         self.catalog.start.cluster_id.as_bytes()
     }
@@ -89,15 +89,15 @@ pub(super) struct Login<'a, S: ShardSys> {
     pub(super) connections: &'a Connections<S>,
     pub(super) transport: &'a Transport<S>,
     pub(super) responses: &'a Rc<ResponseQueue<S>>,
-    /// The client, which is nobody yet, or logs in anew.
+    /// The client. It is anonymous unless it re-authenticates.
     pub(super) peer: &'a Rc<Peer>,
     pub(super) sasl: &'a SaslConfig,
-    /// Of its large frames. The handshake and the mechanism may keep them until the login ends.
+    /// The memory of large frames. The handshake and the mechanism may keep these until the login ends.
     pub(super) memory: RefCell<Vec<RequestMemory>>,
 }
 
 impl<S: ShardSys> Login<'_, S> {
-    /// Serves requests until the client has logged in. `buffer` has received bytes, before and after.
+    /// Serves requests until the client has logged in. `buffer` holds the unprocessed bytes, on entry and on return.
     pub(super) async fn run(&self, buffer: &mut BytesMut) -> Result<(Principal, LoginSession), End<S>> {
         let in_time = async {
             let mut allows_api_versions = true;
@@ -116,7 +116,7 @@ impl<S: ShardSys> Login<'_, S> {
         self.within_time(in_time).await
     }
 
-    /// Lets a client log in anew that has sent this SaslHandshake. It must stay who it is.
+    /// Re-authenticates a client that has sent this SaslHandshake. Its principal must not change.
     pub(super) async fn renew(&self, handshake: Request, buffer: &mut BytesMut) -> Result<LoginSession, End<S>> {
         let begun_at = self.shard.sys.now();
         let (_, session) = self.within_time(self.authenticate(handshake, buffer)).await?;
@@ -132,7 +132,7 @@ impl<S: ShardSys> Login<'_, S> {
         let outcome = poll_fn(|context| {
             if !is_late && due.as_mut().poll(context).is_ready() {
                 is_late = true;
-                // What waits for the client now ends.
+                // This ends any receive or send that waits for the client.
                 self.responses.close();
             }
             login.as_mut().poll(context)
@@ -182,7 +182,7 @@ impl<S: ShardSys> Login<'_, S> {
             }
             let mut outcome = exchange.step(&token, &users);
             if users.lacks_key.get() {
-                // The provider may have begun to sign by a new one.
+                // The identity provider may have rotated its keys.
                 self.shard.call(CONTROLLER_SHARD, RenewTokenKeys(self.peer.origin.listener)).await;
                 exchange = Exchange::new(mechanism, self.shard.random_bits());
                 outcome = exchange.step(&token, &self.users());
@@ -238,7 +238,7 @@ impl<S: ShardSys> Login<'_, S> {
         }
     }
 
-    /// A delegation token, if there is one of that id and its time is not over.
+    /// Looks up a delegation token that has not expired.
     async fn token(&self, id: String, hash: Hash) -> Option<TokenLogin> {
         let (catalog, rules) = (self.shard.catalog(), self.shard.settings.config.token_rules()?);
         let token = catalog.image.delegation_token(&id)?;
@@ -252,14 +252,14 @@ impl<S: ShardSys> Login<'_, S> {
         Some(TokenLogin { credential, owner, expires_at })
     }
 
-    /// Milliseconds after which the client must have logged in anew: the settings say so, or a token that ends.
+    /// The session lifetime: the configured limit or the time until the token expires, whichever is shorter.
     fn lifetime_ms(&self, reauth_ms: Option<u64>, ends_at: Option<Timestamp>) -> Option<u64> {
         let now = self.shard.sys.wall();
         let left_ms = ends_at.map(|end| u64::try_from(end.0.saturating_sub(now.0)).unwrap_or_default());
         left_ms.into_iter().chain(reauth_ms).min()
     }
 
-    /// Has a client that logs in anew stay who it is.
+    /// Rejects a re-authentication that changes the principal.
     fn check_same_principal(&self, step: Step) -> Result<Step, (String, &'static str)> {
         let before = self.peer.principal();
         match &step {
@@ -273,7 +273,7 @@ impl<S: ShardSys> Login<'_, S> {
         }
     }
 
-    /// Receives the next frame. A large one first needs room in the shard's budget for logins.
+    /// Receives the next frame. A large one first needs memory from the shard's login budget.
     async fn frame(&self, buffer: &mut BytesMut) -> Result<Bytes, End<S>> {
         let Self { shard, transport, responses, .. } = *self;
         let mut large = LargeRequest::default();
@@ -333,13 +333,13 @@ impl<S: ShardSys> Login<'_, S> {
         self.responses.flush().await;
     }
 
-    /// Makes those wait who guess passwords.
+    /// Delays a failure, to slow down password guessing.
     async fn pause(&self) {
         let sys = &self.shard.sys;
         sys.sleep_until(sys.now().plus_ms(self.sasl.failure_delay_ms)).await;
     }
 
-    /// The end of a connection that gets no answer.
+    /// Closes the connection without a response, after the failure delay.
     async fn refuse(&self, why: String) -> End<S> {
         self.pause().await;
         End::Broker(why)

@@ -90,7 +90,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
     });
 }
 
-/// Has the client begin TLS if its listener wants that. Gives as whom it acts.
+/// Performs the TLS handshake if the listener requires it. Returns the client's principal.
 async fn begin_tls<S: ShardSys>(
     shard: &Shard<S>,
     transport: &Transport<S>,
@@ -105,8 +105,8 @@ async fn begin_tls<S: ShardSys>(
     }
 }
 
-/// Has the client log in if its listener wants that and it has not done so. Gives the client as whom it now acts, and the
-/// bytes that have come after the login.
+/// Performs the SASL login if the listener requires it and it has not happened yet. Returns the authenticated client,
+/// and the bytes that arrived after the login.
 async fn log_in<S: ShardSys>(
     connections: &Connections<S>,
     transport: &Transport<S>,
@@ -127,7 +127,7 @@ async fn log_in<S: ShardSys>(
     Ok((Rc::new(client), received))
 }
 
-/// Serves a connection until it ends. Gives the shard that it moves to, if it does not end.
+/// Serves a connection until it ends or moves. Returns the destination of a move.
 async fn serve<S: ShardSys>(requests: RequestReader<'_, S>) -> Option<(ShardId, Box<Handover<S::Socket>>)> {
     let RequestReader { connections, responses, peer, .. } = requests;
     let end = requests.run().await;

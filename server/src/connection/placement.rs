@@ -6,12 +6,12 @@
 //! the order of requests is kept. A client that always has several requests in progress is not moved: two shards bear
 //! more of its load than one.
 //!
-//! The received part of the next requests and the fetch session move with the connection. Shard 0 counts the
-//! connections of each shard, so it hands this one over as it did the first time. Requests on this way have not begun,
-//! so nothing of them is acknowledged or in a log. If the broker stops or is killed then, the client sees a connection
-//! that broke before its request was served.
+//! The received part of the next requests and the fetch session move with the connection. The move goes through shard
+//! 0, which counts the connections of each shard. Requests in transit have not begun, so none of their data is
+//! acknowledged or in a log. If the broker stops or is killed then, the client sees a connection that broke before its
+//! request was served.
 //!
-//! A busy shard takes no connections over. An overloaded shard gives one connection a second to a shard that is not
+//! A busy shard accepts no moved connections. An overloaded shard moves one connection a second to a shard that is not
 //! busy.
 
 use std::cell::{Cell, RefCell};
@@ -78,8 +78,8 @@ impl Placement {
         self.busy.borrow().get(usize::from(shard.0)).copied().unwrap_or(true)
     }
 
-    /// Measures the load of this shard at the end of each window; `used_ns` gives the CPU time that it has used so far.
-    /// If the shard has become busy, or no longer is, the result says so, for the other shards.
+    /// Measures the load of this shard at the end of each window. `used_ns` returns its CPU time so far. If the shard
+    /// has become busy, or is no longer busy, returns the new state for the other shards.
     pub(crate) fn measure(&self, now: Monotonic, used_ns: impl FnOnce() -> u64) -> Option<bool> {
         let (since, used_before_ns) = self.since.get();
         let elapsed_ns = now.since_ns(since);
@@ -119,7 +119,7 @@ mod tests {
         affinity
     }
 
-    /// Has a second pass, of which so many thousandths were used.
+    /// Advances by one load window, in which the shard used `permille` of its CPU.
     fn pass(placement: &Placement, permille: u64) -> Option<bool> {
         let (since, used_ns) = placement.since.get();
         placement.measure(since.plus_ms(LOAD_WINDOW_MS), || used_ns + permille * LOAD_WINDOW_MS * 1_000)

@@ -1,8 +1,8 @@
 //! Receives several small requests at once.
 //!
 //! A producer with default settings has five requests of 16 KiB in flight. Through the shard's shared buffers, each
-//! would take a receive and a copy. So if the socket is known to hold more, the rest goes straight into a larger buffer.
-//! A connection gives that buffer up before it waits for its client.
+//! would take a receive and a copy. So if the socket is known to hold more, the rest goes straight into a larger
+//! buffer. A connection gives that buffer up before it waits for its client.
 
 use bytes::BytesMut;
 use corelane_core::limits::{

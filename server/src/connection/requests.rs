@@ -48,7 +48,7 @@ pub(super) struct RequestReader<'a, S: ShardSys> {
     read_ahead: ReadAhead,
     /// Requests whose appends the write batcher has deferred. It is empty whenever the reader has to wait.
     deferred: Vec<InProgress<S>>,
-    /// The time of the last look at the clock.
+    /// The last reading of the clock.
     now: Monotonic,
 }
 
@@ -57,7 +57,7 @@ struct ReceivedFrame {
     frame: Bytes,
     /// The memory that it holds if it is a large one.
     memory: Vec<RequestMemory>,
-    /// Whether more of the next request is there too, at least in part.
+    /// Whether at least a part of the next request has arrived too.
     is_more_at_hand: bool,
 }
 
@@ -122,9 +122,9 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
     }
 
-    /// Begins all requests that are complete. Gives the number of bytes that are missing of the next one.
+    /// Begins all requests that are complete. Returns the number of bytes that are missing of the next one.
     async fn serve_received(&mut self) -> Result<usize, End<S>> {
-        // Every other task has had its turn since the last receive began.
+        // Every other task has run since the last receive began.
         let mut yielded_at = self.now;
         loop {
             if self.now.since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
@@ -154,8 +154,8 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
     }
 
-    /// Sends the responses that are ready, then receives more of a request of which so many bytes are missing. Gives
-    /// whether the connection is still open.
+    /// Sends the responses that are ready, then receives more of a request that lacks `missing_bytes`. Returns whether
+    /// the connection is still open.
     async fn receive(&mut self, missing_bytes: usize) -> bool {
         let Self { shard, connections, transport, responses, peer, .. } = *self;
         if peer.muted_until.get().is_some() && !self.large.holds_memory() && !self.wait_while_muted().await {
@@ -206,12 +206,12 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         true
     }
 
-    /// Waits until the client has made up for what it used beyond its quota. Gives whether the connection is still open.
+    /// Waits until the client's throttle time has passed. Returns whether the connection is still open.
     async fn wait_while_muted(&mut self) -> bool {
         let Self { shard, responses, peer, .. } = *self;
         self.write_deferred();
         responses.flush().await;
-        // A request in progress may make it longer.
+        // A request in progress may extend the throttle time.
         while let Some(until) = peer.muted_until.get().filter(|until| *until > shard.sys.now()) {
             if let Either::First(()) = first_of(responses.until_closed(), shard.sys.sleep_until(until)).await {
                 return false;
@@ -252,7 +252,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 return Err(End::Broker("the client has not logged in anew in time".to_owned()));
             }
         }
-        // Of a client with a limit nothing more is read until it is known whether it has to wait.
+        // A client with a quota gets no pipelining: nothing more is read until its throttle time is known.
         let overlaps =
             matches!(request.key, ApiKey::Produce | ApiKey::Fetch) && !connections.services.quotas.is_limited(&request);
         if !overlaps || !responses.has_capacity() || !shard.outbox.has_capacity() {
@@ -284,7 +284,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         shard.write_batcher.set_enabled(is_more_at_hand);
         let mut first_poll = poll_once::<S>(&mut handler);
         if let Poll::Ready(Response::Postponed(postponed)) = first_poll {
-            // Other connections append meanwhile, and nobody would write that.
+            // Other connections append during the wait, and nothing would write their deferred appends.
             shard.write_batcher.set_enabled(false);
             first_poll = match self.grant(*postponed, &mut memory).await {
                 Ok(request) => {
@@ -313,7 +313,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         Ok(())
     }
 
-    /// Waits until a request can have the memory that it takes. The error is the response if it never can.
+    /// Waits for the memory that a postponed request needs. The error is the response to send if it never gets it.
     async fn grant(
         &mut self,
         postponed: Postponed,
@@ -340,7 +340,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         Ok(postponed.granted())
     }
 
-    /// Has the client log in anew, after all its earlier requests are answered.
+    /// Re-authenticates the client (KIP-368), after all its earlier requests are answered.
     async fn reauthenticate(&mut self, handshake: Request) -> Result<(), End<S>> {
         let Self { shard, transport, responses, peer, .. } = *self;
         self.wait_until_admitted(false).await;
@@ -360,11 +360,11 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         Ok(())
     }
 
-    /// Waits until there is room for one more request, and if it does not overlap until all earlier ones are answered.
+    /// Waits for capacity for one more request. A request that does not overlap also waits for all earlier responses.
     async fn wait_until_admitted(&mut self, overlaps: bool) {
         let Self { shard, responses, .. } = *self;
         self.write_deferred();
-        // The responses that are ready leave first: no other task may be there to make room.
+        // Ready responses are sent first, because there may be no other task to free capacity.
         responses.flush().await;
         if !overlaps {
             responses.all_sent().await;

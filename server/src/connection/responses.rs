@@ -4,9 +4,9 @@
 //! first request in the queue sends all responses that are ready, in one go. If another task is sending already, that
 //! one goes on with them.
 //!
-//! If several requests are in the queue, responses that become ready in one turn of the shard leave together. Responses
-//! to large requests leave at once: their client does nothing until they come, and the shard may write for a while in
-//! this turn.
+//! If several requests are in the queue, responses that become ready in one iteration of the shard's event loop are
+//! sent together. Responses to large requests are sent at once: their client waits for them, and the shard may spend
+//! the rest of the iteration writing.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -59,7 +59,7 @@ pub(crate) struct ResponseQueue<S: ShardSys> {
     requests: RefCell<VecDeque<QueuedRequest<S::File>>>,
     /// A task is sending.
     is_sending: Cell<bool>,
-    /// A task will send at the end of this turn of the shard.
+    /// A task will send at the end of this iteration of the event loop.
     will_send: Cell<bool>,
     /// Nothing more is sent: a send failed, a response closed the connection, or it has moved.
     is_closed: Cell<bool>,
@@ -201,8 +201,8 @@ impl<S: ShardSys> ResponseQueue<S> {
         Some(request)
     }
 
-    /// As [`flush`](Self::flush), but waits for the end of this turn of the shard if several requests are in the queue:
-    /// appends that were written together are acknowledged together.
+    /// As [`flush`](Self::flush), but first yields to the other tasks if several requests are in the queue. Appends
+    /// that were written together are then acknowledged together.
     pub(crate) async fn flush_together(&self) {
         if !self.has_ready() || self.will_send.get() {
             return;

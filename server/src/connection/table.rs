@@ -1,10 +1,9 @@
 //! The connections of a shard.
 //!
-//! A connection on which nothing happens is closed after `connections.max.idle.ms`; so is one that holds memory for a request
-//! that hardly arrives while others wait for that memory. The shard looks at each connection once per idle time, whatever
-//! happens on it, so that neither a request nor silence costs anything. Every byte that arrives or leaves counts as activity.
-//! While a request is in progress its connection is not idle: the client has to wait. Whether such a client is still there,
-//! the kernel finds out (see `sys::linux::socket`).
+//! An idle connection is closed after `connections.max.idle.ms`. So is a connection whose large request arrives too
+//! slowly while others wait for its memory. The shard checks each connection once per idle period, so requests need no
+//! timer updates. Every byte received or sent counts as activity. A connection with a request in progress is not idle;
+//! the kernel detects whether its client is still there (see `sys::linux::socket`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,20 +37,20 @@ pub(crate) struct Connections<S: ShardSys> {
     pub(crate) request_budget: RequestBudget,
     /// The same for the large frames of logins.
     pub(super) login_budget: RequestBudget,
-    /// Which shard serves a connection.
+    /// Decides which shard serves a connection.
     pub(crate) placement: Placement,
     /// The connections that this shard serves.
     serving: RefCell<BTreeMap<u64, Rc<ResponseQueue<S>>>>,
-    /// How many of them came by each listener.
+    /// The number of connections of each listener.
     by_listener: RefCell<Vec<usize>>,
     next_number: Cell<u64>,
     /// Raised whenever a connection ends.
     ended: Signal,
-    /// How long nothing may happen on a connection, if there is a limit.
+    /// `connections.max.idle.ms`, unless there is no limit.
     idle_ms_max: Option<u64>,
-    /// When each connection is looked at next, with its number.
+    /// The time of each connection's next idle check, with its number.
     next_checks: RefCell<BTreeSet<(Monotonic, u64)>>,
-    /// When the shard next looks for requests that hardly arrive.
+    /// The time of the next check for slow requests.
     slow_check_at: Cell<Monotonic>,
 }
 
@@ -102,7 +101,8 @@ impl<S: ShardSys> Connections<S> {
         self.ended.raise();
     }
 
-    /// Hands a connection that shard `from` has served to another, on shard 0; back, if that one has as many as it may.
+    /// Runs on shard 0, and hands a connection from shard `from` to shard `to`. If `to` is at its connection limit, the
+    /// connection goes back.
     pub(crate) fn connection_moves(self: &Rc<Self>, from: ShardId, to: ShardId, handover: Box<Handover<S::Socket>>) {
         let to = self.services.node().connection_counts.moved(from, to);
         if to == self.shard.sys.shard() {
@@ -112,7 +112,7 @@ impl<S: ShardSys> Connections<S> {
         }
     }
 
-    /// Closes idle connections, and tells the others when this shard has become busy, or no longer is.
+    /// Closes idle and slow connections, and notifies the other shards when this one becomes busy or stops being busy.
     pub(crate) fn check_load(&self) {
         let now = self.shard.sys.now();
         self.close_idle(now);
@@ -142,7 +142,7 @@ impl<S: ShardSys> Connections<S> {
         }
     }
 
-    /// Looks at a connection again when it can have been idle for too long since `active_at`.
+    /// Schedules the next idle check for one idle period after `active_at`.
     fn schedule_check(&self, number: u64, responses: &ResponseQueue<S>, active_at: Monotonic) {
         if let Some(idle_ms_max) = self.idle_ms_max {
             let at = active_at.plus_ms(idle_ms_max);

@@ -1,37 +1,37 @@
-//! How long requests spend where: a histogram for each stage, on each shard.
+//! Latency histograms for the stages of a request, on each shard.
 //!
-//! What is counted costs a look at the clock and a few additions, so it is always on. Somebody who asks with SIGUSR1
-//! finds the figures in the broker's log.
+//! A sample costs one clock reading and a few additions, so recording is always on. SIGUSR1 writes the figures to the
+//! broker's log.
 
 use std::cell::RefCell;
 
 use corelane_core::base::Monotonic;
 use hdrhistogram::Histogram;
 
-/// Shortest time that is told apart, in nanoseconds.
+/// The resolution of the histograms.
 const TIME_NS_MIN: u64 = 128;
-/// Longest time that is told apart, in nanoseconds.
+/// Longer times are recorded as this value.
 const TIME_NS_MAX: u64 = 600_000_000_000;
-/// Decimal digits that are kept of a time.
+/// Significant decimal digits of a recorded time.
 const DIGITS: u8 = 2;
 
-/// A part of the way of a request, or of its records.
+/// A stage in the processing of a request or its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// From when its last byte was received until it is begun: it waits for those before it, and for room.
+    /// From the last received byte until the handler starts. The request waits for earlier ones, and for capacity.
     Socket,
-    /// Decoding and checking it, and all that can be done at once.
+    /// The handler's first poll: decoding, checks, and all work that needs no waiting.
     Parse,
     /// Batches wait in the queue of their partition until they are written.
     Queue,
     /// Writing batches to the page cache, those of a group together.
     Append,
-    /// Making what was written durable, where a topic asks for it, and at rolls.
+    /// Syncing written data, where a topic requires it and at segment rolls.
     Sync,
-    /// From when it is served until the socket has taken its answer: it waits for the answers before it, and for the
+    /// From the end of the handler until the socket has taken the response. It waits for earlier responses, and for the
     /// peer.
     Respond,
-    /// From its last byte in to its last byte out. For a fetch that waits for records that is most of it.
+    /// From the last byte in to the last byte out. For a long poll this is mostly the wait for records.
     Whole,
 }
 
@@ -61,12 +61,12 @@ impl Default for Stages {
     }
 }
 
-/// For times in nanoseconds.
+/// A histogram for times in nanoseconds.
 pub(crate) fn new_histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(TIME_NS_MIN, TIME_NS_MAX, DIGITS).expect("bounds and digits are in range")
 }
 
-/// What the times of a stage come to, in microseconds.
+/// A summary of the times of one stage, in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct StageTimes {
     pub(crate) stage: &'static str,
@@ -80,7 +80,7 @@ pub(crate) struct StageTimes {
 }
 
 impl Stages {
-    /// Something has spent the time between two moments in a stage.
+    /// Records one sample for a stage.
     pub(crate) fn add(&self, stage: Stage, from: Monotonic, to: Monotonic) {
         if let Some(histogram) = self.0.get(stage as usize) {
             histogram.borrow_mut().saturating_record(to.since_ns(from));
@@ -92,7 +92,7 @@ impl Stages {
         Stage::ALL.iter().zip(&self.0).map(|(stage, times)| (stage.name(), times.borrow().clone())).collect()
     }
 
-    /// What was counted so far, for each stage that was passed.
+    /// Summarizes each stage that has samples.
     pub(crate) fn times(&self) -> Vec<StageTimes> {
         let passed = Stage::ALL.iter().zip(&self.0).filter(|(_, histogram)| !histogram.borrow().is_empty());
         passed

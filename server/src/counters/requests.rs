@@ -1,4 +1,4 @@
-//! How many requests came, by API and version, and how long each API took.
+//! Counts requests by API and version, and their durations by API.
 
 use std::cell::{Cell, RefCell};
 
@@ -8,32 +8,28 @@ use hdrhistogram::Histogram;
 
 use super::latency::new_histogram;
 
-/// Versions of one API that are told apart; no API has more.
+/// The number of versions that are counted separately. No API has more.
 const VERSIONS: usize = 32;
 
 /// The requests of one API in one version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RequestCount {
-    /// The API.
     pub key: ApiKey,
-    /// The version.
     pub version: usize,
-    /// How many came.
     pub count: u64,
-    /// Those of them that came from followers.
+    /// The part of `count` that came from followers.
     pub of_followers: u64,
 }
 
 /// How long the requests of an API took, from their last byte in to the last byte of their response out.
 #[derive(Clone, Debug)]
 pub struct RequestTimes {
-    /// The API.
     pub key: ApiKey,
     /// Their times in nanoseconds.
     pub times: Histogram<u64>,
 }
 
-/// What one API has counted.
+/// The counters of one API.
 struct Api {
     counts: [Cell<u64>; VERSIONS],
     /// Made with the first response: most brokers see few of the APIs.
@@ -43,7 +39,7 @@ struct Api {
 /// The requests of one shard.
 pub(crate) struct Requests {
     apis: Vec<Api>,
-    /// Fetches of followers by version, which are among the others too.
+    /// Fetches of followers by version. `apis` counts them too.
     follower_fetches: [Cell<u64>; VERSIONS],
 }
 
@@ -57,19 +53,19 @@ impl Default for Requests {
 }
 
 impl Requests {
-    /// A request is begun.
+    /// Counts a request when its handler starts.
     pub(crate) fn begun(&self, key: ApiKey, version: i16) {
         if let Some(api) = self.apis.get(key as usize) {
             add(&api.counts, version);
         }
     }
 
-    /// A Fetch turned out to be a follower's.
+    /// Counts a Fetch as a follower's, once its body is decoded.
     pub(crate) fn is_of_follower(&self, version: i16) {
         add(&self.follower_fetches, version);
     }
 
-    /// The response to a request has left.
+    /// Records the duration of a request when its response is sent.
     pub(crate) fn ended(&self, key: ApiKey, from: Monotonic, to: Monotonic) {
         if let Some(api) = self.apis.get(key as usize) {
             let mut times = api.times.borrow_mut();
@@ -77,7 +73,7 @@ impl Requests {
         }
     }
 
-    /// What came so far.
+    /// The counts that are not zero.
     pub(crate) fn counts(&self) -> Vec<RequestCount> {
         let all = ApiKey::ALL.iter().filter_map(|key| Some((*key, self.apis.get(*key as usize)?)));
         all.flat_map(|(key, api)| {
@@ -90,7 +86,7 @@ impl Requests {
         .collect()
     }
 
-    /// How long they took.
+    /// The durations for each API that has sent a response.
     pub(crate) fn times(&self) -> Vec<RequestTimes> {
         let all = ApiKey::ALL.iter().filter_map(|key| Some((*key, self.apis.get(*key as usize)?)));
         all.filter_map(|(key, api)| Some(RequestTimes { key, times: (**api.times.borrow().as_ref()?).clone() }))

@@ -1,7 +1,7 @@
-//! What goes through the partitions, counted by topic and in all.
+//! Counts the traffic of partitions, by topic and in total.
 //!
-//! A counter is a cell of one shard. The topic is looked up once, when a log is opened or once for each topic of a request,
-//! never for a record.
+//! A counter is a cell of one shard. The topic is looked up once, when a log is opened or once for each topic of a
+//! request, never for a record.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -13,13 +13,13 @@ use corelane_core::protocol::ErrorCode;
 /// Makes the cells and their copy from one list.
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident,)*) => {
-        /// Cells that count.
+        /// The live counters.
         #[derive(Debug, Default)]
         pub(crate) struct Traffic {
             $($(#[$doc])* pub(crate) $name: Cell<u64>,)*
         }
 
-        /// What was counted.
+        /// A snapshot of the counters.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         pub struct TrafficCounts {
             $($(#[$doc])* pub $name: u64,)*
@@ -62,7 +62,7 @@ counters! {
     replication_bytes_out,
 }
 
-/// The counters for one topic. What is added there is also added to those of the shard.
+/// The counters of one topic. Each addition also goes to the shard's totals.
 #[derive(Debug, Default)]
 pub(crate) struct TopicTraffic {
     topic: Traffic,
@@ -109,7 +109,7 @@ pub(crate) struct ShardTraffic {
 }
 
 impl ShardTraffic {
-    /// Those of a topic that there is.
+    /// The counters of a topic, created on first use. The topic must exist.
     pub(crate) fn of(&self, topic: TopicId) -> Rc<TopicTraffic> {
         let mut topics = self.topics.borrow_mut();
         let traffic = topics
@@ -118,12 +118,12 @@ impl ShardTraffic {
         Rc::clone(traffic)
     }
 
-    /// Forgets a topic that was deleted. The counters of the shard keep what was added.
+    /// Drops the counters of a deleted topic. The shard's totals stay.
     pub(crate) fn forget(&self, topic: TopicId) {
         self.topics.borrow_mut().remove(&topic);
     }
 
-    /// What was counted for the shard, and for each topic.
+    /// The shard's totals, and the counts of each topic.
     pub(crate) fn counts(&self) -> (TrafficCounts, Vec<(TopicId, TrafficCounts)>) {
         let topics = self.topics.borrow();
         (self.all.counts(), topics.iter().map(|(id, traffic)| (*id, traffic.topic.counts())).collect())

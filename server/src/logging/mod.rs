@@ -1,4 +1,4 @@
-//! What the broker's log shows, and how that is changed while it runs.
+//! The broker's loggers, and changes of their levels at run time.
 
 mod printable;
 
@@ -25,7 +25,8 @@ pub(crate) mod loggers {
     pub(crate) const SNAPSHOTS: &str = "corelane_server::snapshots";
     /// Decisions of the authorizer, under Kafka's name.
     pub(crate) const AUTHORIZER: &str = "kafka.authorizer.logger";
-    /// What an operator has asked for with SIGUSR1, so that it can be shown where ordinary news is not.
+    /// The statistics that SIGUSR1 requests. They have their own logger, so that they can be shown when ordinary info
+    /// events are not.
     pub(crate) const ON_DEMAND: &str = "corelane::told";
 }
 
@@ -46,27 +47,26 @@ pub const LOGGERS: &[&str] = &[
     loggers::AUTHORIZER,
 ];
 
-/// The levels of a process, and what makes them act. One for all shards: nothing on the way of a record asks it.
+/// The log levels of the process. All shards share them, and the data path never takes the lock.
 pub struct Logging {
     levels: Mutex<LogLevels>,
     apply: Box<dyn Fn(&LogLevels) + Send + Sync>,
 }
 
 impl Logging {
-    /// Loggers that begin with these levels; `apply` makes others act.
+    /// Starts with `levels`. `apply` is called with the new levels after each change.
     pub fn new(levels: LogLevels, apply: impl Fn(&LogLevels) + Send + Sync + 'static) -> Self {
         Self { levels: Mutex::new(levels), apply: Box::new(apply) }
     }
 
-    /// The levels as they are now.
     pub(crate) fn levels(&self) -> LogLevels {
         self.levels.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Makes all of these changes, or none; with `validate_only`, only says whether they can be.
+    /// Makes all of these changes or none. With `validate_only`, only checks them.
     ///
     /// # Errors
-    /// What cannot be, with Kafka's code.
+    /// Returns Kafka's error code and message for an invalid change.
     pub(crate) fn change(
         &self,
         changes: &[LogLevelChange<'_>],

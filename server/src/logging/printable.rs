@@ -1,10 +1,10 @@
-//! Text of clients as it may stand in the log: on one line, and of a bounded length.
+//! Makes text from clients safe to log: one line of bounded length.
 
 use std::fmt::{self, Write};
 
 use corelane_core::limits::{LOGGED_FIELD_BYTES_MAX, LOGGED_NAME_BYTES_MAX};
 
-/// Shows a value with its control characters escaped. A long one is cut, and ends in `…`.
+/// Shows a value with its control characters escaped. A long one is truncated, and ends in `…`.
 #[derive(Clone, Copy, Debug)]
 pub struct Printable<T> {
     value: T,
@@ -31,7 +31,7 @@ impl<T: fmt::Display> fmt::Display for Printable<T> {
 
 struct Escaping<W> {
     out: W,
-    /// `None` once the text is cut.
+    /// `None` once the text is truncated.
     bytes_left: Option<usize>,
 }
 

@@ -1,7 +1,7 @@
 //! The metrics of a shard as the admin plane gets them.
 //!
-//! The admin plane is a thread outside of the node. It sends [`queries`] to each shard, and gets a [`report`] with a copy
-//! of the shard's [counters](crate::counters).
+//! The admin plane is a thread outside of the node. It sends [`queries`] to each shard, and gets a [`report`] with a
+//! copy of the shard's [counters](crate::counters).
 
 pub mod queries;
 pub mod report;
@@ -21,7 +21,7 @@ use self::queries::{MetricsInbox, MetricsQuery};
 /// One shard's link to the admin plane.
 pub(crate) struct Metrics {
     inbox: Option<Arc<MetricsInbox>>,
-    /// The console alone sends queries, but takes no metrics of clients.
+    /// False if only the console is on: it sends queries, but accepts no client metrics.
     takes_pushes: bool,
     /// The clients that push metrics of their own.
     pub(crate) telemetry_clients: RefCell<TelemetryClients>,
@@ -37,7 +37,7 @@ impl Metrics {
         self.inbox.as_ref()?.take(shard)
     }
 
-    /// Takes the metrics that clients push, if they are served.
+    /// The inbox for the metrics that clients push, if client telemetry is served.
     pub(crate) fn telemetry(&self) -> Option<&Arc<MetricsInbox>> {
         self.inbox.as_ref().filter(|_| self.takes_pushes)
     }

@@ -1,7 +1,7 @@
-//! Questions from outside of a node to its shards: how they are, and what they have counted.
+//! Queries from the admin plane to the shards of a node, for their health and their counters.
 //!
-//! A shard looks for questions at its own pace, so asking wakes nobody. Whoever asks brings a function that takes the
-//! answer. It runs on the shard's thread and must only hand the answer on.
+//! A shard polls for queries, so sending one wakes no thread. Each query carries a callback for its result. The
+//! callback runs on the shard's thread and must only pass the result on.
 
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,20 +15,18 @@ use corelane_core::telemetry::TelemetryClient;
 use super::PartitionKey;
 use super::report::ShardReport;
 
-/// Takes an answer.
+/// The callback for the result of a query.
 pub type Reply<T> = Box<dyn FnOnce(T) + Send>;
 
-/// What a shard is asked.
 pub enum MetricsQuery {
-    /// How it is.
     Health(Reply<Health>),
-    /// What it has counted, and where its partitions and groups stand.
+    /// The shard's counters, and the state of its partitions and groups.
     Report(Reply<Box<ShardReport>>),
-    /// When the records at these offsets were written, as their producers say. The answer begins with the time now.
+    /// The timestamps of the records at these offsets. The reply begins with the current time.
     RecordTimes(Vec<(PartitionKey, Offset)>, Reply<(Timestamp, Vec<Option<Timestamp>>)>),
 }
 
-/// What a node is doing.
+/// The phase in the life of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Phase {
     /// It reads its metadata, and opens or recovers its logs.
@@ -36,50 +34,48 @@ pub enum Phase {
     Starting,
     /// It serves.
     Running,
-    /// Other brokers take over what it leads.
+    /// It moves its leaderships to other brokers.
     HandingOver,
-    /// It answers what was asked, and makes everything durable.
+    /// It finishes the requests in progress, and makes everything durable.
     Stopping,
 }
 
-/// How a shard is.
+/// The health of one shard.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Health {
-    /// What the node is doing, as shard 0 knows it.
+    /// Only shard 0 knows the phase.
     pub phase: Phase,
-    /// The controllers of the cluster let nobody use this broker; known to shard 0.
+    /// The controllers have fenced this broker, or it is not registered.
     pub is_fenced: bool,
     /// Logs that the shard has still to open, or to recover.
     pub unopened_logs: usize,
 }
 
-/// Asks the shards of one node.
+/// Sends queries to the shards of one node.
 #[derive(Clone, Debug)]
 pub struct MetricsClient(Vec<SyncSender<MetricsQuery>>);
 
 /// Metrics that a client has sent.
 #[derive(Debug)]
 pub struct ClientPush {
-    /// The client.
     pub client: TelemetryClient,
-    /// Time until it sends the next ones.
+    /// The time until the client's next push.
     pub interval_ms: i32,
-    /// How they are compressed.
     pub codec: Codec,
     /// `MetricsData` of OpenTelemetry.
     pub metrics: Bytes,
-    /// Bytes that they may have once they are opened.
+    /// The limit on their decompressed size.
     pub bytes_max: usize,
 }
 
-/// Where the shards of one node find what they are asked, and leave what clients have pushed.
+/// The node's end of the channels: shards receive queries here, and pass on the pushes of clients.
 #[derive(Debug)]
 pub struct MetricsInbox {
     receivers: Vec<Mutex<Option<Receiver<MetricsQuery>>>>,
     pushes: SyncSender<ClientPush>,
 }
 
-/// Both ends for a node with so many shards, and where the pushes of clients arrive.
+/// Creates the channels between the admin plane and a node with `shards` shards.
 #[must_use]
 pub fn queries(shards: usize) -> (MetricsClient, Receiver<ClientPush>, Arc<MetricsInbox>) {
     let (senders, queries) = (0..shards).map(|_| sync_channel(METRICS_QUERIES_MAX)).unzip::<_, _, Vec<_>, Vec<_>>();
@@ -89,13 +85,12 @@ pub fn queries(shards: usize) -> (MetricsClient, Receiver<ClientPush>, Arc<Metri
 }
 
 impl MetricsClient {
-    /// How many shards there are.
     #[must_use]
     pub fn shards(&self) -> usize {
         self.0.len()
     }
 
-    /// Asks a shard. False if it takes no more questions: it has ended, or stands still.
+    /// Sends a query to a shard. Returns false if the shard has ended or its queue is full.
     #[must_use]
     pub fn send(&self, shard: usize, query: MetricsQuery) -> bool {
         self.0.get(shard).is_some_and(|queries| queries.try_send(query).is_ok())
@@ -103,12 +98,12 @@ impl MetricsClient {
 }
 
 impl MetricsInbox {
-    /// Hands on what a client has pushed. False if too much waits already.
+    /// Passes a client's push to the admin plane. Returns false if the queue is full.
     pub(crate) fn push(&self, push: ClientPush) -> bool {
         self.pushes.try_send(push).is_ok()
     }
 
-    /// What a shard is asked; it takes this once.
+    /// Takes the receiver of a shard's queries. Only the first call gets it.
     pub(crate) fn take(&self, shard: ShardId) -> Option<Receiver<MetricsQuery>> {
         self.receivers.get(usize::from(shard.0))?.lock().unwrap_or_else(PoisonError::into_inner).take()
     }

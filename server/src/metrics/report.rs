@@ -1,4 +1,4 @@
-//! What a shard tells those who watch the broker: a copy of its counters, and where its partitions and groups stand.
+//! The report of a shard for the admin plane: a copy of its counters, and the state of its partitions and groups.
 
 use std::sync::Arc;
 
@@ -15,10 +15,9 @@ use crate::sys::{Activity, DiskSpace};
 pub use crate::replication::roles::IsrChanges;
 pub use crate::storage::report::{PartitionReport, UnsyncedReport};
 
-/// What one shard tells.
 #[derive(Clone, Debug)]
 pub struct ShardReport {
-    /// How it has spent its time.
+    /// The shard's CPU use and event loop statistics.
     pub activity: Activity,
     /// How long requests and their records spent in each stage, by its name, in nanoseconds.
     pub stages: Vec<(&'static str, Histogram<u64>)>,
@@ -26,7 +25,7 @@ pub struct ShardReport {
     pub requests: Vec<RequestCount>,
     /// How long each API took.
     pub request_times: Vec<RequestTimes>,
-    /// What went through its partitions and connections.
+    /// The total traffic of its partitions and connections.
     pub traffic: TrafficCounts,
     /// The same by topic.
     pub topics: Vec<(TopicId, TrafficCounts)>,
@@ -36,7 +35,7 @@ pub struct ShardReport {
     pub fetch_sessions: usize,
     /// Fetches that wait for more records.
     pub waiting_fetches: usize,
-    /// Changes of in-sync replicas that its leaders had made.
+    /// The ISR changes that its leaders have made.
     pub isr_changes: IsrChanges,
     /// The partitions whose logs it has.
     pub partitions: Vec<PartitionReport>,
@@ -46,15 +45,13 @@ pub struct ShardReport {
     pub groups: Vec<GroupProgress>,
     /// The metadata as it knows it.
     pub catalog: Arc<Catalog>,
-    /// Data directories, told by shard 0.
+    /// The data directories. Only shard 0 reports them.
     pub directories: Vec<DirectoryReport>,
 }
 
-/// A data directory.
 #[derive(Clone, Debug)]
 pub struct DirectoryReport {
-    /// Its path.
     pub path: String,
-    /// How much its file system holds; none if that cannot be told.
+    /// The size and free space of its file system; `None` if the query failed.
     pub space: Option<DiskSpace>,
 }

@@ -1,4 +1,4 @@
-//! The data directory: who it belongs to, what the last run left, and what is tidied up at a start.
+//! Data directories at the start: the lock, the identity, the state of the last run, and the removal of leftovers.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -21,16 +21,16 @@ use crate::storage::files::run_file::{CLEAN_SHUTDOWN, RunFile};
 const LOCK: &str = ".lock";
 const META_PROPERTIES: &str = "meta.properties";
 
-/// What claiming a data directory told.
+/// A data directory that this node has locked and checked.
 pub(super) struct AcquiredDirectory<S: ShardSys> {
     pub(super) path: PathBuf,
     pub(super) meta: MetaProperties,
     pub(super) checkpoints: Checkpoints,
     /// Epoch of the last registration, if the last run ended cleanly.
     pub(super) cleanly_stopped: Option<BrokerEpoch>,
-    /// What the run file says now.
+    /// The current content of the run file.
     pub(super) run: RunFile,
-    /// It does not name this boot yet.
+    /// The run file does not name this boot yet.
     pub(super) recovers_from_power_loss: bool,
     /// Held while the node runs.
     #[allow(dead_code)]
@@ -38,7 +38,7 @@ pub(super) struct AcquiredDirectory<S: ShardSys> {
 }
 
 impl<S: ShardSys> AcquiredDirectory<S> {
-    /// The directory as requests need it. The checkpoints go with it.
+    /// Builds the directory's entry for the catalog, and moves the checkpoints into it.
     pub(super) fn take_directory(&mut self, settings: &Settings) -> LogDirectory {
         LogDirectory {
             path: self.path.clone(),
@@ -50,8 +50,8 @@ impl<S: ShardSys> AcquiredDirectory<S> {
     }
 }
 
-/// Takes the other data directories, which must be of the same node as the first. That one forgets a clean stop of which not
-/// all of them know.
+/// Acquires the other data directories, which must belong to the same node as the first. The last stop counts as clean
+/// only if all of them agree.
 pub(super) async fn acquire_others<S: ShardSys>(
     shard: &Shard<S>,
     first: &mut AcquiredDirectory<S>,
@@ -85,14 +85,14 @@ pub(super) async fn acquire_others<S: ShardSys>(
     Ok(others)
 }
 
-/// Takes a data directory for this node: a single one, or a broker of a cluster, as the settings say.
+/// Locks a data directory, and checks that it fits this node's id and role.
 pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredDirectory<S>, StartError> {
     let sys = &shard.sys;
     let is_of_cluster = shard.settings.config.cluster.is_some();
     let broken = |error: &io::Error| {
         StartError(format!("the data directory {} cannot be used: {}", root.display(), WithRemedy(error)))
     };
-    // A directory that is empty may be the mount point of a disk that is missing. Its logs would be made anew elsewhere.
+    // An empty directory may be the mount point of a missing disk, whose logs would then be created again elsewhere.
     if is_of_cluster || shard.settings.directories().count() > 1 {
         refuse_unformatted(sys, root).await?;
     }
@@ -127,7 +127,7 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
     };
     let checkpoints = Checkpoints::read(sys, root, previous).await.map_err(|error| broken(&error))?;
 
-    // Only single nodes ever had them elsewhere.
+    // Only existing single nodes can have coordinator records that need relocation.
     run.is_in_place |= is_new || is_of_cluster;
     run.is_of_cluster = is_of_cluster;
     let recovers_from_power_loss = previous == PreviousRun::OtherBoot;
@@ -140,8 +140,8 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
     Ok(AcquiredDirectory { path, meta, checkpoints, cleanly_stopped, run, recovers_from_power_loss, lock })
 }
 
-/// Has the next start believe what is written from now on. Not before every log has been checked: one that was killed, or
-/// could not be read, in the middle of it would be taken for whole.
+/// Records this boot in the run file, so that the next start trusts the data written from now on. Every log must be
+/// recovered first. Otherwise a log whose recovery was interrupted or failed would later count as intact.
 pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &mut RunFile) -> io::Result<()> {
     let checkpoint_offsets = shard.checkpoint_offsets(shard.everybody()).await;
     let recovered = checkpoint_offsets.iter().filter(|log| log.availability == Availability::Open).count();
@@ -153,7 +153,7 @@ pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, r
     run.write(&shard.sys, root).await
 }
 
-/// Refuses a directory of which nobody has said to which cluster it belongs.
+/// Rejects a directory without `meta.properties`.
 async fn refuse_unformatted<S: ShardSys>(sys: &S, root: &Path) -> Result<(), StartError> {
     let path = root.join(META_PROPERTIES);
     match sys.read_file(path.clone()).await {
@@ -167,11 +167,11 @@ async fn refuse_unformatted<S: ShardSys>(sys: &S, root: &Path) -> Result<(), Sta
     }
 }
 
-/// Refuses the directory of a single node to a broker of a cluster, and the other way round: the one decides on what its
-/// metadata log says, the other is told by controllers.
+/// Rejects a single node's directory on a broker of a cluster, and the reverse. A single node writes its own metadata
+/// log, and a broker copies that of the controllers.
 async fn refuse_other_role<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &RunFile) -> Result<(), StartError> {
     let quorum_state = root.join(format!("{METADATA_TOPIC_NAME}-0")).join("quorum-state");
-    // What is wrong with these files is said where they are needed.
+    // Errors in these files are reported where the files are used.
     let Ok(meta) = MetaProperties::parse(&read_text(&shard.sys, root.join(META_PROPERTIES)).await?) else {
         return Ok(());
     };
@@ -198,8 +198,8 @@ async fn read_text<S: ShardSys>(sys: &S, path: PathBuf) -> Result<String, StartE
     Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default())
 }
 
-/// Refuses a directory that holds something and no broker's identity, or topics and no metadata log, before anything is
-/// made in it.
+/// Rejects a directory that has files but no broker identity, or topics but no metadata log. Runs before anything is
+/// written to it.
 async fn refuse_foreign<S: ShardSys>(sys: &S, root: &Path) -> Result<(), StartError> {
     let entries = sys.list(root.to_owned()).await.map_err(|error| failed(root, "cannot be listed", &error))?;
     if entries.iter().any(|entry| entry.name == META_PROPERTIES) {
@@ -219,7 +219,7 @@ async fn refuse_foreign<S: ShardSys>(sys: &S, root: &Path) -> Result<(), StartEr
             _ => Ok(()),
         };
     }
-    // A crash at the very first start leaves no more than these; so does mkfs.
+    // A crash during the very first start, or mkfs, leaves only these.
     let ours = |name: &str| name == LOCK || name == "lost+found" || name.ends_with(".tmp");
     match entries.iter().find(|entry| !ours(&entry.name)) {
         None => Ok(()),
@@ -231,7 +231,7 @@ async fn refuse_foreign<S: ShardSys>(sys: &S, root: &Path) -> Result<(), StartEr
     }
 }
 
-/// Reads who this directory belongs to, or makes it ours if it is empty.
+/// Reads `meta.properties`, or creates it in a new directory.
 async fn load_or_create_identity<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<MetaProperties, StartError> {
     let sys = &shard.sys;
     let node_id = shard.settings.config.node_id;
@@ -258,14 +258,14 @@ async fn load_or_create_identity<S: ShardSys>(shard: &Shard<S>, root: &Path) -> 
         if meta.directory_id.is_some() {
             return Ok(meta);
         }
-        // Written by a Kafka from before directories had ids; as there, it draws one.
+        // An old Kafka wrote no directory id. As in Kafka, one is generated.
         let meta = MetaProperties { directory_id: Some(Uuid::from_random(random())), ..meta };
         let text = Bytes::from(meta.to_text());
         sys.replace_file(&path, text).await.map_err(|error| failed(&path, "cannot be written", &error))?;
         return Ok(meta);
     }
-    // The directory and those above it may be new, made by this start or by one that was killed: nothing that is synced
-    // in it would survive a loss of power if its own name did not.
+    // The directory and its ancestors may be new, created by this start or by one that was killed. Files synced in it
+    // survive a loss of power only if these directory entries do.
     for parent in root.ancestors().skip(1) {
         match sys.sync_directory(parent.to_owned()).await {
             // We cannot have made a name in a directory that we may not even open.
@@ -282,7 +282,7 @@ async fn load_or_create_identity<S: ShardSys>(shard: &Shard<S>, root: &Path) -> 
     Ok(meta)
 }
 
-/// Removes what topics that were deleted before a crash left.
+/// Removes the leftover directories of topics that were deleted before a crash.
 pub(super) async fn remove_deleted<S: ShardSys>(shard: &Shard<S>, root: &Path) -> io::Result<()> {
     for entry in shard.sys.list(root.to_owned()).await? {
         let stage = PartitionDirectory::parse(&entry.name).map(|directory| directory.stage);

@@ -24,9 +24,8 @@ pub(super) struct OpenListener<S: ShardSys> {
     pub(super) ports: Vec<ListenerPort<S>>,
 }
 
-/// A port of a listener.
 pub(super) struct ListenerPort<S: ShardSys> {
-    /// Where connections go; without it, to whoever has the fewest.
+    /// The shard that gets the connections; `None` means the one that has the fewest.
     pub(super) to: Option<ShardId>,
     /// One for each address that the host stands for.
     pub(super) sockets: Vec<S::Listener>,
@@ -76,7 +75,7 @@ pub(super) async fn listen<S: ShardSys>(shard: &Shard<S>) -> Result<Vec<OpenList
     Ok(all)
 }
 
-/// Listens on one port of each address. The ports of a core-direct listener follow each other, if it names any.
+/// Listens on one port of each address. A core-direct listener uses consecutive ports, unless its port is 0.
 async fn open_port<S: ShardSys>(
     shard: &Shard<S>,
     name: &str,
@@ -86,7 +85,7 @@ async fn open_port<S: ShardSys>(
     let nth = to.map_or(0, |to| to.0);
     let mut sockets: Vec<S::Listener> = Vec::new();
     for address in addresses {
-        // With port 0 the first address draws one, and the others join it there.
+        // With port 0 the kernel chooses a port for the first address, and the other addresses use the same.
         let configured = if address.port() == 0 { 0 } else { address.port().saturating_add(nth) };
         let port = sockets.first().map_or(configured, |first| shard.sys.local_address(first).port());
         let address = SocketAddr::new(address.ip(), port);
@@ -115,8 +114,8 @@ async fn open_port<S: ShardSys>(
     Ok(ListenerPort { to, sockets })
 }
 
-/// Listens, and waits for the port if it is in use: the kernel takes a ring apart after its process has ended, so a broker
-/// that was killed may hold its port a little longer than it lived.
+/// Listens, and waits for the port if it is in use. The kernel tears an io_uring down after its process has ended, so a
+/// killed broker may hold its port for a moment.
 async fn listen_at<S: ShardSys>(shard: &Shard<S>, address: SocketAddr) -> io::Result<S::Listener> {
     let deadline = shard.sys.now().plus_ms(PORT_WAIT_MS_MAX);
     loop {
@@ -141,7 +140,7 @@ pub(super) async fn accept<S: ShardSys>(
         let (socket, peer) = match shard.sys.accept(&listener).await {
             Ok(accepted) => accepted,
             Err(error) => {
-                // Mostly the limit on open files. Logs close what they can, and connections that end make room too.
+                // The usual cause is the limit on open files. Logs close some, and connections that end free more.
                 shard.open_files.close_files_after(&error);
                 tracing::warn!(%error, "connection could not be accepted");
                 shard.sys.sleep_until(shard.sys.now().plus_ms(100)).await;

@@ -1,4 +1,4 @@
-//! Logs what a shard has done so far, for an operator who sends SIGUSR1.
+//! Logs the statistics of a shard, for an operator who sends SIGUSR1.
 
 use crate::connection::table::Connections;
 use crate::counters::latency::StageTimes;

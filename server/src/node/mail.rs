@@ -1,4 +1,4 @@
-//! What arrives at a shard from the others, and where it goes.
+//! Dispatches the messages that arrive from other shards.
 
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};

@@ -1,4 +1,4 @@
-//! How a shard answers what it is asked from outside.
+//! Answers the admin plane's queries on a shard.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::read::{self, ReadItem};
 
-/// Answers questions until the node has stopped.
+/// Answers queries until the node has stopped.
 pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>, queries: Receiver<MetricsQuery>) {
     let shard = &connections.shard;
     loop {
@@ -27,7 +27,7 @@ pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>,
             let this = Rc::clone(&connections);
             match query {
                 MetricsQuery::Health(reply) => reply(health(&this.services)),
-                // In tasks of their own, as these may wait for a disk, and health must not.
+                // These get their own tasks, because they may wait for a disk and health checks must not.
                 MetricsQuery::Report(reply) => shard.sys.spawn("report", async move { reply(report(&this).await) }),
                 MetricsQuery::RecordTimes(records, reply) => shard.sys.spawn("record times", async move {
                     let mut times = Vec::with_capacity(records.len());
@@ -42,7 +42,7 @@ pub(crate) async fn answer_queries<S: ShardSys>(connections: Rc<Connections<S>>,
     }
 }
 
-/// Lets the other tasks of a shard go on whenever one has held it for long enough.
+/// Yields to the other tasks of a shard whenever the time budget is used up.
 struct Pauses<'a, S> {
     sys: &'a S,
     since: Monotonic,
@@ -112,7 +112,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
     })
 }
 
-/// When the record at an offset was written. Of a batch that it is in the middle of, the first record counts.
+/// The timestamp of the batch that contains an offset. With CreateTime it is that of the batch's first record.
 async fn record_time<S: ShardSys>(shard: &Shard<S>, partition: PartitionKey, offset: Offset) -> Option<Timestamp> {
     let wanted = Wanted {
         offset,

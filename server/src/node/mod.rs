@@ -1,8 +1,8 @@
 //! The life of a node: start, serve, stop.
 //!
-//! Shard 0 starts first: it claims the data directory, reads the metadata log and publishes what it finds; each shard
-//! then opens the partitions that map to it, and only when all have is the first connection accepted. A stop goes the
-//! other way round. The order of the files at both ends:
+//! Shard 0 starts first: it locks the data directories, reads the metadata log and publishes the catalog. Each shard
+//! then opens its partitions. The first connection is accepted only when all shards are done. A stop reverses this
+//! order. The files change in this order:
 //!
 //! | moment | on disk | a crash here is seen as |
 //! | --- | --- | --- |
@@ -68,7 +68,7 @@ pub use crate::error_hints::StartError;
 
 static STOP_IS_REQUESTED: AtomicBool = AtomicBool::new(false);
 
-/// Has the node that runs in this process stop, as the `stop` that [`run`] was given does.
+/// Stops the node in this process, like the `stop` future of [`run`].
 pub fn request_stop() {
     STOP_IS_REQUESTED.store(true, Ordering::Relaxed);
 }
@@ -80,12 +80,11 @@ async fn stop_requested<S: ShardSys>(shard: &Shard<S>) {
     }
 }
 
-/// What a node that has started tells.
+/// The facts that a node reports once it has started.
 #[derive(Clone, Debug)]
 pub struct Ready {
     /// Where it listens: for each listener its name and its addresses.
     pub listening: Vec<(String, Vec<SocketAddr>)>,
-    /// Identity of the cluster.
     pub cluster_id: String,
     /// Partitions that it opened.
     pub partitions: usize,
@@ -97,7 +96,7 @@ pub struct Ready {
 /// neither is used.
 ///
 /// # Errors
-/// On shard 0: why the node could not start, or what could not be made durable at its stop.
+/// On shard 0: the node could not start, or could not make its data durable at the stop.
 pub async fn run<S: ShardSys>(
     sys: S,
     settings: Arc<Settings>,
@@ -163,7 +162,7 @@ async fn lead<S: ShardSys>(
         cleaning_permits: Arc::default(),
         refused_logs: Arc::default(),
         names_in_deletion: Arc::default(),
-        // A directory of a cluster has never been in another form.
+        // A broker of a cluster never needs a relocation of coordinator records.
         in_place: Arc::new(AtomicBool::new(first.run.is_in_place || shard.is_in_cluster())),
     };
     node.checkpoint_writer.note(facts.directories.of_partitions().flat_map(|(_, it)| it.checkpoints.entries()));
@@ -177,7 +176,7 @@ async fn lead<S: ShardSys>(
             let joined = cluster::join(shard, Rc::clone(cluster), &first.meta, first.cleanly_stopped);
             match first_of(joined, stopped.as_mut()).await {
                 Either::First(joined) => joined.map(|log| Membership::Broker(Rc::clone(cluster), log))?,
-                // Nobody was served yet. The controllers may not answer for a long time.
+                // No client has been served yet. The controllers may not answer for a long time.
                 Either::Second(_) => return Ok(()),
             }
         }
@@ -248,15 +247,15 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     }
 }
 
-/// Where the metadata come from.
+/// The source of the metadata.
 enum Membership<S: ShardSys> {
-    /// A single node decides on them itself.
+    /// A single node is its own controller.
     Alone(Rc<Controller<S>>),
-    /// The controllers of a cluster do. This node has a copy of their log.
+    /// A broker of a cluster keeps a copy of the controllers' log.
     Broker(Rc<Cluster<S>>, Rc<MetadataStore<S>>),
 }
 
-/// Has every shard say in the log what it does, whenever somebody asks.
+/// Makes every shard log its statistics on each SIGUSR1.
 async fn log_stats_on_signal<S: ShardSys>(shard: Rc<Shard<S>>) {
     loop {
         if let Err(error) = shard.sys.stats_signal().await {
@@ -282,7 +281,7 @@ async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>) {
     }
 }
 
-/// Removes delegation tokens whose time is over. In a cluster the controllers do that.
+/// Removes expired delegation tokens. In a cluster the controllers do that.
 async fn remove_expired_tokens<S: ShardSys>(shard: Rc<Shard<S>>) {
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(shard.settings.config.token_check_ms())).await;
@@ -302,7 +301,7 @@ async fn open_unopened<S: ShardSys>(services: Rc<Services<S>>) {
     }
 }
 
-/// Finds out which data directories take no records, so that others lead what is there.
+/// Finds the data directories that fail writes, so that other brokers can lead their partitions.
 fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLog<S>>]) {
     let shard = &services.shard;
     let catalog = shard.catalog();
@@ -323,7 +322,7 @@ fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLo
     }
 }
 
-/// Syncs what has waited as long as its topic allows, forgets producers that are silent, and looks how busy the shard is.
+/// Periodically syncs logs whose flush interval has passed, expires idle producers, and measures the shard's load.
 async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
     let (shard, services) = (&connections.shard, &connections.services);
     loop {
@@ -363,7 +362,8 @@ async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>, membership
     }
     let missing = shard.catalog().held_partitions().saturating_sub(checkpoint_offsets.len());
     if missing > 0 {
-        // Nobody has recovered them since the crash before, and a clean stop would say that there is no need to.
+        // These logs were not recovered since the last crash. A clean-shutdown file would make the next start skip
+        // that.
         let message = format!("logs that could not be opened: {missing}; the next start checks all logs again");
         return Err(io::Error::other(message));
     }

@@ -19,7 +19,8 @@ use crate::storage::read::segment_times::{SegmentsItem, segment_offsets};
 use crate::storage::transactions::producers::producers;
 use crate::task_sync::all_of;
 
-/// Matches a call to its arm. Each arm is a future of its own, so a call that waits takes only the memory that it needs.
+/// Matches a call to its arm. Each arm is a future of its own, so a call that waits takes only the memory that it
+/// needs.
 macro_rules! route {
     ($call:expr, $connections:ident, |$services:ident, $shard:ident| $($name:ident($arguments:pat) => $reply:expr,)*) => {
         match $call {

@@ -19,9 +19,8 @@ pub(crate) type SessionKey = (Option<Arc<str>>, PartitionKey);
 pub struct Handover<Socket> {
     pub(crate) socket: Released<Socket>,
     pub(crate) origin: Origin,
-    /// As whom the client acts.
     pub(crate) principal: Arc<Principal>,
-    /// What the client has said of its software.
+    /// The client's software name and version, from ApiVersions.
     pub(crate) software: ClientSoftware,
     /// Its login, if it has logged in.
     pub(crate) login: Option<LoginSession>,

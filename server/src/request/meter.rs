@@ -1,4 +1,4 @@
-//! What one request costs.
+//! Measures the cost of one request, for quotas.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -17,13 +17,12 @@ const PERCENT_NS: f64 = 1e7;
 pub(crate) struct Meter {
     pub(crate) user: KafkaString,
     pub(crate) client_id: KafkaString,
-    /// The whole request, but for the size in front of it.
+    /// The size of the request without its size field.
     pub(crate) request_bytes: usize,
-    /// Time that this shard has spent on it, without the present turn.
+    /// The time that this shard has spent on it, excluding the current poll.
     spent_ns: Cell<u64>,
-    /// When the present turn began.
     poll_began: Cell<Monotonic>,
-    /// How long the client has to wait.
+    /// The throttle time.
     owed_ms: Cell<u64>,
 }
 
@@ -56,7 +55,7 @@ impl Meter {
         (self.spent_ns.get() + now.since_ns(self.poll_began.get())) as f64 / PERCENT_NS
     }
 
-    /// The client has to wait at least so long.
+    /// Raises the throttle time to at least `wait_ms`.
     pub(crate) fn owes(&self, wait_ms: u64) {
         self.owed_ms.set(self.owed_ms.get().max(wait_ms));
     }

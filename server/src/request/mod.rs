@@ -31,7 +31,7 @@ pub(crate) struct Request {
     pub(crate) origin: Origin,
     /// The client. A long poll ends when it closes the connection.
     pub(crate) peer: Rc<Peer>,
-    /// Counts what it costs, if there are quotas.
+    /// Measures the cost of the request, if there are quotas.
     pub(crate) meter: Option<Rc<Meter>>,
     pub(crate) body: Reader,
 }
@@ -92,7 +92,7 @@ impl Request {
         self.encode(self.version, &M::refusal(ErrorCode::INVALID_REQUEST)?).ok()?.into_frame().ok()
     }
 
-    /// The request, to be served with so much memory.
+    /// Lets the decoded request use up to `bytes` of memory.
     fn with_memory(self, bytes: usize) -> Self {
         Self { body: self.body.with_memory(bytes, SERVED_PART_BYTES), ..self }
     }
@@ -138,18 +138,18 @@ pub(crate) enum ServeError {
     Decode(DecodeError),
     /// The response could not be encoded, which is the broker's fault.
     Encode(EncodeError),
-    /// The request takes more memory than it may yet.
+    /// Decoding the request needs more memory than it has reserved.
     Memory {
         bytes: usize,
-        /// The response if it never gets as much.
+        /// Builds the response for the case that the memory is denied.
         refuse: fn(&Request) -> Option<Vec<Bytes>>,
     },
 }
 
-/// A request that is not served before it has memory.
+/// A request that waits for memory.
 pub(crate) struct Postponed {
     request: Request,
-    /// Bytes that it takes beside its frame.
+    /// The memory that it needs in addition to its frame.
     pub(crate) bytes: usize,
     refuse: fn(&Request) -> Option<Vec<Bytes>>,
 }
@@ -160,7 +160,7 @@ impl Postponed {
         self.request.with_memory(self.bytes)
     }
 
-    /// The response if nobody gets as much memory.
+    /// The response to a request that needs more memory than any request may have.
     pub(crate) fn refuse<F>(&self) -> Response<F> {
         let Request { key, version, client_id, body, .. } = &self.request;
         let (api, client) = (key.name(), client_id.as_deref().unwrap_or_default());
@@ -179,7 +179,7 @@ impl Postponed {
     }
 }
 
-/// What the client gets: the response, or the end of the connection.
+/// Converts the result of a handler. Malformed requests and encoding errors are logged, and close the connection.
 pub(crate) fn response_or_close<F>(answered: Result<Response<F>, ServeError>, request: Request) -> Response<F> {
     answered.unwrap_or_else(|error| {
         if let ServeError::Memory { bytes, refuse } = error {

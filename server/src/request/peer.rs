@@ -14,14 +14,14 @@ use corelane_core::security::Principal;
 use corelane_core::security::sasl::Mechanism;
 use corelane_core::telemetry::ClientSoftware;
 
-/// How a connection came.
+/// The listener and the client address of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Origin {
-    /// Which of the node's listeners accepted it: answers name addresses of that one.
+    /// The index of the listener that accepted it. Responses name the addresses of that listener.
     pub listener: usize,
     /// Address of the client.
     pub peer: IpAddr,
-    /// Port on its side.
+    /// Port of the client.
     pub port: u16,
 }
 
@@ -36,13 +36,13 @@ pub(crate) struct Peer {
     /// Tasks that wait for the end, by number. There are at most as many as requests in progress.
     waiting: RefCell<BTreeMap<u64, Waker>>,
     next: Cell<u64>,
-    /// The shards that its requests ask.
+    /// The shards that own the partitions of its requests.
     pub(crate) affinity: ShardAffinity,
     /// The fetch session that it used last; 0 is none.
     pub(crate) fetch_session: Cell<i32>,
     /// The subscription that its last fetch has left.
     pub(crate) subscription: Cell<Option<SubscriptionId>>,
-    /// Until when nothing is read from it, because it is over a quota.
+    /// The end of its throttle time. Nothing is read from the connection until then.
     pub(crate) muted_until: Cell<Option<Monotonic>>,
 }
 
@@ -63,12 +63,11 @@ impl Peer {
         }
     }
 
-    /// As whom the client acts.
     pub(crate) fn principal(&self) -> Arc<Principal> {
         Arc::clone(&self.principal)
     }
 
-    /// What the client has said of its software.
+    /// The client's software name and version, from ApiVersions.
     pub(crate) fn software(&self) -> ClientSoftware {
         self.software.borrow().clone()
     }
@@ -77,7 +76,7 @@ impl Peer {
         self.software.replace(software);
     }
 
-    /// Has the connection not be read for a while.
+    /// Suspends reading from the connection for at least `wait_ms`.
     pub(crate) fn mute(&self, now: Monotonic, wait_ms: u64) {
         if wait_ms > 0 {
             self.muted_until.set(self.muted_until.get().max(Some(now.plus_ms(wait_ms))));
@@ -89,7 +88,7 @@ impl Peer {
         self.has_ended.get()
     }
 
-    /// Resolves when the client does so.
+    /// Resolves when the client closes the connection or its sending side.
     pub(crate) fn ended(&self) -> PeerEnds<'_> {
         let number = self.next.replace(self.next.get() + 1);
         PeerEnds { peer: self, number }
@@ -125,24 +124,24 @@ impl Drop for PeerEnds<'_> {
     }
 }
 
-/// The time since a client has logged in by SASL.
+/// The SASL session of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoginSession {
     pub(crate) mechanism: Mechanism,
-    /// When the client must have logged in anew, if it must.
+    /// The deadline for re-authentication, if there is one.
     pub(crate) ends_at: Option<Monotonic>,
-    /// When it last began to do so.
+    /// The start of the last re-authentication.
     pub(crate) renewed_at: Option<Monotonic>,
 }
 
 impl LoginSession {
-    /// Whether the client may log in anew now. As in Kafka, it may not do so all the time.
+    /// Whether the client may re-authenticate now. As in Kafka, there is a minimum interval.
     pub(crate) fn is_renewable(&self, now: Monotonic) -> bool {
         let is_early = |at: Monotonic| now < at.plus_ms(LOGIN_RENEWAL_MS_MIN);
         self.ends_at.is_some() && !self.renewed_at.is_some_and(is_early)
     }
 
-    /// Whether a request that came at `at` came too late.
+    /// Whether the session had expired at `at`.
     pub(crate) fn has_ended(&self, at: Monotonic) -> bool {
         self.ends_at.is_some_and(|ends_at| at > ends_at)
     }

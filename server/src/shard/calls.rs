@@ -1,11 +1,12 @@
 //! Messages between shards, and the calls of one shard that others have not answered yet.
 //!
-//! A call goes from the shard of a connection to the shard that owns the data, and its reply comes back. Received bytes travel
-//! forward by ownership; for a fetch only a plan of what to read travels back. Two shards receive each other's messages in
-//! the order in which they were posted, and begin calls in that order. This keeps the batches of a connection in order.
+//! A call goes from the shard of a connection to the shard that owns the data, and its reply comes back. Received bytes
+//! travel forward by ownership; for a fetch only a plan of what to read travels back. Two shards receive each other's
+//! messages in the order in which they were posted, and begin calls in that order. This keeps the batches of a
+//! connection in order.
 //!
-//! Bounds: a ring holds `limits::mailbox_messages` each way. A shard reads a request from a socket only while every ring has room.
-//! Messages that still find none wait in the [outbox](crate::outbox).
+//! Bounds: a ring holds `limits::mailbox_messages` each way. A shard reads a request from a socket only while no ring
+//! is full. Messages that still find their ring full wait in the [outbox](crate::outbox).
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -62,11 +63,11 @@ pub struct Ticket(u64);
 pub enum Mail<File, Socket> {
     /// A connection for the receiving shard to adopt.
     Adopt(Box<Handover<Socket>>),
-    /// A connection that the receiving shard had handed over is to be handed to another one.
+    /// Asks shard 0 to hand a connection to another shard.
     Moves(ShardId, Box<Handover<Socket>>),
-    /// A connection that the receiving shard had handed over has ended.
+    /// Notifies shard 0 that a connection has ended.
     Ended(Origin),
-    /// Whether the posting shard is busy, which has changed.
+    /// The sender has become busy, or is no longer busy.
     Busy(bool),
     /// The process has run out of descriptors: the receiving shard closes the files that it can do without.
     CloseFiles,
@@ -78,7 +79,7 @@ pub enum Mail<File, Socket> {
     Reply(Ticket, Reply<File>),
     /// Changes the partitions that the receiving shard reads and watches for a subscription.
     Subscribe(Subscribe),
-    /// The news of some partitions of a subscription.
+    /// An update of some partitions of a subscription.
     Notice(Notice<File>),
     /// A subscription has ended.
     Unsubscribe(SubscriptionId),
@@ -90,9 +91,7 @@ pub enum Mail<File, Socket> {
 pub struct GroupCall {
     /// The partition of `__consumer_offsets` that the group maps to.
     pub partition: PartitionIndex,
-    /// Who asks.
     pub context: RequestContext,
-    /// What.
     pub request: group::Request,
 }
 
@@ -100,17 +99,16 @@ pub struct GroupCall {
 pub struct TransactionCall {
     /// The partition of `__transaction_state` that the transactional id maps to.
     pub partition: PartitionIndex,
-    /// What.
     pub request: transaction::Request,
 }
 
-/// Makes [`Call`], [`Reply`] and a type for each call from one table. A call's type names its reply, so a reply of another
-/// call does not compile. `node::serve` has the code for each.
+/// Makes [`Call`], [`Reply`] and a type for each call from one table. A call's type names its reply, so a reply of
+/// another call does not compile. `node::serve` has the code for each.
 macro_rules! calls {
     (<$file:ident> $($(#[$doc:meta])* $name:ident $(($($argument:ty),+))? -> $reply:ty;)*) => {
         $($(#[$doc])* pub struct $name $(($(pub $argument),+))?;)*
 
-        /// A question to the shard that owns something.
+        /// A request to another shard, or to the same one.
         pub enum Call {
             $($(#[$doc])* $name($name),)*
         }
@@ -141,7 +139,7 @@ macro_rules! calls {
 calls! { <File>
     /// Appends batches, in order. One result for each; a timeout for those that are not acknowledged by the deadline.
     Append(Vec<AppendItem>, Option<Monotonic>) -> Vec<AppendResult>;
-    /// Finds what the broker itself can read of a partition. Clients read through [subscriptions](crate::subscription).
+    /// Plans a read for the broker's own use. Clients read through [subscriptions](crate::subscription).
     Read(Box<ReadItem>) -> Box<ReadResult<File>>;
     /// Looks offsets up by timestamp. One result for each item.
     List(Vec<ListItem>) -> Vec<ListResult>;
@@ -149,39 +147,39 @@ calls! { <File>
     Segments(Vec<SegmentsItem>) -> Vec<Result<Vec<Offset>, ErrorCode>>;
     /// Looks up where leader epochs end. One result for each item.
     EpochEnds(Vec<EpochEndItem>) -> Vec<EpochEndResult>;
-    /// Moves the starts of logs forward, on all replicas. For each item the first offset that is left.
+    /// Advances log start offsets on all replicas. Returns the new start for each item.
     DeleteRecords(Vec<DeleteRecordsItem>) -> Vec<Result<Offset, ErrorCode>>;
     /// Writes markers that end transactions. One result for each, by the deadline if there is one.
     WriteMarkers(Vec<MarkerItem>, Option<Monotonic>) -> Vec<Result<(), ErrorCode>>;
     /// Lists the active producers of partitions; `None` for a partition that is not here.
     Producers(Vec<PartitionKey>) -> Vec<Option<Vec<ActiveProducer>>>;
 
-    /// Asks the coordinator of a group; this may take minutes.
+    /// Sends a request to the coordinator of a group. The reply may take minutes.
     Group(Box<GroupCall>) -> Box<group::Answer>;
     /// Lists the groups of every coordinator. One list for each coordinator.
     ListGroups(Box<RequestContext>, ListGroupsRequest) -> Vec<ListGroupsResponse>;
-    /// Asks the coordinator of a transactional id.
+    /// Sends a request to the coordinator of a transactional id.
     Transaction(Box<TransactionCall>) -> Box<transaction::Answer>;
-    /// Lists the transactions of every coordinator. The error is that of one which has not read its log yet.
+    /// Lists the transactions of every coordinator. Fails if one of them is still loading.
     ListTransactions(ListFilter) -> Result<Vec<TransactionState>, ErrorCode>;
 
-    /// Makes topics, as the request says. This and the changes below are asked of shard 0.
+    /// Creates topics. This call and the other metadata changes go to shard 0.
     CreateTopics(CreateTopicsRequest) -> Changed<Vec<TopicAnswer<CreatedTopic>>>;
-    /// Makes topics with default settings because a client named them.
+    /// Creates topics with default settings because a client named them.
     AutoCreateTopics(Vec<String>) -> Changed<Vec<TopicAnswer<CreatedTopic>>>;
-    /// Makes a topic for the broker's own state, unless it is there.
+    /// Creates an internal topic unless it exists.
     CreateInternalTopic(&'static str) -> Changed<()>;
     /// Removes topics, each by name or by id.
     DeleteTopics(Vec<(Option<String>, TopicId)>) -> Changed<Vec<TopicDeletion>>;
-    /// Gives topics more partitions, as the request says.
+    /// Adds partitions to topics.
     CreatePartitions(CreatePartitionsRequest) -> Changed<Vec<TopicAnswer<()>>>;
-    /// Sets all settings of resources, as the request says.
+    /// Replaces all settings of resources.
     AlterConfigs(AlterConfigsRequest) -> Changed<Vec<Result<(), ApiError>>>;
-    /// Changes settings of resources, as the request says.
+    /// Changes single settings of resources.
     IncrementalAlterConfigs(IncrementalAlterConfigsRequest) -> Changed<Vec<Result<(), ApiError>>>;
     /// Adds access control lists.
     CreateAcls(Vec<Acl>) -> Changed<Vec<Result<(), ApiError>>>;
-    /// Removes the access control lists that filters select. Gives those of each filter.
+    /// Removes the access control lists that filters select. Returns those of each filter.
     DeleteAcls(Vec<AclFilter>) -> Changed<Vec<Result<Vec<Acl>, ApiError>>>;
     /// Finalizes levels of features; all of them or none.
     UpdateFeatures(Vec<FeatureUpdate>) -> Changed<Vec<Result<(), ApiError>>>;
@@ -189,38 +187,38 @@ calls! { <File>
     AlterScramCredentials(AlterUserScramCredentialsRequest) -> Changed<Vec<(KafkaString, Result<(), ApiError>)>>;
     /// Sets and removes quotas of clients.
     AlterClientQuotas(AlterClientQuotasRequest) -> Changed<Vec<AlteredQuotas>>;
-    /// Counts what a client has used against its limit.
+    /// Charges a client's usage to its quota.
     Charge(ClientLimit, f64) -> Granted;
-    /// Counts changes of partitions, each of so many, and says which may be made. The flag is whether any may be refused.
+    /// Charges partition mutations of the given sizes to a quota, and returns which are permitted. The flag says
+    /// whether any may be rejected.
     Permit(ClientLimit, Vec<u32>, bool) -> Permits;
-    /// Makes, renews or ends a delegation token. Gives it as it then is.
+    /// Creates, renews or expires a delegation token. Returns its new state.
     ChangeToken(TokenChange) -> Changed<Result<DelegationTokenRecord, ErrorCode>>;
-    /// Sets a block of producer ids aside.
+    /// Reserves a block of producer ids.
     AllocateProducerIds -> Changed<ProducerIdBlock>;
-    /// Hands a client's request, header included, to the controllers of the cluster, with the client's address. Gives the
-    /// response with its header.
+    /// Hands a client's request, header included, to the controllers of the cluster, with the client's address. Returns
+    /// the response with its header.
     Forward(Bytes, IpAddr, Arc<Principal>) -> Result<Bytes, ErrorCode>;
     /// Has the controllers change in-sync replicas.
     AlterPartition(AlterPartitionRequest) -> Changed<AlterPartitionResponse>;
     /// Deletes the logs that a new state of the metadata no longer has. [`Publish`] follows.
     DeleteLogs(Arc<Catalog>, Arc<MetadataDelta>) -> ();
-    /// Takes over a new state of the metadata, which differs from the last one by the delta: makes the partitions that are
-    /// new, drops those that are gone.
+    /// Applies a new catalog and its delta: opens the new partitions, and drops those that are gone.
     Publish(Arc<Catalog>, Arc<MetadataDelta>) -> ();
 
-    /// Tells shard 0 that a client has a bearer token whose key is unknown on this listener. Answered when the keys were
-    /// looked for again.
+    /// Reports to shard 0 that a bearer token names a key that this listener lacks. The reply follows the refresh of
+    /// the keys.
     RenewTokenKeys(usize) -> ();
-    /// Takes over the keys by which bearer tokens on a listener are signed.
+    /// Installs the keys that verify bearer tokens on a listener.
     TakeTokenKeys(usize, Arc<KeySet>) -> ();
 
-    /// Asks where the logs stand.
+    /// Returns the checkpoint offsets of the shard's logs.
     GetCheckpointOffsets -> Vec<CheckpointOffsets>;
-    /// Writes down where all logs stand; asked of shard 0. The error says why that failed.
+    /// Writes the checkpoint files of all logs. Goes to shard 0.
     WriteCheckpoints -> Result<(), CheckpointError>;
-    /// Lowers the checkpoints that lie beyond the ends of these logs; asked of shard 0.
+    /// Lowers the checkpoints that lie beyond the ends of these logs. Goes to shard 0.
     LowerCheckpoints(Vec<(LogName, Offset)>) -> io::Result<()>;
-    /// Logs what the shard has done so far.
+    /// Logs the shard's statistics.
     LogStats -> ();
     /// Answers the requests in progress, then ends every connection.
     StopServing -> ();
@@ -262,7 +260,7 @@ impl<S: ShardSys> Calls<S> {
         number
     }
 
-    /// Begins at the first poll.
+    /// Sends a call at the first poll, and waits for its reply.
     pub(super) async fn call<Q: TypedRequest<Call, Reply<S::File>>>(&self, to: ShardId, call: Q) -> Q::Answer {
         if to == self.own {
             let serve = self.local_server.get().expect("a shard is set up before its first call");
@@ -275,7 +273,7 @@ impl<S: ShardSys> Calls<S> {
         Q::response_from(slot.take().await)
     }
 
-    /// Takes a reply to the one who waits for it.
+    /// Delivers a reply to the task that waits for it.
     pub(crate) fn replied(&self, ticket: Ticket, reply: Reply<S::File>) {
         let slot = self.calls.borrow_mut().remove(&ticket.0).expect("a reply answers a call");
         slot.fill(reply);

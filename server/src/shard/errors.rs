@@ -26,10 +26,11 @@ pub enum ChangeError {
     /// The creation of an internal topic was rejected.
     #[error("{}", .0.message)]
     Rejected(ApiError),
-    /// The metadata log did not take the change. The kind of the cause tells a full disk from other failures.
+    /// The metadata log did not accept the change. The kind of the cause distinguishes a full disk from other failures.
     #[error("the change could not be recorded: {0}")]
     NotRecorded(#[source] Arc<io::Error>),
-    /// No controller answered, so the change may still be made. The kind of the cause tells a timeout from other failures.
+    /// No controller answered, so the change may still be made. The kind of the cause distinguishes a timeout from
+    /// other failures.
     #[error(transparent)]
     Unanswered(Arc<io::Error>),
     #[error("the request was given up")]

@@ -64,7 +64,7 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
         (0..shards).map(ShardId).filter_map(|shard| self.endpoint(shard)).collect()
     }
 
-    /// The brokers that are registered, but are not to be used now.
+    /// The brokers that are registered but fenced.
     pub(crate) fn fenced_brokers(&self) -> Vec<Endpoint> {
         let catalog = self.shard.catalog();
         let fenced = catalog.image.brokers.values().filter(|broker| broker.fenced);
@@ -78,7 +78,7 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
         Some(Endpoint { id: self.broker_of(shard), host, port, rack: self.shard.settings.config.rack.clone() })
     }
 
-    /// Where a broker of the cluster has the listener that the client is connected to, if it has one of that name.
+    /// A broker's endpoint for the client's listener, if it has a listener of that name.
     fn endpoint_of(&self, broker: &BrokerRegistration) -> Option<Endpoint> {
         let name = &self.shard.settings.config.listeners.get(self.listener)?.name;
         let endpoint = broker.end_points.iter().find(|endpoint| *endpoint.name == **name)?;
@@ -90,7 +90,7 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
         })
     }
 
-    /// The broker that leads a partition of an internal topic, and so coordinates what maps to it.
+    /// The coordinator for a partition of an internal topic, which is its leader.
     pub(crate) fn coordinator(&self, topic: &str, index: PartitionIndex, owner: ShardId) -> Option<Endpoint> {
         if !self.shard.is_in_cluster() {
             return self.endpoint(owner);
@@ -105,7 +105,6 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
         if node == self.shard.settings.config.node_id { self.broker_of(self.shard.owner_of(partition)) } else { node }
     }
 
-    /// The replicas of a partition that nobody can use now.
     pub(crate) fn offline_replicas(&self, partition: &Partition) -> Vec<NodeId> {
         // A single node that answers is online.
         if self.shard.is_in_cluster() { self.shard.catalog().image.offline_replicas(partition) } else { Vec::new() }
@@ -123,7 +122,7 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
         Some((self.replica(partition, row.leader?), row.leader_epoch))
     }
 
-    /// The shard to ask about a partition.
+    /// The shard that serves requests for a partition.
     ///
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER`: the client has to connect to that shard, or to another broker.

@@ -94,7 +94,7 @@ impl<S: ShardSys> Shard<S> {
         *self.catalog.borrow_mut() = Rc::new(catalog);
     }
 
-    /// Stores the findings of the start, before there is any metadata.
+    /// Stores the facts that the start has found, before there is any metadata.
     pub(crate) fn set_start_facts(&self, facts: Arc<StartFacts>) {
         self.set_catalog(no_metadata(&self.settings, facts));
     }
@@ -123,7 +123,8 @@ impl<S: ShardSys> Shard<S> {
         owner_of(&self.catalog.borrow(), key, self.sys.shards())
     }
 
-    /// The partition of an internal topic that coordinates an id, and the shard that owns it; none while the topic is not there.
+    /// The partition of an internal topic that coordinates an id, and the shard that owns it; none while the topic is
+    /// not there.
     pub(crate) fn coordinator_of(&self, topic: &str, id: &str) -> Option<(PartitionIndex, ShardId)> {
         let catalog = self.catalog();
         let topic = catalog.topic_by_name(topic)?;
@@ -137,7 +138,7 @@ impl<S: ShardSys> Shard<S> {
         &self.directories.first().expect("settings have a data directory").syncs
     }
 
-    /// Has the other shards close files if this one has lacked descriptors. All shards share one limit.
+    /// Tells the other shards to close files if this one has run out of descriptors. All shards share one limit.
     pub(crate) fn report_file_shortage(&self) {
         if self.open_files.take_shortage() {
             for other in self.everybody().filter(|other| *other != self.sys.shard()) {
@@ -146,7 +147,6 @@ impl<S: ShardSys> Shard<S> {
         }
     }
 
-    /// Identity of the cluster.
     pub(crate) fn cluster_id(&self) -> String {
         self.catalog.borrow().start.cluster_id.clone()
     }
@@ -161,7 +161,7 @@ impl<S: ShardSys> Shard<S> {
         (0..self.sys.shards()).map(ShardId)
     }
 
-    /// Asks shards where their logs stand.
+    /// Collects the checkpoint offsets of the logs on these shards.
     pub(crate) async fn checkpoint_offsets(
         &self,
         shards: impl Iterator<Item = ShardId>,
@@ -169,7 +169,7 @@ impl<S: ShardSys> Shard<S> {
         all_of(shards.map(|to| self.call(to, GetCheckpointOffsets)).collect()).await.into_iter().flatten().collect()
     }
 
-    /// Where a broker can be reached by others.
+    /// The address of a broker's inter-broker listener.
     pub(crate) fn inter_broker_address(&self, id: NodeId) -> io::Result<Address> {
         let config = &self.settings.config;
         let listener = config.cluster.as_ref().and_then(|cluster| config.listeners.get(cluster.inter_broker_listener));

@@ -11,7 +11,7 @@ use crate::request::peer::SubscriptionId;
 use crate::storage::PartitionKey;
 use crate::storage::read::ReadResult;
 
-/// The fields of a request that hold for all its partitions. A request with other ones gets a new subscription.
+/// The fields of a Fetch that apply to all its partitions. A request with other values gets a new subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reader {
     /// Version of Fetch.
@@ -19,15 +19,15 @@ pub(crate) struct Reader {
     pub(crate) committed_only: bool,
     /// It takes records from any replica (KIP-392).
     pub(crate) from_any_replica: bool,
-    /// The follower that asks, with its broker epoch if it says so.
+    /// The follower that fetches, with its broker epoch if the request has one.
     pub(crate) replica: Option<(NodeId, Option<BrokerEpoch>)>,
-    /// Where the consumer is, if it may be sent to a replica there.
+    /// The consumer's rack, if it may be redirected to a replica there.
     pub(crate) rack: Option<KafkaString>,
     /// The limit on the whole response. No partition needs more, except for its first batch.
     pub(crate) bytes_max: i32,
 }
 
-/// The facts that a subscription and its feeds learn of each other without a message, and so without a wake-up.
+/// The state that a subscription and its feeds share. Reading it needs no message, and so no wake-up.
 #[derive(Debug)]
 pub(crate) struct Board {
     pub(crate) reader: Reader,
@@ -67,7 +67,7 @@ impl Board {
     }
 }
 
-/// Names one use of a row of a subscription's table. A row gets a new stamp whenever its owner is asked about it.
+/// Identifies one use of a row in a subscription's table. A row gets a new stamp with each read request to its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RowId {
     pub(crate) row: u32,
@@ -92,7 +92,7 @@ pub struct Subscribe {
     pub(crate) is_fresh: bool,
 }
 
-/// The news of a feed. Those of one feed arrive in order.
+/// An update from a feed. The notices of one feed arrive in order.
 pub struct Notice<File> {
     pub(crate) id: SubscriptionId,
     /// It covers the owner's announcements up to this count.
@@ -102,11 +102,12 @@ pub struct Notice<File> {
     pub(crate) findings: Vec<Finding<File>>,
 }
 
-/// The news of one partition.
+/// The update of one partition.
 pub(crate) struct Finding<File> {
     pub(crate) id: RowId,
     pub(crate) found: Option<Found<File>>,
-    /// The log has changed since the result, or since the last one if there is none here. The owner no longer watches it.
+    /// The log has changed since the result, or since the last one if there is none here. The owner no longer watches
+    /// it.
     pub(crate) is_stale: bool,
 }
 
@@ -115,6 +116,7 @@ pub(crate) struct Found<File> {
     /// The offset that was read.
     pub(crate) offset: Offset,
     pub(crate) result: ReadResult<File>,
-    /// For this offset the result holds until the next notice, without its records. `None` if it serves only one response.
+    /// The offset for which the result, without its records, stays valid until the next notice. `None` if it is valid
+    /// for only one response.
     pub(crate) lasts_at: Option<Offset>,
 }

@@ -14,7 +14,7 @@ use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::{InProgress, all_until};
 
-/// Where a log stands, and in which data directory.
+/// The checkpoint offsets of a log, with the index of its data directory.
 fn checkpoint_offsets_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> CheckpointOffsets {
     CheckpointOffsets { directory: start.directories.index_of(log), ..log.checkpoint_offsets() }
 }
@@ -22,7 +22,7 @@ fn checkpoint_offsets_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>)
 /// A log that could not be opened.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnopenedLog {
-    /// Place of its data directory.
+    /// The index of its data directory.
     pub(crate) place: usize,
     pub(crate) cause: OpenFailure,
 }
@@ -43,11 +43,11 @@ pub(crate) struct Partitions<S: ShardSys> {
     logs: RefCell<BTreeMap<PartitionKey, Rc<PartitionLog<S>>>>,
     /// Partitions whose logs could not be opened.
     unopened: RefCell<BTreeMap<PartitionKey, UnopenedLog>>,
-    /// Logs that are taking over a role in the cluster.
+    /// Logs that are changing their role in the cluster.
     pub(crate) role_changes: InProgress<PartitionKey>,
     /// Deleted logs whose directories are not renamed yet.
     pub(crate) deletions: InProgress<PartitionKey>,
-    /// Logs that are still to be opened for the state of the metadata that is being taken over.
+    /// The number of logs that must still be opened for the metadata update in progress.
     pub(crate) unopened_logs: Cell<usize>,
 }
 
@@ -82,14 +82,14 @@ impl<S: ShardSys> Partitions<S> {
         self.logs.borrow().values().cloned().collect()
     }
 
-    /// Adds a log that was opened; whether an earlier try had failed.
+    /// Adds a log that was opened. Returns whether an earlier attempt had failed.
     pub(crate) fn opened(&self, log: Rc<PartitionLog<S>>) -> bool {
         let key = log.key;
         self.logs.borrow_mut().insert(key, log);
         self.unopened.borrow_mut().remove(&key).is_some()
     }
 
-    /// Notes that a log could not be opened; whether this is the first failure.
+    /// Notes that a log could not be opened. Returns whether this is the first failure.
     pub(crate) fn not_opened(&self, key: PartitionKey, log: UnopenedLog) -> bool {
         self.unopened.borrow_mut().insert(key, log).is_none()
     }
@@ -115,8 +115,8 @@ impl<S: ShardSys> Partitions<S> {
         self.logs.borrow_mut().remove(&key).map(Ok).or(unopened.map(Err))
     }
 
-    /// Where the logs stand. A log that could not be opened stands where it did at the start: a mark that is not written down
-    /// is lost.
+    /// The checkpoint offsets of all logs. A log that could not be opened keeps the offsets that were read at the
+    /// start, because entries that are not written again are lost.
     pub(crate) fn checkpoint_offsets(&self, catalog: &Catalog) -> Vec<CheckpointOffsets> {
         let start = &catalog.start;
         let unopened = self.unopened.borrow();
@@ -134,9 +134,10 @@ impl<S: ShardSys> Partitions<S> {
         self.logs.borrow().values().map(|log| checkpoint_offsets_of(start, log)).chain(unopened).collect()
     }
 
-    /// Appends batches; one result for each. Batches take their places in the queues of their partitions at the first poll.
+    /// Appends batches, and returns one result for each. The first poll puts them into the queues of their partitions.
     ///
-    /// A batch that is not acknowledged when `timeout` ends gets REQUEST_TIMED_OUT. As in Kafka, it may still be appended.
+    /// A batch that is not acknowledged when `timeout` ends gets REQUEST_TIMED_OUT. As in Kafka, it may still be
+    /// appended.
     pub(crate) async fn append(
         &self,
         items: Vec<AppendItem>,
@@ -144,7 +145,7 @@ impl<S: ShardSys> Partitions<S> {
         timeout: impl Future<Output = ()>,
     ) -> Vec<AppendResult> {
         let appends = items.into_iter().map(|AppendItem { partition, batch, verification, acks }| {
-            // The place in the partition's queue, or among its claims, is taken here, before anything waits.
+            // The batch joins the partition's queue, or its pending verifications, before anything is awaited.
             let appended = self.served(partition).map(|log| {
                 if !are_coordinators_in_place {
                     trust_relocated(&log, &batch);
@@ -168,8 +169,8 @@ impl<S: ShardSys> Partitions<S> {
     }
 }
 
-/// Lets an open transaction go on in the partition that its offsets are moved to. Ordinarily its coordinator is asked first,
-/// but that one does not serve yet.
+/// Lets an open transaction continue in the partition that its offsets are relocated to. Its coordinator would normally
+/// verify the append, but does not serve yet.
 fn trust_relocated<S: ShardSys>(log: &PartitionLog<S>, batch: &Incoming) {
     if log.topic == OFFSETS_TOPIC_NAME
         && let Some(header) = batch.header().filter(|header| header.attributes().is_transactional())

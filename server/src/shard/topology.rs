@@ -1,18 +1,18 @@
-//! Which shard owns what.
+//! Maps partitions to the shards that own them.
 //!
-//! Every shard computes the owner of a partition from its catalog. A partition's files say nothing about shards, so a broker may
-//! be started with another number of cores.
+//! Every shard computes the owner of a partition from its catalog. A partition's files say nothing about shards, so a
+//! broker may be started with another number of cores.
 
 use corelane_core::base::ShardId;
 
 use crate::catalog::Catalog;
 use crate::storage::PartitionKey;
 
-/// Where metadata is decided.
+/// The shard that changes the metadata and runs the node's own services.
 pub(crate) const CONTROLLER_SHARD: ShardId = ShardId(0);
 
-/// The shard that owns a partition. Partitions with neighbouring [places](crate::catalog::places) lie on neighbouring shards,
-/// so that the load of a topic spreads evenly whatever its id is.
+/// The shard that owns a partition. Partitions with neighbouring [places](crate::catalog::places) lie on neighbouring
+/// shards, so that the load of a topic spreads evenly whatever its id is.
 pub(crate) fn owner_of(catalog: &Catalog, partition: PartitionKey, shards: u16) -> ShardId {
     if shards <= 1 {
         return ShardId(0);

@@ -35,7 +35,7 @@ pub(crate) enum HandshakeError {
     Principal(Box<dyn Error>),
 }
 
-/// The encrypted side of a connection. `E` says whether a client has opened it, or this node.
+/// The encrypted side of a connection. `E` says whether this node is the TLS server or the client.
 pub(crate) struct Encrypted<E = ServerSide> {
     /// `None` once the connection has moved to another shard.
     session: RefCell<Option<Box<Session<E>>>>,
@@ -44,8 +44,8 @@ pub(crate) struct Encrypted<E = ServerSide> {
 }
 
 impl Encrypted {
-    /// Begins with the client's first byte, and returns when the handshake is complete. The error is the reason why the
-    /// connection must be closed; the client knows it already, if it speaks TLS.
+    /// Performs the handshake from the client's first byte on. After an error the connection must be closed. A client
+    /// that speaks TLS has got an alert by then.
     pub(super) async fn begin<S: Sys>(
         sys: &S,
         connection: &S::Connection,
@@ -60,7 +60,7 @@ impl Encrypted {
 }
 
 impl<E: Engine> Encrypted<E> {
-    /// Goes on with a session that has begun.
+    /// Continues an established session.
     pub(crate) fn new(session: Box<Session<E>>) -> Self {
         let session = RefCell::new(Some(session));
         Self { session, is_sending: Cell::new(false), is_disconnected: Cell::new(false) }
@@ -72,7 +72,7 @@ impl<E: Engine> Encrypted<E> {
         })
     }
 
-    /// Gives the session away, with what has come and is not decrypted yet.
+    /// Takes the session out, including received bytes that are not decrypted yet.
     pub(super) fn release(&self) -> Option<Box<Session<E>>> {
         self.session.take()
     }
@@ -114,7 +114,7 @@ impl<E: Engine> Encrypted<E> {
         }
     }
 
-    /// Whether the next receive need not wait for the peer. What the socket has may be less than a record.
+    /// Whether the next receive need not wait for the peer. The socket is ignored, as it may hold less than a record.
     pub(super) fn holds_more(&self) -> bool {
         self.session().holds_more()
     }
@@ -158,8 +158,8 @@ impl<E: Engine> Encrypted<E> {
         sent
     }
 
-    /// Ends the connection. The client is told before, unless it takes nothing: to many TLS clients an end without
-    /// notice is an attack, and an alert says what went wrong.
+    /// Closes the connection. First sends close_notify or an alert, unless a send is blocked: many TLS clients treat a
+    /// silent close as an attack, and an alert names the cause.
     pub(super) fn disconnect<S: Sys>(&self, sys: &S, connection: &S::Connection) {
         if self.is_disconnected.replace(true) || self.is_sending.get() {
             sys.disconnect(connection);
@@ -184,12 +184,12 @@ async fn shake_hands<S: Sys>(sys: &S, connection: &S::Connection, config: Arc<Se
             return Err(io::Error::other("the client closed the connection"));
         }
         if is_first && incoming.first() != Some(&HANDSHAKE_RECORD) {
-            // It would take an alert for a response: Java's clients for one of 352 MB.
+            // No alert is sent, because the client would read it as a response: Java's clients as one of 352 MB.
             return Err(io::Error::other("the client does not use TLS"));
         }
         is_first = false;
         session.has_received(incoming);
-        // A signature takes longer than a shard may be held.
+        // Signing takes too long to run on the shard's thread.
         let (continued, outcome) = sys
             .spawn_blocking(move || {
                 let outcome = session.decrypt(&mut BytesMut::new(), 0);

@@ -1,7 +1,6 @@
-//! The bytes of a connection: what lies between its requests and responses on one side and the socket on the other.
+//! The byte stream of a connection, between its requests and responses and the socket.
 //!
-//! On a plain listener they are on the socket as they are here. On a listener with TLS each passes through a
-//! [`Session`].
+//! On a plain listener the bytes pass unchanged. On a listener with TLS they pass through a [`Session`].
 
 pub(crate) mod encrypted;
 
@@ -28,7 +27,7 @@ pub(crate) struct Transport<S: Sys> {
 /// A connection that no shard serves at the moment: a new one, or one on its way to another shard.
 pub(crate) struct Released<Socket> {
     socket: Socket,
-    /// Its session, if it has begun.
+    /// The TLS session, once the handshake is complete.
     tls: Option<Box<Session>>,
 }
 
@@ -40,7 +39,7 @@ impl<Socket> Released<Socket> {
 }
 
 impl<S: Sys> Transport<S> {
-    /// Makes a connection this shard's own.
+    /// Registers a connection with this shard.
     pub(crate) fn adopt(sys: &S, Released { socket, tls }: Released<S::Socket>) -> io::Result<Self> {
         let connection = sys.adopt(socket)?;
         let tls = tls.map_or_else(OnceCell::new, |session| Box::new(Encrypted::new(session)).into());
@@ -52,8 +51,8 @@ impl<S: Sys> Transport<S> {
         self.tls.get().is_some()
     }
 
-    /// Has the client begin TLS, before anything else is received or sent. Gives as whom it acts by its certificate, or the
-    /// reason why the connection must be closed.
+    /// Performs the TLS handshake, before anything else is received or sent. Returns the principal of the client's
+    /// certificate. After an error the connection must be closed.
     pub(crate) async fn begin_tls(&self, listener: &TlsListener) -> Result<Principal, HandshakeError> {
         let encrypted = Encrypted::begin(&self.sys, &self.connection, listener.config()).await?;
         let principal = listener.principal(&encrypted.session());
@@ -85,7 +84,7 @@ impl<S: Sys> Transport<S> {
         }
     }
 
-    /// Sends `len` bytes of a file from `position`, in their place in the stream.
+    /// Sends `len` bytes of a file from `position`, in order with the other sends.
     pub(crate) async fn send_file(&self, file: &S::File, position: FilePosition, len: u32) -> io::Result<()> {
         match self.tls.get() {
             None => self.sys.send_file(&self.connection, file, position, len).await,
@@ -93,7 +92,7 @@ impl<S: Sys> Transport<S> {
         }
     }
 
-    /// Ends both directions now. With TLS, the client is told before.
+    /// Closes both directions now. A TLS client is notified first.
     pub(crate) fn disconnect(&self) {
         match self.tls.get() {
             None => self.sys.disconnect(&self.connection),

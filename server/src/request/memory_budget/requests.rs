@@ -53,7 +53,6 @@ impl Part {
 }
 
 impl RequestPool {
-    /// A pool of so many bytes.
     #[must_use]
     pub fn new(bytes_max: usize) -> Self {
         let quick = bytes_max / QUICK_MEMORY_DIVISOR;
@@ -136,8 +135,8 @@ impl RequestBudget {
         (is_quick && pool.quick.take(bytes)).then(|| self.memory(&pool, 0, bytes, false))
     }
 
-    /// Waits in the queue for memory. Shards do not tell each other of released memory, so this checks again after each
-    /// `pause`.
+    /// Waits in the queue for memory. Shards do not notify each other of released memory, so this checks again after
+    /// each `pause`.
     pub(crate) async fn wait<P: Future<Output = ()>>(&self, bytes: usize, pause: impl Fn() -> P) -> RequestMemory {
         let _guard = self.0.queue.lock().await;
         let pool = self.pool();
@@ -173,8 +172,8 @@ impl RequestBudget {
 }
 
 impl RequestMemory {
-    /// More memory for a request that holds some beyond the bound already. It must not wait: nobody else can go beyond the
-    /// bound until it ends.
+    /// Grants more memory to the request that already exceeds the bound. It must not wait, because no other request can
+    /// exceed the bound until it ends.
     pub(crate) fn more(&self) -> Option<Self> {
         let (budget, pool) = (Rc::clone(&self.budget), Arc::clone(&self.pool));
         self.is_beyond.then_some(Self { budget, pool, ordinary_bytes: 0, quick_bytes: 0, is_beyond: false })
