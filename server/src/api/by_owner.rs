@@ -1,4 +1,4 @@
-//! Requests that name partitions. Each shard that owns some of them is asked once, for all of them together.
+//! Groups the partitions of a request by the shard that owns them, and calls each of these shards once.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -7,34 +7,33 @@ use corelane_core::base::{PartitionIndex, ShardId};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
 use crate::request::Request;
-use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::task_sync::all_of;
 
-/// The results for one topic: for each partition its index, and what its owner says or why it was not asked.
+/// For each partition of one topic: its index, and the owner's result or the error that prevented the call.
 pub(super) type PartitionResults<R> = Vec<(i32, Result<R, ErrorCode>)>;
 
-/// Asks the owners of all partitions that a request names. The results have the order of the request.
+/// Calls the owners of all partitions that a request names. The results are in request order.
 ///
-/// `may_ask` says for the name of each topic whether the client may ask about it, before anybody looks whether it exists.
-/// `topics` gives the name of each topic, and the index of each partition with what the request says about it.
-/// `question` makes the question to the owner from that; the key of a partition that does not exist is an error. `ask`
-/// puts the questions to one owner, which has one result for each.
+/// - `authorize` checks each topic name, before the existence of the topic matters.
+/// - `topics` yields each topic name, and the index and request data of each partition.
+/// - `to_item` builds the item for the owner. It gets an error as the key of a partition that does not exist.
+/// - `call` sends items to one owner, which returns one result for each.
 pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Output = Vec<R>>>(
-    services: &Services<S>,
+    shard: &Shard<S>,
     request: &Request,
-    may_ask: impl Fn(&str) -> Result<(), ErrorCode>,
+    authorize: impl Fn(&str) -> Result<(), ErrorCode>,
     topics: impl IntoIterator<Item = (&'a KafkaString, impl IntoIterator<Item = (i32, P)>)>,
-    question: impl Fn(Result<PartitionKey, ErrorCode>, P) -> Result<Q, ErrorCode>,
-    ask: impl Fn(ShardId, Vec<Q>) -> F,
+    to_item: impl Fn(Result<PartitionKey, ErrorCode>, P) -> Result<Q, ErrorCode>,
+    call: impl Fn(ShardId, Vec<Q>) -> F,
 ) -> Vec<(&'a KafkaString, PartitionResults<R>)> {
-    let catalog = services.shard.catalog();
-    let view = services.shard.view(request.origin);
-    let mut questions = ByOwner::new();
+    let catalog = shard.catalog();
+    let view = shard.view(request.origin);
+    let mut by_owner = ByOwner::new();
     let mut results: Vec<(&KafkaString, PartitionResults<R>)> = Vec::new();
     for (name, partitions) in topics {
-        let may_ask = may_ask(name);
+        let authorized = authorize(name);
         let topic = catalog.topic_by_name(name);
         let mut of_topic = Vec::new();
         for (index, partition) in partitions {
@@ -42,16 +41,16 @@ pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Outpu
                 .map(|topic| PartitionKey { topic: topic.image.id, index: PartitionIndex(index) })
                 .filter(|key| catalog.has_partition(*key))
                 .ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-            let place = (results.len(), of_topic.len());
-            let asked = may_ask
-                .and_then(|()| question(key, partition))
-                .and_then(|question| questions.add(key.and_then(|key| view.route(key)), place, question));
-            // The owner's result replaces the error of a partition that was asked for.
-            of_topic.push((index, Err(asked.err().unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR))));
+            let position = (results.len(), of_topic.len());
+            let added = authorized
+                .and_then(|()| to_item(key, partition))
+                .and_then(|item| by_owner.add(key.and_then(|key| view.route(key)), position, item));
+            // The owner's result replaces this error if the item was added.
+            of_topic.push((index, Err(added.err().unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR))));
         }
         results.push((name, of_topic));
     }
-    for ((topic, partition), result) in questions.ask(ask).await {
+    for ((topic, partition), result) in by_owner.call_all(call).await {
         if let Some((_, slot)) = results.get_mut(topic).and_then(|(_, partitions)| partitions.get_mut(partition)) {
             *slot = Ok(result);
         }
@@ -59,7 +58,7 @@ pub(super) async fn for_each_partition<'a, S: ShardSys, P, Q, R, F: Future<Outpu
     results
 }
 
-/// Questions to the owners of partitions, each with the place of its result in the response.
+/// Items for the owners of partitions, each with the position of its result in the response.
 pub(super) struct ByOwner<P, Q> {
     owners: BTreeMap<ShardId, (Vec<P>, Vec<Q>)>,
 }
@@ -69,31 +68,34 @@ impl<P, Q> ByOwner<P, Q> {
         Self { owners: BTreeMap::new() }
     }
 
-    /// Adds a question to the owner that `route` names.
+    /// Adds an item for the owner that `route` names.
     ///
     /// # Errors
-    /// That of `route`: the client has to ask another broker.
-    pub(super) fn add(&mut self, route: Result<ShardId, ErrorCode>, place: P, question: Q) -> Result<(), ErrorCode> {
-        let (places, questions) = self.owners.entry(route?).or_default();
-        places.push(place);
-        questions.push(question);
+    /// Returns the error of `route`, which sends the client to another broker.
+    pub(super) fn add(&mut self, route: Result<ShardId, ErrorCode>, position: P, item: Q) -> Result<(), ErrorCode> {
+        let (positions, items) = self.owners.entry(route?).or_default();
+        positions.push(position);
+        items.push(item);
         Ok(())
     }
 
-    /// The shards that will be asked.
+    /// The shards that will be called.
     pub(super) fn owners(&self) -> impl Iterator<Item = ShardId> {
         self.owners.keys().copied()
     }
 
-    /// Asks all owners at the same time, each once. `ask` gives one result for each question. The first polls happen in
-    /// the order of the shards, before this waits for any of them.
-    pub(super) async fn ask<R, F: Future<Output = Vec<R>>>(self, ask: impl Fn(ShardId, Vec<Q>) -> F) -> Vec<(P, R)> {
-        let (mut places, mut asked) = (Vec::new(), Vec::new());
-        for (owner, (of_owner, questions)) in self.owners {
-            places.push(of_owner);
-            asked.push(ask(owner, questions));
+    /// Calls all owners concurrently, each once. `call` returns one result for each item. Every call is polled once, in
+    /// shard order, before any is awaited.
+    pub(super) async fn call_all<R, F: Future<Output = Vec<R>>>(
+        self,
+        call: impl Fn(ShardId, Vec<Q>) -> F,
+    ) -> Vec<(P, R)> {
+        let (mut positions, mut calls) = (Vec::new(), Vec::new());
+        for (owner, (of_owner, items)) in self.owners {
+            positions.push(of_owner);
+            calls.push(call(owner, items));
         }
-        let results = all_of(asked).await;
-        places.into_iter().zip(results).flat_map(|(places, results)| places.into_iter().zip(results)).collect()
+        let results = all_of(calls).await;
+        positions.into_iter().zip(results).flat_map(|(positions, results)| positions.into_iter().zip(results)).collect()
     }
 }

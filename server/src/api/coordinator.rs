@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::rc::Rc;
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::group::{Answer, OFFSETS_TOPIC_NAME, PatternMatches, Request as GroupRequest, RequestContext};
@@ -14,14 +13,14 @@ use corelane_core::typed_request::TypedRequest;
 use crate::catalog::Catalog;
 use crate::request::Request;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::{CreateInternalTopic, Group, GroupCall};
 use crate::shard::errors::{ChangeError, Changed};
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
-/// The operations on a group, a bit for each code (KIP-430): read, delete, describe, and describe and alter of its
-/// settings.
+/// The operations on a group, one bit for each code (KIP-430): Read, Delete, Describe, DescribeConfigs and
+/// AlterConfigs.
 pub(super) const GROUP_OPERATIONS: i32 = 0b1101_0100_1000;
 
 /// Name of the consumer protocol in `group.coordinator.rebalance.protocols`.
@@ -34,83 +33,79 @@ pub(super) fn has_consumer_protocol(catalog: &Catalog) -> bool {
         && protocols.split(',').any(|protocol| protocol.trim() == CONSUMER_PROTOCOL)
 }
 
-/// The client, as a coordinator needs to know it.
-pub(super) fn context<S: ShardSys>(services: &Services<S>, request: &Request) -> RequestContext {
+/// Collects the facts about the client that a coordinator needs.
+pub(super) fn context<S: ShardSys>(shard: &Shard<S>, request: &Request) -> RequestContext {
     RequestContext {
         version: request.version,
         client_id: request.client_id.clone().unwrap_or_default(),
         client_host: format!("/{}", request.origin.peer).into(),
         principal: request.peer.principal(),
         address: request.origin.peer,
-        random: services.shard.random_bits(),
+        random: shard.random_bits(),
         matches: PatternMatches::default(),
     }
 }
 
 /// The partition that a group maps to, and the shard that coordinates it. There is none until a client first asks for
 /// the coordinator of any group.
-pub(super) fn coordinator_of<S: ShardSys>(services: &Services<S>, group_id: &str) -> Option<(PartitionIndex, ShardId)> {
-    services.shard.coordinator_of(OFFSETS_TOPIC_NAME, group_id)
+pub(super) fn coordinator_of<S: ShardSys>(shard: &Shard<S>, group_id: &str) -> Option<(PartitionIndex, ShardId)> {
+    shard.coordinator_of(OFFSETS_TOPIC_NAME, group_id)
 }
 
 /// The partition of an internal topic that an id maps to, and the shard that coordinates it. Creates the topic if it
-/// does not exist. The error is the reason why it could not.
+/// does not exist.
 pub(super) async fn find<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    shard: &Shard<S>,
     topic: &'static str,
     id: &str,
 ) -> Changed<(PartitionIndex, ShardId)> {
-    if services.shard.coordinator_of(topic, id).is_none()
-        && let Err(why) = services.shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
+    if shard.coordinator_of(topic, id).is_none()
+        && let Err(why) = shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
     {
         return Err(why);
     }
-    services.shard.coordinator_of(topic, id).ok_or(ChangeError::TopicPending(topic))
+    shard.coordinator_of(topic, id).ok_or(ChangeError::TopicPending(topic))
 }
 
-/// Asks the coordinator of a group, if the client may do something with the group.
-pub(super) async fn ask_as_allowed<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
-    services: &Rc<Services<S>>,
+/// Sends a request to the coordinator of a group, if the client is authorized for `operation` on the group.
+pub(super) async fn call_if_authorized<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
+    services: &Services<S>,
     request: &Request,
     operation: Operation,
     group_id: &str,
-    question: Q,
+    typed: Q,
 ) -> Q::Answer {
     match services.security.access(request).group(operation, group_id) {
-        Ok(()) => ask(services, request, group_id, question).await,
-        Err(code) => refuse(request, question, code),
+        Ok(()) => call(&services.shard, request, group_id, typed).await,
+        Err(code) => refuse(request, typed, code),
     }
 }
 
-/// The answer to a question that no coordinator is asked.
-pub(super) fn refuse<Q: TypedRequest<GroupRequest, Answer>>(
-    request: &Request,
-    question: Q,
-    code: ErrorCode,
-) -> Q::Answer {
-    Q::response_from(question.into_request().refuse(request.version, code))
+/// Builds an error response without calling a coordinator.
+pub(super) fn refuse<Q: TypedRequest<GroupRequest, Answer>>(request: &Request, typed: Q, code: ErrorCode) -> Q::Answer {
+    Q::response_from(typed.into_request().refuse(request.version, code))
 }
 
-/// Asks the coordinator of a group.
-pub(super) async fn ask<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
-    services: &Rc<Services<S>>,
+/// Sends a request to the coordinator of a group.
+pub(super) async fn call<S: ShardSys, Q: TypedRequest<GroupRequest, Answer>>(
+    shard: &Shard<S>,
     request: &Request,
     group_id: &str,
-    question: Q,
+    typed: Q,
 ) -> Q::Answer {
-    let asked = question.into_request();
-    let Some((partition, owner)) = coordinator_of(services, group_id) else {
-        return Q::response_from(asked.refuse(request.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
+    let body = typed.into_request();
+    let Some((partition, owner)) = coordinator_of(shard, group_id) else {
+        return Q::response_from(body.refuse(request.version, ErrorCode::COORDINATOR_NOT_AVAILABLE));
     };
-    if !services.shard.view(request.origin).reaches(owner) {
-        return Q::response_from(asked.refuse(request.version, ErrorCode::NOT_COORDINATOR));
+    if !shard.view(request.origin).reaches(owner) {
+        return Q::response_from(body.refuse(request.version, ErrorCode::NOT_COORDINATOR));
     }
-    let call = GroupCall { partition, context: context(services, request), request: asked };
-    Q::response_from(*services.shard.call(owner, Group(Box::new(call))).await)
+    let group_call = GroupCall { partition, context: context(shard, request), request: body };
+    Q::response_from(*shard.call(owner, Group(Box::new(group_call))).await)
 }
 
-/// Adds the topics that a handler has refused to the coordinator's answer. `join` moves the partitions of a topic that is there
-/// already, which `key` tells.
+/// Adds the topics that a handler has rejected to the coordinator's response. If a topic with the same `key` is there
+/// already, `join` merges their partitions.
 pub(super) fn add_topics<T, K: Ord>(
     topics: &mut Vec<T>,
     more: Vec<T>,
@@ -120,15 +115,15 @@ pub(super) fn add_topics<T, K: Ord>(
     if more.is_empty() {
         return;
     }
-    let mut places = BTreeMap::new();
-    for (place, topic) in topics.iter().enumerate() {
-        places.entry(key(topic)).or_insert(place);
+    let mut indexes = BTreeMap::new();
+    for (index, topic) in topics.iter().enumerate() {
+        indexes.entry(key(topic)).or_insert(index);
     }
     for topic in more {
-        match places.entry(key(&topic)) {
-            Entry::Occupied(place) => join(&mut topics[*place.get()], topic),
-            Entry::Vacant(place) => {
-                place.insert(topics.len());
+        match indexes.entry(key(&topic)) {
+            Entry::Occupied(entry) => join(&mut topics[*entry.get()], topic),
+            Entry::Vacant(entry) => {
+                entry.insert(topics.len());
                 topics.push(topic);
             }
         }

@@ -27,13 +27,13 @@ use crate::request::Request;
 use crate::request::response::Response;
 use crate::security::Access;
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::Append;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::{Acks, AppendError, AppendItem, AppendResult, Appended, Incoming};
 
 /// Shortest timeout of a request. In Kafka even a timeout of 0 succeeds, because it writes before it checks the time.
-/// Here the way to another shard takes some of the time.
+/// Here the call to another shard takes some of the time.
 const TIMEOUT_MS_MIN: u64 = 1_000;
 /// Last version that carries message formats 0 and 1.
 const VERSION_MAX_WITH_MESSAGES: i16 = 2;
@@ -48,29 +48,29 @@ const VERSION_WITH_ADDING: i16 = 12;
 /// First version that names topics by id.
 const VERSION_WITH_TOPIC_IDS: i16 = 13;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ProduceRequest = request.decode()?;
-    let acks = asked.acks;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: ProduceRequest = request.decode()?;
+    let acks = body.acks;
     let version = request.version;
-    let timeout_ms = u64::try_from(asked.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
+    let timeout_ms = u64::try_from(body.timeout_ms).unwrap_or(0).max(TIMEOUT_MS_MIN);
     // As in Kafka, the timeout counts only for clients that wait for all replicas.
     let deadline = (acks == -1).then(|| services.shard.sys.now().plus_ms(timeout_ms));
-    let (mut response, appends) = check_batches(services, request, asked);
+    let (mut response, appends) = check_batches(services, request, body);
     request.peer.affinity.note(appends.owners());
     // The first poll of each call puts the batches into the queues of their partitions, or into the rings to their
     // owners. This keeps the order of requests.
-    let results = appends.ask(|owner, items| services.append_on(owner, Append(items, deadline))).await;
-    for (place, result) in results {
+    let results = appends.call_all(|owner, items| services.append_on(owner, Append(items, deadline))).await;
+    for (position, result) in results {
         if let Err(error) = &result {
-            place.count_refused(error.code);
+            position.count_refused(error.code);
         }
-        let topic = response.responses.get_mut(place.topic).expect("placed by this request");
-        *topic.partition_responses.get_mut(place.partition).expect("placed by this request") =
-            partition_response(place.index, result.map_err(|error| known_to(version, error)));
+        let topic = response.responses.get_mut(position.topic).expect("placed by this request");
+        *topic.partition_responses.get_mut(position.partition).expect("placed by this request") =
+            partition_response(position.index, result.map_err(|error| known_to(version, error)));
     }
     if acks != 0 {
         if request.version >= VERSION_WITH_LEADER_HINTS {
-            name_leaders(services, request, &mut response);
+            name_leaders(&services.shard, request, &mut response);
         }
         return request.respond(&response);
     }
@@ -86,9 +86,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
 }
 
 /// Adds the leaders of partitions that another broker leads, and the addresses of these brokers.
-fn name_leaders<S: ShardSys>(services: &Services<S>, request: &Request, response: &mut ProduceResponse) {
-    let catalog = services.shard.catalog();
-    let view = services.shard.view(request.origin);
+fn name_leaders<S: ShardSys>(shard: &Shard<S>, request: &Request, response: &mut ProduceResponse) {
+    let catalog = shard.catalog();
+    let view = shard.view(request.origin);
     let mut leaders = Vec::new();
     for topic in &mut response.responses {
         for answer in topic.partition_responses.iter_mut().filter(|answer| wants_leader(answer.error_code)) {
@@ -101,23 +101,23 @@ fn name_leaders<S: ShardSys>(services: &Services<S>, request: &Request, response
             }
         }
     }
-    response.node_endpoints = leading_brokers(services, request, leaders.into_iter())
+    response.node_endpoints = leading_brokers(shard, request, leaders.into_iter())
         .into_iter()
         .map(|Broker { id: node_id, host, port, rack }| NodeEndpoint { node_id, host, port, rack })
         .collect();
 }
 
-/// The place of a result in the response.
-struct ResultPlace {
+/// The position of a result in the response.
+struct ResultPosition {
     topic: usize,
     partition: usize,
     index: i32,
-    /// Bytes of the records, and where they count if they are refused.
+    /// The size of the records, which is added to `traffic` if they are rejected.
     bytes: usize,
     traffic: Option<Rc<TopicTraffic>>,
 }
 
-impl ResultPlace {
+impl ResultPosition {
     fn count_refused(&self, code: ErrorCode) {
         if let Some(traffic) = &self.traffic {
             traffic.refused(code, self.bytes);
@@ -125,17 +125,17 @@ impl ResultPlace {
     }
 }
 
-/// Checks all batches. Gives the response with the errors that are known already, and the batches by the owners that
-/// append them.
+/// Checks all batches. Returns the response with the errors found so far, and the valid batches grouped by owner.
 fn check_batches<S: ShardSys>(
-    services: &Rc<Services<S>>,
+    services: &Services<S>,
     request: &Request,
-    asked: ProduceRequest,
-) -> (ProduceResponse, ByOwner<ResultPlace, AppendItem>) {
-    let catalog = services.shard.catalog();
-    let view = services.shard.view(request.origin);
+    body: ProduceRequest,
+) -> (ProduceResponse, ByOwner<ResultPosition, AppendItem>) {
+    let shard = &services.shard;
+    let catalog = shard.catalog();
+    let view = shard.view(request.origin);
     let mut appends = ByOwner::new();
-    let ProduceRequest { acks, topic_data, transactional_id, .. } = asked;
+    let ProduceRequest { acks, topic_data, transactional_id, .. } = body;
     let mut lacks_transactional_id = false;
     let access = services.security.access(request);
     let may_use_id = OnceCell::new();
@@ -149,7 +149,7 @@ fn check_batches<S: ShardSys>(
             let known = || catalog.topic_by_name(&name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
             produce.access.topic(Operation::WRITE, &name).and_then(|()| known())
         };
-        let traffic = topic.ok().map(|topic| services.shard.counters.traffic.of(topic.image.id));
+        let traffic = topic.ok().map(|topic| shard.counters.traffic.of(topic.image.id));
         if let Some(traffic) = &traffic {
             traffic.add(|it| &it.produce_requests, partition_data.len() as u64);
         }
@@ -157,19 +157,19 @@ fn check_batches<S: ShardSys>(
         for PartitionProduceData { index, records, .. } in partition_data {
             let records = records.unwrap_or_default();
             let (bytes, traffic) = (records.len(), traffic.clone());
-            let place =
-                ResultPlace { topic: responses.len(), partition: partition_responses.len(), index, bytes, traffic };
+            let position =
+                ResultPosition { topic: responses.len(), partition: partition_responses.len(), index, bytes, traffic };
             let records = ProducedRecords::new(records, request.version);
             lacks_transactional_id |= produce.lacks_transactional_id(&records);
             partition_responses.push(match produce.check(topic, index, records) {
                 // Kafka 3.9 accepts no records at all from old clients. Later versions of the request need a batch.
                 Ok(None) => PartitionProduceResponse { index, base_offset: Offset(-1), ..Default::default() },
-                Ok(Some(item)) => match appends.add(view.route(item.partition), place, item) {
+                Ok(Some(item)) => match appends.add(view.route(item.partition), position, item) {
                     Ok(()) => PartitionProduceResponse::default(),
                     Err(code) => partition_response(index, Err(AppendError::new(code, ""))),
                 },
                 Err(error) => {
-                    place.count_refused(error.code);
+                    position.count_refused(error.code);
                     partition_response(index, Err(error))
                 }
             });
@@ -188,7 +188,7 @@ fn check_batches<S: ShardSys>(
     (ProduceResponse { responses, ..Default::default() }, appends)
 }
 
-/// The fields of a request that count for each of its batches.
+/// The fields of a request that apply to all its batches.
 struct Produce<'a, S: ShardSys> {
     services: &'a Services<S>,
     request: &'a Request,
@@ -196,12 +196,12 @@ struct Produce<'a, S: ShardSys> {
     access: Access<'a>,
     acks: i16,
     transactional_id: Option<KafkaString>,
-    /// Whether the client may write with this id. Only records of a transaction ask.
+    /// Whether the client may write with this id. Only transactional records trigger the check.
     may_use_id: OnceCell<bool>,
 }
 
 impl<S: ShardSys> Produce<'_, S> {
-    /// Checks the records of one partition as far as that needs no state of the partition; `None` if there are none.
+    /// Runs the checks that need no partition state. Returns `None` if there are no records.
     fn check(
         &self,
         topic: Result<&Arc<Topic>, ErrorCode>,
@@ -227,8 +227,8 @@ impl<S: ShardSys> Produce<'_, S> {
         (-1..=1).contains(&self.acks)
     }
 
-    /// Whether the records belong to a transaction, and the request does not say to which or the client may not write
-    /// there. Invalid acks come first.
+    /// Whether the records are transactional and the request has no transactional id that the client may use. The error
+    /// for invalid acks takes precedence.
     fn lacks_transactional_id(&self, records: &ProducedRecords) -> bool {
         if self.transactional_id.is_some() && !self.access.has_authorizer() {
             return false;
@@ -257,8 +257,8 @@ impl<S: ShardSys> Produce<'_, S> {
         Ok(())
     }
 
-    /// Validates the records if that is quick. Others go on unopened, and a helper thread of the owner validates them:
-    /// there they keep their place in the queue of the partition.
+    /// Validates the records if that is quick. Otherwise a helper thread of the owner validates them, while they keep
+    /// their position in the partition's queue.
     fn check_records(
         &self,
         rules: &Arc<AppendRules>,

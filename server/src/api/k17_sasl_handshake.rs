@@ -1,10 +1,8 @@
 //! SaslHandshake: begins a login by one of the mechanisms that the listener has.
 //!
-//! `connection::login` serves it on listeners with SASL. Here come those that are out of place: after a login without an end,
-//! and on listeners without SASL. Kafka lists this API and SaslAuthenticate on every listener, and clients infer the age of a
-//! broker from them.
-
-use std::rc::Rc;
+//! `connection::login` serves it during a login. This handler gets only unexpected requests: in a session that never
+//! expires, and on listeners without SASL. Kafka lists this API and SaslAuthenticate on every listener, and clients
+//! infer the age of a broker from them.
 
 use corelane_core::protocol::messages::{SaslHandshakeRequest, SaslHandshakeResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
@@ -15,15 +13,15 @@ use crate::request::{Request, ServeError};
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(_shard: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(_services: &Services<S>, request: &Request) -> HandlerResult<S> {
     mechanism(request)?;
     answer(request, ErrorCode::ILLEGAL_SASL_STATE, std::iter::empty())
 }
 
 /// The mechanism that the client asks for.
 pub(crate) fn mechanism(request: &Request) -> Result<KafkaString, ServeError> {
-    let asked: SaslHandshakeRequest = request.decode()?;
-    Ok(asked.mechanism)
+    let body: SaslHandshakeRequest = request.decode()?;
+    Ok(body.mechanism)
 }
 
 /// The response, with the mechanisms that the client may choose from.

@@ -2,7 +2,6 @@
 //! know.
 
 use std::ops::RangeInclusive;
-use std::rc::Rc;
 
 use corelane_core::limits::SOFTWARE_NAME_BYTES_MAX;
 use corelane_core::metadata::{KRAFT_VERSION, cluster_features, supported_features};
@@ -22,7 +21,8 @@ use crate::shard::ShardSys;
 /// First version whose clients accept a feature with the minimum 0 (KAFKA-17492).
 const VERSION_WITH_ZERO_MINIMUMS: i16 = 4;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let shard = &services.shard;
     if !super::is_served(request) {
         // Every client can read version 0. The response has the range to choose from.
         let response = ApiVersionsResponse {
@@ -32,28 +32,28 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         };
         return request.respond_in(0, &response);
     }
-    let asked: ApiVersionsRequest = request.decode()?;
+    let body: ApiVersionsRequest = request.decode()?;
     if request.version >= 3
-        && !(is_software_name(&asked.client_software_name) && is_software_name(&asked.client_software_version))
+        && !(is_software_name(&body.client_software_name) && is_software_name(&body.client_software_version))
     {
         return request.respond(&ApiVersionsResponse { error_code: ErrorCode::INVALID_REQUEST, ..Default::default() });
     }
-    let (name, version) = (&asked.client_software_name, &asked.client_software_version);
+    let (name, version) = (&body.client_software_name, &body.client_software_version);
     let has_telemetry = services.metrics.telemetry().is_some();
     if has_telemetry && request.version >= 3 && name.len().max(version.len()) <= SOFTWARE_NAME_BYTES_MAX {
         request
             .peer
             .set_software(ClientSoftware { name: KafkaString::copied(name), version: KafkaString::copied(version) });
     }
-    let catalog = services.shard.catalog();
+    let catalog = shard.catalog();
     let shown = |min_level: i16| request.version >= VERSION_WITH_ZERO_MINIMUMS || min_level > 0;
-    let known = if services.shard.is_in_cluster() { cluster_features() } else { supported_features() };
+    let known = if shard.is_in_cluster() { cluster_features() } else { supported_features() };
     let supported = known.iter().filter(|feature| shown(feature.min_supported_version));
     let image = &catalog.image;
     let finalized = image.features.iter().map(|(name, level)| (name.as_str(), *level));
     let finalized = finalized.chain([(KRAFT_VERSION, image.kraft_version)]);
     request.respond(&ApiVersionsResponse {
-        api_keys: served(services.shard.is_in_cluster())
+        api_keys: served(shard.is_in_cluster())
             .filter(|(key, _)| has_telemetry || !is_telemetry(*key))
             .filter_map(|api| passed_on(&catalog, &api))
             .collect(),
@@ -78,7 +78,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     })
 }
 
-/// The versions of an API, as far as the controllers know them too if its requests go on to them.
+/// The versions of an API. Those of a forwarded API are limited to the versions that the controllers know.
 fn passed_on(catalog: &Catalog, api: &(ApiKey, RangeInclusive<i16>)) -> Option<ApiVersion> {
     let ours = entry(api);
     match catalog.start.controller_versions.get().filter(|_| is_forwarded(api.0)) {

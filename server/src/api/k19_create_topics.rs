@@ -5,7 +5,6 @@
 //! open the logs.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::config::{TopicOverrides, describe_topic};
@@ -20,9 +19,9 @@ use crate::quota::changes;
 use crate::request::Request;
 use crate::security::{Access, repeated};
 use crate::services::Services;
-use crate::shard::ShardSys;
 use crate::shard::calls::{CreateTopics, Producers};
 use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
@@ -30,22 +29,23 @@ const VERSION_WITH_QUOTA: i16 = 6;
 /// First version whose response describes the new topic.
 const VERSION_WITH_DETAILS: i16 = 5;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: CreateTopicsRequest = request.decode()?;
-    let view = services.shard.view(request.origin);
-    for assignment in asked.topics.iter_mut().flat_map(|topic| &mut topic.assignments) {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let mut body: CreateTopicsRequest = request.decode()?;
+    let shard = &services.shard;
+    let view = shard.view(request.origin);
+    for assignment in body.topics.iter_mut().flat_map(|topic| &mut topic.assignments) {
         assignment.broker_ids.iter_mut().for_each(|id| *id = view.node(*id));
     }
     let access = services.security.access(request);
-    let mut refusals = take_denied(&access, &mut asked);
-    refusals.extend(take_over_quota(services, request, &mut asked).await);
-    let mut topics = match services.shard.call(CONTROLLER_SHARD, CreateTopics(asked.clone())).await {
+    let mut rejected = take_denied(&access, &mut body);
+    rejected.extend(take_throttled(services, request, &mut body).await);
+    let mut topics = match shard.call(CONTROLLER_SHARD, CreateTopics(body.clone())).await {
         Ok(answers) => {
-            let by_name: BTreeMap<&str, _> = asked.topics.iter().map(|topic| (&*topic.name, topic)).collect();
+            let by_name: BTreeMap<&str, _> = body.topics.iter().map(|topic| (&*topic.name, topic)).collect();
             let mut topics = Vec::with_capacity(answers.len());
             for (name, outcome) in answers {
                 let unopened = match &outcome {
-                    Ok(created) if !asked.validate_only => unopened_logs(services, created.id).await,
+                    Ok(created) if !body.validate_only => unopened_logs(shard, created.id).await,
                     _ => 0,
                 };
                 topics.push(match outcome {
@@ -66,7 +66,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                         configs: Some(Vec::new()),
                         ..Default::default()
                     },
-                    // The client has made it, and does not see its settings.
+                    // The client may create the topic, but may not describe its settings.
                     Ok(created) if request.version >= VERSION_WITH_DETAILS && !access.sees_configs(&name) => {
                         CreatableTopicResult {
                             name: name.into(),
@@ -90,17 +90,17 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                             error_message: None,
                             num_partitions: created.partition_count,
                             replication_factor: created.replication_factor,
-                            configs: (request.version >= VERSION_WITH_DETAILS).then(|| configs(services, &overrides)),
+                            configs: (request.version >= VERSION_WITH_DETAILS).then(|| configs(shard, &overrides)),
                             ..Default::default()
                         }
                     }
-                    Err(refusal) => refused(name, &refusal),
+                    Err(error) => refused(name, &error),
                 });
             }
             topics
         }
         Err(why) => {
-            let failed = asked.topics.iter().map(|topic| CreatableTopicResult {
+            let failed = body.topics.iter().map(|topic| CreatableTopicResult {
                 name: topic.name.clone(),
                 error_code: ErrorCode::KAFKA_STORAGE_ERROR,
                 error_message: Some(why.to_string().into()),
@@ -109,66 +109,66 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             failed.collect()
         }
     };
-    topics.extend(refusals);
+    topics.extend(rejected);
     request.respond(&CreateTopicsResponse { topics, ..Default::default() })
 }
 
-/// Takes out the topics that the client may not create, and gives their part of the response.
-fn take_denied(access: &Access<'_>, asked: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
+/// Removes the topics that the client may not create, and returns their results.
+fn take_denied(access: &Access<'_>, body: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
     if !access.has_authorizer() || access.has_cluster(Operation::CREATE) {
         return Vec::new();
     }
     // A topic that is named twice, or whose name is the metadata log's, gets its own error.
-    let repeated = repeated(asked.topics.iter().map(|topic| topic.name.clone()));
-    let denied = asked.topics.extract_if(.., |topic| {
+    let repeated = repeated(body.topics.iter().map(|topic| topic.name.clone()));
+    let denied = body.topics.extract_if(.., |topic| {
         let is_odd = *topic.name == *METADATA_TOPIC_NAME || repeated.contains(&topic.name);
         !is_odd && access.topic(Operation::CREATE, &topic.name).is_err()
     });
-    let refusal = ApiError::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, "Authorization failed.");
-    denied.map(|topic| refused(topic.name.to_string(), &refusal)).collect()
+    let error = ApiError::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, "Authorization failed.");
+    denied.map(|topic| refused(topic.name.to_string(), &error)).collect()
 }
 
-/// Takes out the topics that are too much for the client's quota, and gives their part of the response. Topics that cannot be
-/// made do not count.
-async fn take_over_quota<S: ShardSys>(
-    services: &Rc<Services<S>>,
+/// Removes the topics that exceed the client's quota, and returns their results. Topics that cannot be created do not
+/// count.
+async fn take_throttled<S: ShardSys>(
+    services: &Services<S>,
     request: &Request,
-    asked: &mut CreateTopicsRequest,
+    body: &mut CreateTopicsRequest,
 ) -> Vec<CreatableTopicResult> {
     if !changes::are_limited(&services.quotas, request) {
         return Vec::new();
     }
-    let tried = CreateTopicsRequest { validate_only: true, ..asked.clone() };
+    let tried = CreateTopicsRequest { validate_only: true, ..body.clone() };
     let Ok(answers) = services.shard.call(CONTROLLER_SHARD, CreateTopics(tried)).await else { return Vec::new() };
     let partitions = |created: CreatedTopic| usize::try_from(created.partition_count).unwrap_or(0);
     let possible = answers.into_iter().filter_map(|(name, outcome)| Some((name, partitions(outcome.ok()?)))).collect();
     let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, possible).await;
-    asked.topics.retain(|topic| !too_much.contains(&*topic.name));
+    body.topics.retain(|topic| !too_much.contains(&*topic.name));
     too_much.into_iter().map(|name| refused(name, &changes::refusal())).collect()
 }
 
 /// The number of partitions of a topic whose logs are not open.
-async fn unopened_logs<S: ShardSys>(services: &Rc<Services<S>>, topic: TopicId) -> usize {
+async fn unopened_logs<S: ShardSys>(shard: &Shard<S>, topic: TopicId) -> usize {
     let mut by_owner: BTreeMap<ShardId, Vec<PartitionKey>> = BTreeMap::new();
-    if let Some(topic) = services.shard.catalog().topic_by_id(topic) {
+    if let Some(topic) = shard.catalog().topic_by_id(topic) {
         for index in (0..).take(topic.image.partition_count()).map(PartitionIndex) {
             let key = PartitionKey { topic: topic.image.id, index };
-            by_owner.entry(services.shard.owner_of(key)).or_default().push(key);
+            by_owner.entry(shard.owner_of(key)).or_default().push(key);
         }
     }
     let mut unopened = 0;
     for (owner, keys) in by_owner {
-        let logs = services.shard.call(owner, Producers(keys)).await;
+        let logs = shard.call(owner, Producers(keys)).await;
         unopened += logs.iter().filter(|log| log.is_none()).count();
     }
     unopened
 }
 
-fn refused(name: String, refusal: &ApiError) -> CreatableTopicResult {
+fn refused(name: String, error: &ApiError) -> CreatableTopicResult {
     CreatableTopicResult {
         name: name.into(),
-        error_code: refusal.code,
-        error_message: Some(refusal.message.clone().into()),
+        error_code: error.code,
+        error_message: Some(error.message.clone().into()),
         num_partitions: -1,
         replication_factor: -1,
         configs: Some(Vec::new()),
@@ -176,8 +176,8 @@ fn refused(name: String, refusal: &ApiError) -> CreatableTopicResult {
     }
 }
 
-fn configs<S: ShardSys>(services: &Rc<Services<S>>, overrides: &TopicOverrides) -> Vec<CreatableTopicConfigs> {
-    let rows = describe_topic(&services.shard.catalog().broker, overrides, None);
+fn configs<S: ShardSys>(shard: &Shard<S>, overrides: &TopicOverrides) -> Vec<CreatableTopicConfigs> {
+    let rows = describe_topic(&shard.catalog().broker, overrides, None);
     let configs = rows.into_iter().map(|row| CreatableTopicConfigs {
         name: row.name.into(),
         value: row.value.map(Into::into),

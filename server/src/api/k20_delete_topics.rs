@@ -1,7 +1,5 @@
 //! DeleteTopics: deletes topics by name, or by id from version 6 on.
 
-use std::rc::Rc;
-
 use corelane_core::base::Uuid;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::delete_topics_response::DeletableTopicResult;
@@ -24,17 +22,18 @@ const VERSION_WITH_QUOTA: i16 = 5;
 /// First version whose clients know TOPIC_DELETION_DISABLED.
 const VERSION_WITH_DISABLED: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DeleteTopicsRequest = request.decode()?;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: DeleteTopicsRequest = request.decode()?;
+    let shard = &services.shard;
     let mut unwanted: Vec<(Option<String>, Uuid)> = if request.version >= VERSION_WITH_IDS {
-        asked.topics.iter().map(|topic| (topic.name.as_ref().map(ToString::to_string), topic.topic_id)).collect()
+        body.topics.iter().map(|topic| (topic.name.as_ref().map(ToString::to_string), topic.topic_id)).collect()
     } else {
-        asked.topic_names.iter().map(|name| (Some(name.to_string()), Uuid::ZERO)).collect()
+        body.topic_names.iter().map(|name| (Some(name.to_string()), Uuid::ZERO)).collect()
     };
-    let mut refusals = Vec::new();
-    if services.shard.settings.config.delete_topics {
-        refusals = take_denied(services, request, &mut unwanted);
-        refusals.extend(take_over_quota(services, request, &mut unwanted).await);
+    let mut rejected = Vec::new();
+    if shard.settings.config.delete_topics {
+        rejected = take_denied(services, request, &mut unwanted);
+        rejected.extend(take_throttled(services, request, &mut unwanted).await);
     }
     let failed = |code: ErrorCode, why: &str| {
         let results = unwanted.iter().map(|(name, id)| DeletableTopicResult {
@@ -45,30 +44,30 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         });
         results.collect::<Vec<_>>()
     };
-    let mut responses: Vec<DeletableTopicResult> = if !services.shard.settings.config.delete_topics {
+    let mut responses: Vec<DeletableTopicResult> = if !shard.settings.config.delete_topics {
         let disabled = request.version >= VERSION_WITH_DISABLED;
         let code = if disabled { ErrorCode::TOPIC_DELETION_DISABLED } else { ErrorCode::INVALID_REQUEST };
         failed(code, "delete.topic.enable is false on this broker")
     } else {
-        match services.shard.call(CONTROLLER_SHARD, DeleteTopics(unwanted.clone())).await {
+        match shard.call(CONTROLLER_SHARD, DeleteTopics(unwanted.clone())).await {
             Ok(deletions) => deletions
                 .into_iter()
                 .map(|deletion| DeletableTopicResult {
                     name: deletion.name.map(Into::into),
                     topic_id: deletion.id,
-                    error_code: deletion.outcome.as_ref().err().map_or(ErrorCode::NONE, |refusal| refusal.code),
-                    error_message: deletion.outcome.err().map(|refusal| refusal.message.into()),
+                    error_code: deletion.outcome.as_ref().err().map_or(ErrorCode::NONE, |error| error.code),
+                    error_message: deletion.outcome.err().map(|error| error.message.into()),
                 })
                 .collect(),
             Err(why) => failed(ErrorCode::KAFKA_STORAGE_ERROR, &why.to_string()),
         }
     };
-    responses.extend(refusals);
+    responses.extend(rejected);
     request.respond(&DeleteTopicsResponse { responses, ..Default::default() })
 }
 
-/// Takes out the topics that the client may not delete, and gives their part of the response. A client that may not even
-/// describe a topic does not learn the name that belongs to an id.
+/// Removes the topics that the client may not delete, and returns their results. A client that may not even describe a
+/// topic does not learn the name that belongs to an id.
 fn take_denied<S: ShardSys>(
     services: &Services<S>,
     request: &Request,
@@ -101,9 +100,9 @@ fn take_denied<S: ShardSys>(
     refused.collect()
 }
 
-/// Takes out the topics whose deletion is too much for the client's quota, and gives their part of the response.
-async fn take_over_quota<S: ShardSys>(
-    services: &Rc<Services<S>>,
+/// Removes the topics whose deletion exceeds the client's quota, and returns their results.
+async fn take_throttled<S: ShardSys>(
+    services: &Services<S>,
     request: &Request,
     unwanted: &mut Vec<(Option<String>, Uuid)>,
 ) -> Vec<DeletableTopicResult> {
@@ -118,12 +117,12 @@ async fn take_over_quota<S: ShardSys>(
     let known = unwanted.iter().filter_map(|topic| Some((topic.clone(), partitions(topic)?)));
     let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, known.collect()).await;
     unwanted.retain(|topic| !too_much.contains(topic));
-    let refusal = changes::refusal();
+    let error = changes::refusal();
     let refused = too_much.into_iter().map(|(name, topic_id)| DeletableTopicResult {
         name: name.map(Into::into),
         topic_id,
-        error_code: refusal.code,
-        error_message: Some(refusal.message.clone().into()),
+        error_code: error.code,
+        error_message: Some(error.message.clone().into()),
     });
     refused.collect()
 }

@@ -1,7 +1,5 @@
 //! EndTxn: commits or aborts a transaction.
 
-use std::rc::Rc;
-
 use corelane_core::base::{ProducerEpoch, ProducerId};
 use corelane_core::protocol::messages::{EndTxnRequest, EndTxnResponse};
 use corelane_core::security::acl::Operation;
@@ -17,17 +15,17 @@ const VERSION_WITH_FENCE: i16 = 2;
 /// First version whose response has the producer id and epoch for the next transaction (KIP-890).
 const VERSION_WITH_IDENTITY: i16 = 5;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: EndTxnRequest = request.decode()?;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: EndTxnRequest = request.decode()?;
     let raises_epoch = request.version >= VERSION_WITH_IDENTITY;
     let end = EndTxn {
-        transactional_id: asked.transactional_id.clone(),
-        producer: transactions::producer(asked.producer_id, asked.producer_epoch),
-        commit: asked.committed,
+        transactional_id: body.transactional_id.clone(),
+        producer: transactions::producer(body.producer_id, body.producer_epoch),
+        commit: body.committed,
         version: if raises_epoch { TransactionVersion::V2 } else { TransactionVersion::V0 },
     };
-    let answer = match services.security.access(request).transactional_id(Operation::WRITE, &asked.transactional_id) {
-        Ok(()) => transactions::ask(services, request, &asked.transactional_id, end).await,
+    let answer = match services.security.access(request).transactional_id(Operation::WRITE, &body.transactional_id) {
+        Ok(()) => transactions::call(services, request, &body.transactional_id, end).await,
         Err(code) => Err(code),
     };
     request.respond(&match answer {

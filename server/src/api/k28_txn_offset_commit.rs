@@ -1,8 +1,6 @@
 //! TxnOffsetCommit: stores offsets of a group, which count once the transaction is committed. Partitions that do not
 //! exist get their error here, and the coordinator of the group gets the others.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
@@ -15,16 +13,16 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let mut asked: TxnOffsetCommitRequest = request.decode()?;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let mut body: TxnOffsetCommitRequest = request.decode()?;
     let access = services.security.access(request);
-    let allowed = access.transactional_id(Operation::WRITE, &asked.transactional_id);
-    if let Err(code) = allowed.and_then(|()| access.group(Operation::READ, &asked.group_id)) {
-        return request.respond(&coordinator::refuse(request, asked, code));
+    let allowed = access.transactional_id(Operation::WRITE, &body.transactional_id);
+    if let Err(code) = allowed.and_then(|()| access.group(Operation::READ, &body.group_id)) {
+        return request.respond(&coordinator::refuse(request, body, code));
     }
     let catalog = services.shard.catalog();
     let mut unknown: Vec<TxnOffsetCommitResponseTopic> = Vec::new();
-    for topic in &mut asked.topics {
+    for topic in &mut body.topics {
         let id = catalog.topic_by_name(&topic.name).map(|known| known.image.id);
         let may_commit = access.topic(Operation::READ, &topic.name);
         let error_code = may_commit.err().unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -40,13 +38,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
             unknown.push(TxnOffsetCommitResponseTopic { name: topic.name.clone(), partitions });
         }
     }
-    let nothing = !asked.topics.is_empty() && asked.topics.iter().all(|topic| topic.partitions.is_empty());
-    asked.topics.retain(|topic| !topic.partitions.is_empty());
+    let nothing = !body.topics.is_empty() && body.topics.iter().all(|topic| topic.partitions.is_empty());
+    body.topics.retain(|topic| !topic.partitions.is_empty());
     let mut response = if nothing {
         TxnOffsetCommitResponse::default()
     } else {
-        let group_id = asked.group_id.clone();
-        coordinator::ask(services, request, &group_id, asked).await
+        let group_id = body.group_id.clone();
+        coordinator::call(&services.shard, request, &group_id, body).await
     };
     coordinator::add_topics(
         &mut response.topics,

@@ -1,7 +1,5 @@
 //! DeleteAcls: deletes the access control lists that filters select, and lists them.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use corelane_core::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
@@ -14,13 +12,13 @@ use crate::shard::ShardSys;
 use crate::shard::calls::DeleteAcls;
 use crate::shard::topology::CONTROLLER_SHARD;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let DeleteAclsRequest { filters } = request.decode()?;
     let refused =
         |(error_code, error_message)| DeleteAclsFilterResult { error_code, error_message, ..Default::default() };
     let count = filters.len();
     let filter_results = match acls::check(services, request, Operation::ALTER, "No Authorizer is configured.") {
-        Err(refusal) => vec![refused(refusal); count],
+        Err(error) => vec![refused(error); count],
         Ok(()) => {
             let filters = filters.into_iter().map(|filter| AclFilter {
                 resource_type: ResourceType(filter.resource_type_filter),
@@ -39,7 +37,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
                             matching_acls: acls.into_iter().map(deleted).collect(),
                             ..Default::default()
                         },
-                        Err(refusal) => refused((refusal.code, Some(refusal.message.into()))),
+                        Err(error) => refused((error.code, Some(error.message.into()))),
                     })
                     .collect(),
                 Err(why) => vec![refused((ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into()))); count],

@@ -1,9 +1,7 @@
 //! SaslAuthenticate: a step of a login.
 //!
-//! `connection::login` serves it on listeners with SASL. Here come those that are out of place. Without SASL a connection
-//! counts as logged in from the start, as in Kafka.
-
-use std::rc::Rc;
+//! `connection::login` serves it during a login. This handler gets only requests that arrive at other times. As in
+//! Kafka, a connection without SASL counts as authenticated from the start.
 
 use bytes::Bytes;
 use corelane_core::protocol::ErrorCode;
@@ -15,19 +13,19 @@ use crate::request::{Request, ServeError};
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(_shard: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
+pub(super) async fn serve<S: ShardSys>(_services: &Services<S>, request: &Request) -> HandlerResult<S> {
     token(request)?;
     let message = "SaslAuthenticate request received after successful authentication";
-    refusal(request, ErrorCode::ILLEGAL_SASL_STATE, message.to_owned())
+    error_response(request, ErrorCode::ILLEGAL_SASL_STATE, message.to_owned())
 }
 
-/// What the client sends in this step.
+/// Decodes the client's SASL token.
 pub(crate) fn token(request: &Request) -> Result<Bytes, ServeError> {
-    let asked: SaslAuthenticateRequest = request.decode()?;
-    Ok(asked.auth_bytes)
+    let body: SaslAuthenticateRequest = request.decode()?;
+    Ok(body.auth_bytes)
 }
 
-/// The broker's part of the step. The last one says for how long the client may stay, or 0 if there is no end.
+/// Responds with the broker's SASL token. The last step carries the session lifetime, or 0 for no limit.
 pub(crate) fn answer<F>(request: &Request, token: Bytes, lifetime_ms: u64) -> Result<Response<F>, ServeError> {
     let session_lifetime_ms = i64::try_from(lifetime_ms).unwrap_or(i64::MAX);
     // Kafka's text is empty here, not null.
@@ -42,9 +40,9 @@ pub(crate) fn answer<F>(request: &Request, token: Bytes, lifetime_ms: u64) -> Re
 
 /// The response to a login that has failed.
 pub(crate) fn refuse<F>(request: &Request, message: String) -> Result<Response<F>, ServeError> {
-    refusal(request, ErrorCode::SASL_AUTHENTICATION_FAILED, message)
+    error_response(request, ErrorCode::SASL_AUTHENTICATION_FAILED, message)
 }
 
-fn refusal<F>(request: &Request, error_code: ErrorCode, message: String) -> Result<Response<F>, ServeError> {
+fn error_response<F>(request: &Request, error_code: ErrorCode, message: String) -> Result<Response<F>, ServeError> {
     request.respond(&SaslAuthenticateResponse { error_code, error_message: Some(message.into()), ..Default::default() })
 }

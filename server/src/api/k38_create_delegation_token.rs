@@ -1,6 +1,5 @@
-//! CreateDelegationToken: gives the client a token by which others can log in as it, or as another user (KIP-48, KIP-373).
-
-use std::rc::Rc;
+//! CreateDelegationToken: issues a token that authenticates its holder as the client, or as another user (KIP-48,
+//! KIP-373).
 
 use corelane_core::metadata::TokenChange;
 use corelane_core::protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
@@ -16,27 +15,27 @@ use crate::shard::ShardSys;
 /// First version that may ask for a token for another principal.
 const VERSION_WITH_OWNERS: i16 = 3;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: CreateDelegationTokenRequest = request.decode()?;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: CreateDelegationTokenRequest = request.decode()?;
+    let shard = &services.shard;
     let requester = request.peer.principal();
     // Without a named owner, the client is the owner.
     let named =
         |owner: &Option<KafkaString>, default| owner.clone().filter(|owner| !owner.is_empty()).unwrap_or(default);
-    let principal_type = named(&asked.owner_principal_type, USER.into());
-    let principal_name = named(&asked.owner_principal_name, requester.name.clone());
+    let principal_type = named(&body.owner_principal_type, USER.into());
+    let principal_name = named(&body.owner_principal_name, requester.name.clone());
     let owner = format!("{principal_type}:{principal_name}");
-    let created = match check(services, request, &asked, &owner) {
-        Ok(()) if services.shard.is_in_cluster() => return forwarded::serve(services, request).await,
+    let created = match check(services, request, &body, &owner) {
+        Ok(()) if shard.is_in_cluster() => return forwarded::serve(services, request).await,
         Ok(()) => {
-            let renewers =
-                asked.renewers.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name).into());
+            let renewers = body.renewers.iter().map(|it| format!("{}:{}", it.principal_type, it.principal_name).into());
             let create = TokenChange::Create {
                 owner: owner.into(),
                 requester: requester.to_string().into(),
                 renewers: renewers.collect(),
-                lifetime_ms: asked.max_lifetime_ms,
+                lifetime_ms: body.max_lifetime_ms,
             };
-            change(services, create).await
+            change(shard, create).await
         }
         Err(code) => Err(code),
     };
@@ -57,7 +56,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         ..Default::default()
     };
     match created.and_then(|token| {
-        Ok((services.shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?, token))
+        Ok((shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED)?, token))
     }) {
         Ok((rules, token)) => {
             answer.issue_timestamp_ms = token.issue_timestamp;
@@ -70,19 +69,19 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     request.respond(&answer)
 }
 
-/// What a broker asks before the controllers do.
+/// The checks that a broker makes before the controllers see the request.
 fn check<S: ShardSys>(
     services: &Services<S>,
     request: &Request,
-    asked: &CreateDelegationTokenRequest,
+    body: &CreateDelegationTokenRequest,
     owner: &str,
 ) -> Result<(), ErrorCode> {
-    check_client(services, request)?;
+    check_client(&services.shard, request)?;
     if *owner != request.peer.principal().to_string() {
         services.security.access(request).tokens_of(Operation::CREATE_TOKENS, owner)?;
     }
     let is_user = |kind: &str| kind == USER;
-    let are_users = asked.renewers.iter().all(|renewer| is_user(&renewer.principal_type));
+    let are_users = body.renewers.iter().all(|renewer| is_user(&renewer.principal_type));
     if are_users && owner.split(':').next().is_some_and(is_user) {
         Ok(())
     } else {

@@ -1,8 +1,7 @@
-//! DescribeDelegationToken: lists tokens with their signatures, which are passwords. A client sees those that it owns or may
-//! renew, and others only with the right to.
+//! DescribeDelegationToken: lists tokens with their HMACs, which are passwords. A client sees the tokens that it owns
+//! or may renew. It needs an ACL to see others.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::metadata::may_renew;
 use corelane_core::protocol::ErrorCode;
@@ -20,10 +19,11 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeDelegationTokenRequest = request.decode()?;
-    let rules = check_client(services, request)
-        .and_then(|()| services.shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED));
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: DescribeDelegationTokenRequest = request.decode()?;
+    let shard = &services.shard;
+    let rules = check_client(shard, request)
+        .and_then(|()| shard.settings.config.token_rules().ok_or(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED));
     let rules = match rules {
         Ok(rules) => rules,
         Err(error_code) => {
@@ -31,15 +31,15 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         }
     };
     let client = request.peer.principal().to_string();
-    let owners = asked.owners.map(|owners| {
+    let owners = body.owners.map(|owners| {
         let names = owners.iter().map(|owner| format!("{}:{}", owner.principal_type, owner.principal_name));
         names.collect::<BTreeSet<_>>()
     });
     let access = services.security.access(request);
-    let catalog = services.shard.catalog();
+    let catalog = shard.catalog();
     let tokens = catalog.image.delegation_tokens().filter(|token| {
         let mut named = token.renewers.iter().chain([&token.owner]);
-        // No list is everybody, and an empty one nobody.
+        // A null list selects all owners, and an empty list selects none.
         owners.as_ref().is_none_or(|owners| named.any(|name| owners.contains(&**name)))
             && (may_renew(token, &client)
                 || access.lists(ResourceType::DELEGATION_TOKEN, &token.token_id)

@@ -1,7 +1,5 @@
 //! IncrementalAlterConfigs: changes single settings of a resource (KIP-339), and levels of loggers (KIP-412).
 
-use std::rc::Rc;
-
 use corelane_core::config::LogLevelChange;
 use corelane_core::metadata::{ConfigOperation, ConfigResourceKind};
 use corelane_core::protocol::ErrorCode;
@@ -17,22 +15,23 @@ use crate::shard::ShardSys;
 use crate::shard::calls::IncrementalAlterConfigs;
 use crate::shard::topology::CONTROLLER_SHARD;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: IncrementalAlterConfigsRequest = request.decode()?;
-    let mut denied = denied(services, request, asked.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
-    for (resource, denied) in asked.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: IncrementalAlterConfigsRequest = request.decode()?;
+    let shard = &services.shard;
+    let mut denied = denied(services, request, body.resources.iter().map(|it| (it.resource_type, &*it.resource_name)));
+    for (resource, denied) in body.resources.iter().zip(&mut denied).filter(|(_, denied)| denied.is_none()) {
         let changes = resource.configs.iter().map(|config| {
             (&*config.name, ConfigOperation::from_number(config.config_operation, config.value.as_deref()))
         });
         let mut name = resource.resource_name.clone();
-        name_node(services, request, resource.resource_type, &mut name);
-        *denied = renewal::refusal(services, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
+        name_node(shard, request, resource.resource_type, &mut name);
+        *denied = renewal::store_error(shard, resource.resource_type, &name, &changes.collect::<Vec<_>>(), true).await;
     }
-    let mut command = asked.clone();
+    let mut command = body.clone();
     let mut is_denied = denied.iter().map(Option::is_some);
     command.resources.retain(|_| !is_denied.next().unwrap_or_default());
     for resource in &mut command.resources {
-        name_node(services, request, resource.resource_type, &mut resource.resource_name);
+        name_node(shard, request, resource.resource_type, &mut resource.resource_name);
     }
     // Loggers belong to this process. They are not in the metadata.
     let is_logger = |kind| ConfigResourceKind(kind) == ConfigResourceKind::BROKER_LOGGER;
@@ -41,28 +40,28 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let others = command.resources.len();
     let validate_only = command.validate_only;
     let mut of_others = match others {
-        0 if !asked.resources.is_empty() => Vec::new(),
-        _ if services.shard.is_in_cluster() => {
-            let answered = forwarded::ask(services, request, &command).await.map(|response| {
+        0 if !body.resources.is_empty() => Vec::new(),
+        _ if shard.is_in_cluster() => {
+            let answered = forwarded::send(shard, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
                 answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(services.shard.call(CONTROLLER_SHARD, IncrementalAlterConfigs(command)).await, others),
+        _ => outcomes(shard.call(CONTROLLER_SHARD, IncrementalAlterConfigs(command)).await, others),
     }
     .into_iter();
-    // This node's name is the only one that is right.
-    let node = services.shard.settings.config.node_id.to_string();
+    // Only this node's id is a valid resource name.
+    let node = shard.settings.config.node_id.to_string();
     let is_named_twice = loggers.iter().filter(|resource| *resource.resource_name == *node).nth(1).is_some();
     let mut of_loggers = loggers.iter().map(|resource| match level_changes(resource, &node, is_named_twice) {
-        Ok(changes) => match services.shard.settings.log.change(&changes, validate_only) {
+        Ok(changes) => match shard.settings.log.change(&changes, validate_only) {
             Ok(()) => (ErrorCode::NONE, None),
             Err((code, message)) => (code, Some(message.into())),
         },
-        Err(message) => (ErrorCode::INVALID_REQUEST, Some(message.into())),
+        Err(error) => (ErrorCode::INVALID_REQUEST, Some(error.to_string().into())),
     });
-    let answers = asked.resources.iter().zip(denied).filter_map(|(resource, denied)| {
+    let answers = body.resources.iter().zip(denied).filter_map(|(resource, denied)| {
         let is_logger = is_logger(resource.resource_type);
         let answer = denied.or_else(|| if is_logger { of_loggers.next() } else { of_others.next() });
         Some((resource, answer?))
@@ -70,7 +69,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     let responses = answers.map(|(resource, (error_code, error_message))| {
         if error_code.is_none() && !validate_only {
             let set = resource.configs.iter().filter(|config| config.value.is_some());
-            log_idle(services, resource.resource_type, set.map(|config| &*config.name));
+            log_idle(shard, resource.resource_type, set.map(|config| &*config.name));
         }
         AlterConfigsResourceResponse {
             error_code,
@@ -82,21 +81,32 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     request.respond(&IncrementalAlterConfigsResponse { responses: responses.collect(), ..Default::default() })
 }
 
-/// The changes to the levels of `node`'s loggers. The error says why the resource is not this node.
+/// A BROKER_LOGGER resource does not name this node exactly once. The messages are Kafka's.
+#[derive(Debug, thiserror::Error)]
+enum LoggerResourceError {
+    #[error("Node id must be an integer, but it is: {0}")]
+    NotAnInteger(String),
+    #[error("Unexpected node id. Expected {expected}, but received {received}")]
+    OtherNode { expected: String, received: String },
+    #[error("Each resource must appear at most once.")]
+    Duplicate,
+}
+
+/// Returns the requested level changes, if the resource is `node`.
 fn level_changes<'a>(
     resource: &'a AlterConfigsResource,
     node: &str,
     is_named_twice: bool,
-) -> Result<Vec<LogLevelChange<'a>>, String> {
+) -> Result<Vec<LogLevelChange<'a>>, LoggerResourceError> {
     let name = &*resource.resource_name;
     if name.parse::<i32>().is_err() {
-        return Err(format!("Node id must be an integer, but it is: {name}"));
+        return Err(LoggerResourceError::NotAnInteger(name.to_owned()));
     }
     if *name != *node {
-        return Err(format!("Unexpected node id. Expected {node}, but received {name}"));
+        return Err(LoggerResourceError::OtherNode { expected: node.to_owned(), received: name.to_owned() });
     }
     if is_named_twice {
-        return Err("Each resource must appear at most once.".to_owned());
+        return Err(LoggerResourceError::Duplicate);
     }
     let changes = resource.configs.iter().map(|config| LogLevelChange {
         logger: &config.name,

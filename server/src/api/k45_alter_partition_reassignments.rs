@@ -1,7 +1,5 @@
 //! AlterPartitionReassignments: moves replicas to other nodes. With one node they can only stay.
 
-use std::rc::Rc;
-
 use corelane_core::base::PartitionIndex;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::alter_partition_reassignments_response::{
@@ -16,14 +14,15 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: AlterPartitionReassignmentsRequest = request.decode()?;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: AlterPartitionReassignmentsRequest = request.decode()?;
+    let shard = &services.shard;
     let denied = services.security.access(request).cluster(Operation::ALTER).err();
     let denied = denied.map(|code| (code, Some(words(code).to_owned())));
-    let catalog = services.shard.catalog();
-    let view = services.shard.view(request.origin);
-    let node = services.shard.settings.config.node_id.0;
-    let responses = asked.topics.into_iter().map(|wanted| {
+    let catalog = shard.catalog();
+    let view = shard.view(request.origin);
+    let node = shard.settings.config.node_id.0;
+    let responses = body.topics.into_iter().map(|wanted| {
         let topic = catalog.topic_by_name(&wanted.name);
         let partitions = wanted.partitions.into_iter().map(|partition| {
             let index = partition.partition_index;
@@ -48,7 +47,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     });
     let responses = responses.collect();
     request.respond(&AlterPartitionReassignmentsResponse {
-        allow_replication_factor_change: asked.allow_replication_factor_change,
+        allow_replication_factor_change: body.allow_replication_factor_change,
         error_code: denied.as_ref().map_or(ErrorCode::NONE, |(code, _)| *code),
         error_message: denied.and_then(|(_, message)| message).map(Into::into),
         responses,
@@ -56,7 +55,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
     })
 }
 
-/// The error for an assignment, in Kafka's words; `None` if the replicas are there already.
+/// The error for an assignment, with Kafka's message; `None` if the replicas are there already.
 fn judge(replicas: Option<&[i32]>, node: i32) -> Option<(ErrorCode, Option<String>)> {
     let Some(replicas) = replicas else {
         return Some((ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, None));

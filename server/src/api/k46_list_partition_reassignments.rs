@@ -1,7 +1,5 @@
 //! ListPartitionReassignments: always empty, because replicas cannot move with one node.
 
-use std::rc::Rc;
-
 use corelane_core::protocol::messages::list_partition_reassignments_response::{
     OngoingPartitionReassignment, OngoingTopicReassignment,
 };
@@ -14,13 +12,13 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: ListPartitionReassignmentsRequest = request.decode()?;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: ListPartitionReassignmentsRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into());
-        // As in Kafka, it names what was asked for.
+        // As in Kafka, the error response lists the requested partitions.
         let partition = |index: &i32| OngoingPartitionReassignment { partition_index: *index, ..Default::default() };
-        let topics = asked.topics.into_iter().flatten().map(|topic| OngoingTopicReassignment {
+        let topics = body.topics.into_iter().flatten().map(|topic| OngoingTopicReassignment {
             name: topic.name,
             partitions: topic.partition_indexes.iter().map(partition).collect(),
         });

@@ -1,8 +1,6 @@
-//! DescribeUserScramCredentials: lists the users who can log in by SCRAM (KIP-554), without what would give their passwords
-//! away.
+//! DescribeUserScramCredentials: lists the users that have SCRAM credentials (KIP-554). It omits salts and keys.
 
 use std::collections::BTreeMap;
-use std::rc::Rc;
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::describe_user_scram_credentials_response::{
@@ -18,8 +16,8 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeUserScramCredentialsRequest = request.decode()?;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: DescribeUserScramCredentialsRequest = request.decode()?;
     if let Err(error_code) = services.security.access(request).cluster(Operation::DESCRIBE) {
         let error_message = Some(words(error_code).into());
         return request.respond(&DescribeUserScramCredentialsResponse {
@@ -34,7 +32,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         known.entry(name.clone()).or_default().push(info);
     }
     let mut times_named: BTreeMap<KafkaString, usize> = BTreeMap::new();
-    let named = asked.users.unwrap_or_default();
+    let named = body.users.unwrap_or_default();
     if named.is_empty() {
         times_named.extend(known.keys().map(|name| (name.clone(), 1)));
     }

@@ -1,8 +1,7 @@
-//! AlterUserScramCredentials: sets and deletes the credentials by which users log in by SCRAM (KIP-554). They hold for logins
-//! from then on; those who have logged in stay.
+//! AlterUserScramCredentials: sets and deletes SCRAM credentials (KIP-554). Changes apply to later logins, and existing
+//! sessions continue.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use corelane_core::protocol::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use corelane_core::protocol::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
@@ -17,24 +16,24 @@ use crate::shard::ShardSys;
 use crate::shard::calls::AlterScramCredentials;
 use crate::shard::topology::CONTROLLER_SHARD;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: AlterUserScramCredentialsRequest = request.decode()?;
-    let deleted = asked.deletions.iter().map(|deletion| deletion.name.clone());
-    let users: BTreeSet<KafkaString> = deleted.chain(asked.upsertions.iter().map(|set| set.name.clone())).collect();
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: AlterUserScramCredentialsRequest = request.decode()?;
+    let deleted = body.deletions.iter().map(|deletion| deletion.name.clone());
+    let users: BTreeSet<KafkaString> = deleted.chain(body.upsertions.iter().map(|set| set.name.clone())).collect();
     if let Err(error_code) = services.security.access(request).cluster(Operation::ALTER) {
         let refused =
             |user| AlterUserScramCredentialsResult { user, error_code, error_message: Some(words(error_code).into()) };
         let results = users.into_iter().map(refused).collect();
         return request.respond(&AlterUserScramCredentialsResponse { results, ..Default::default() });
     }
-    let answers = services.shard.call(CONTROLLER_SHARD, AlterScramCredentials(asked)).await.unwrap_or_else(|why| {
+    let answers = services.shard.call(CONTROLLER_SHARD, AlterScramCredentials(body)).await.unwrap_or_else(|why| {
         let failed = |user| (user, Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, why.to_string())));
         users.into_iter().map(failed).collect()
     });
     let results = answers.into_iter().map(|(user, answer)| {
         let (error_code, error_message) = match answer {
             Ok(()) => (ErrorCode::NONE, None),
-            Err(refusal) => (refusal.code, Some(refusal.message.into())),
+            Err(error) => (error.code, Some(error.message.into())),
         };
         AlterUserScramCredentialsResult { user, error_code, error_message }
     });

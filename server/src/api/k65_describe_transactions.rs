@@ -1,7 +1,5 @@
 //! DescribeTransactions: describes the state of transactional ids (KIP-664).
 
-use std::rc::Rc;
-
 use corelane_core::protocol::messages::describe_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};
 use corelane_core::security::acl::{Operation, ResourceType};
@@ -13,15 +11,15 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::task_sync::each_of;
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: DescribeTransactionsRequest = request.decode()?;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: DescribeTransactionsRequest = request.decode()?;
     let access = &services.security.access(request);
-    let described = answered(asked.transactional_ids).map(async |transactional_id| {
+    let described = answered(body.transactional_ids).map(async |transactional_id| {
         if let Err(error_code) = access.transactional_id(Operation::DESCRIBE, &transactional_id) {
             return TransactionState { error_code, transactional_id, ..Default::default() };
         }
-        let question = DescribeTransaction(transactional_id.clone());
-        let mut state = transactions::ask(services, request, &transactional_id, question).await;
+        let typed = DescribeTransaction(transactional_id.clone());
+        let mut state = transactions::call(services, request, &transactional_id, typed).await;
         state.topics.retain(|topic| access.lists(ResourceType::TOPIC, &topic.topic));
         state
     });

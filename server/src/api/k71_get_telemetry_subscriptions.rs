@@ -1,6 +1,4 @@
-//! GetTelemetrySubscriptions: tells a client which of its own metrics are wanted (KIP-714).
-
-use std::rc::Rc;
+//! GetTelemetrySubscriptions: lists the metrics that a client should push (KIP-714).
 
 use corelane_core::base::Uuid;
 use corelane_core::protocol::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
@@ -12,30 +10,31 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 
-/// The best first.
+/// In order of preference.
 const CODECS: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
-pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Request) -> HandlerResult<S> {
-    let asked: GetTelemetrySubscriptionsRequest = request.decode()?;
+pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
+    let body: GetTelemetrySubscriptionsRequest = request.decode()?;
+    let shard = &services.shard;
     let refuse = |error_code| {
-        let refusal = GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
-        request.respond(&refusal)
+        let response = GetTelemetrySubscriptionsResponse { error_code, ..Default::default() };
+        request.respond(&response)
     };
     if services.metrics.telemetry().is_none() {
         return refuse(ErrorCode::UNSUPPORTED_VERSION);
     }
-    let instance = match asked.client_instance_id {
-        Uuid::ZERO => Uuid::from_random(services.shard.random_bits()),
+    let instance = match body.client_instance_id {
+        Uuid::ZERO => Uuid::from_random(shard.random_bits()),
         known => known,
     };
-    let (client, now) = (telemetry::client(request, instance), services.shard.sys.now());
-    let (wanted, asked) = {
+    let (client, now) = (telemetry::client(request, instance), shard.sys.now());
+    let (wanted, recorded) = {
         let mut clients = services.metrics.telemetry_clients.borrow_mut();
-        let wanted = clients.wanted(&client, &services.shard.catalog().image);
-        let asked = clients.on_subscription_request(instance, &wanted, now);
-        (wanted, asked)
+        let wanted = clients.wanted(&client, &shard.catalog().image);
+        let recorded = clients.asked(instance, &wanted, now);
+        (wanted, recorded)
     };
-    if let Err(error_code) = asked {
+    if let Err(error_code) = recorded {
         return refuse(error_code);
     }
     request.respond(&GetTelemetrySubscriptionsResponse {
@@ -43,8 +42,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Rc<Services<S>>, request: &Req
         subscription_id: wanted.subscription_id,
         accepted_compression_types: CODECS.iter().map(|codec| *codec as i8).collect(),
         push_interval_ms: wanted.interval_ms,
-        telemetry_max_bytes: i32::try_from(telemetry::bytes_max(services)).unwrap_or(i32::MAX),
-        // Counters are to be shown as they are at the client.
+        telemetry_max_bytes: i32::try_from(telemetry::bytes_max(shard)).unwrap_or(i32::MAX),
+        // Cumulative counters can be exported unchanged.
         delta_temporality: false,
         requested_metrics: wanted.metrics.into_iter().map(KafkaString::from).collect(),
         ..Default::default()

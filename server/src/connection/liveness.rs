@@ -14,7 +14,7 @@ pub(crate) struct Liveness {
     /// The connection waits for memory, which is not the fault of its client.
     waits_for_memory: Cell<bool>,
     /// When its shard checks it next.
-    look_at: Cell<Monotonic>,
+    check_at: Cell<Monotonic>,
     /// When the connection must give up the memory of its large request if others wait for memory.
     due: Cell<Option<Monotonic>>,
 }
@@ -24,7 +24,7 @@ impl Liveness {
         Self {
             active_at: Cell::new(now),
             waits_for_memory: Cell::new(false),
-            look_at: Cell::new(now),
+            check_at: Cell::new(now),
             due: Cell::new(None),
         }
     }
@@ -40,15 +40,14 @@ impl Liveness {
     }
 
     /// When its shard checks it next.
-    pub(crate) fn look_at(&self) -> Monotonic {
-        self.look_at.get()
+    pub(crate) fn check_at(&self) -> Monotonic {
+        self.check_at.get()
     }
 
-    pub(crate) fn set_look_at(&self, at: Monotonic) {
-        self.look_at.set(at);
+    pub(crate) fn set_check_at(&self, at: Monotonic) {
+        self.check_at.set(at);
     }
 
-    /// Whether the connection waits for memory.
     pub(crate) fn waits_for_memory(&self) -> bool {
         self.waits_for_memory.get()
     }
@@ -57,7 +56,7 @@ impl Liveness {
         self.waits_for_memory.set(waits);
     }
 
-    /// Notes that `came_bytes` have come of a large request, which holds memory since `since`.
+    /// Notes that `came_bytes` of a large request have arrived. The request has held memory since `since`.
     pub(super) fn receives_large(&self, since: Monotonic, came_bytes: usize) {
         self.due.set(Some(since.plus_ms(FRAME_WAIT_MS + came_bytes as u64 / FRAME_BYTES_PER_MS_MIN)));
     }

@@ -2,7 +2,7 @@
 //!
 //! Until a client has logged in, its requests are served here, one at a time: ApiVersions, SaslHandshake, and then the
 //! mechanism's tokens, in SaslAuthenticate requests or, after version 0 of SaslHandshake, as bare frames. Anything else
-//! closes the connection. A client whose session ends may log in anew on the same connection (KIP-368), and comes here again.
+//! closes the connection. Re-authentication on the same connection (KIP-368) is served here too.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -36,16 +36,16 @@ use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardCatalog, ShardSys};
 use crate::transport::Transport;
 
-/// What logins on one listener are checked against.
+/// The credentials that logins on one listener are checked against.
 struct KnownUsers<'a> {
     sasl: &'a SaslConfig,
     catalog: ShardCatalog,
-    /// By which bearer tokens are signed.
+    /// The keys that verify bearer tokens.
     keys: Option<Arc<KeySet>>,
     /// The delegation token that the client names.
     token: Option<TokenLogin>,
     now: Timestamp,
-    /// A token names a key that is not there.
+    /// Set when a bearer token names an unknown key.
     lacks_key: Cell<bool>,
 }
 
@@ -58,7 +58,7 @@ impl Users for KnownUsers<'_> {
         self.catalog.image.scram_credential(name, hash)
     }
 
-    /// The id of the cluster is random, and only those who have logged in can ask for it.
+    /// The cluster id is random, and only authenticated clients can request it.
     fn secret(&self) -> &[u8] {
         self.catalog.start.cluster_id.as_bytes()
     }
@@ -89,23 +89,23 @@ pub(super) struct Login<'a, S: ShardSys> {
     pub(super) connections: &'a Connections<S>,
     pub(super) transport: &'a Transport<S>,
     pub(super) responses: &'a Rc<ResponseQueue<S>>,
-    /// The client, which is nobody yet, or logs in anew.
+    /// The client. It is anonymous unless it re-authenticates.
     pub(super) peer: &'a Rc<Peer>,
     pub(super) sasl: &'a SaslConfig,
-    /// Of its large frames. The handshake and the mechanism may keep them until the login ends.
+    /// The memory of large frames. The handshake and the mechanism may keep these until the login ends.
     pub(super) memory: RefCell<Vec<RequestMemory>>,
 }
 
 impl<S: ShardSys> Login<'_, S> {
-    /// Serves requests until the client has logged in. `buffer` has received bytes, before and after.
+    /// Serves requests until the client has logged in. `buffer` holds the unprocessed bytes, on entry and on return.
     pub(super) async fn run(&self, buffer: &mut BytesMut) -> Result<(Principal, LoginSession), End<S>> {
         let in_time = async {
-            let mut may_ask_versions = true;
+            let mut allows_api_versions = true;
             loop {
                 let request = self.request(buffer).await?;
                 match request.key {
-                    ApiKey::ApiVersions if may_ask_versions => {
-                        may_ask_versions = !api::is_served(&request);
+                    ApiKey::ApiVersions if allows_api_versions => {
+                        allows_api_versions = !api::is_served(&request);
                         self.serve(request).await;
                     }
                     ApiKey::SaslHandshake => return self.authenticate(request, buffer).await,
@@ -116,7 +116,7 @@ impl<S: ShardSys> Login<'_, S> {
         self.within_time(in_time).await
     }
 
-    /// Lets a client log in anew that has sent this SaslHandshake. It must stay who it is.
+    /// Re-authenticates a client that has sent this SaslHandshake. Its principal must not change.
     pub(super) async fn renew(&self, handshake: Request, buffer: &mut BytesMut) -> Result<LoginSession, End<S>> {
         let begun_at = self.shard.sys.now();
         let (_, session) = self.within_time(self.authenticate(handshake, buffer)).await?;
@@ -132,7 +132,7 @@ impl<S: ShardSys> Login<'_, S> {
         let outcome = poll_fn(|context| {
             if !is_late && due.as_mut().poll(context).is_ready() {
                 is_late = true;
-                // What waits for the client now ends.
+                // This ends any receive or send that waits for the client.
                 self.responses.close();
             }
             login.as_mut().poll(context)
@@ -182,22 +182,26 @@ impl<S: ShardSys> Login<'_, S> {
             }
             let mut outcome = exchange.step(&token, &users);
             if users.lacks_key.get() {
-                // The provider may have begun to sign by a new one.
+                // The identity provider may have rotated its keys.
                 self.shard.call(CONTROLLER_SHARD, RenewTokenKeys(self.peer.origin.listener)).await;
                 exchange = Exchange::new(mechanism, self.shard.random_bits());
                 outcome = exchange.step(&token, &self.users());
             }
             let outcome = outcome.map_err(|error| (error.client_message, error.reason));
-            let outcome = outcome.and_then(|step| self.check_stays(step));
+            let outcome = outcome.and_then(|step| self.check_same_principal(step));
             let (token, done) = match outcome {
                 Ok(Step::Continue(token)) => (token, None),
                 Ok(Step::Done(principal, token, ends_at)) => {
                     (token, Some((principal, self.lifetime_ms(reauth_ms, ends_at))))
                 }
-                Err((told, reason)) => {
+                Err((client_message, reason)) => {
                     self.pause().await;
                     if let Some(request) = &request {
-                        self.respond(request, k36_sasl_authenticate::refuse(request, told).map_err(malformed)?).await;
+                        self.respond(
+                            request,
+                            k36_sasl_authenticate::refuse(request, client_message).map_err(malformed)?,
+                        )
+                        .await;
                     }
                     let (name, peer) = (mechanism.name(), self.peer.origin.peer);
                     return Err(End::Broker(format!("login by {name} from {peer} failed: {reason}")));
@@ -234,7 +238,7 @@ impl<S: ShardSys> Login<'_, S> {
         }
     }
 
-    /// A delegation token, if there is one of that id and its time is not over.
+    /// Looks up a delegation token that has not expired.
     async fn token(&self, id: String, hash: Hash) -> Option<TokenLogin> {
         let (catalog, rules) = (self.shard.catalog(), self.shard.settings.config.token_rules()?);
         let token = catalog.image.delegation_token(&id)?;
@@ -248,27 +252,28 @@ impl<S: ShardSys> Login<'_, S> {
         Some(TokenLogin { credential, owner, expires_at })
     }
 
-    /// Milliseconds after which the client must have logged in anew: the settings say so, or a token that ends.
+    /// The session lifetime: the configured limit or the time until the token expires, whichever is shorter.
     fn lifetime_ms(&self, reauth_ms: Option<u64>, ends_at: Option<Timestamp>) -> Option<u64> {
         let now = self.shard.sys.wall();
         let left_ms = ends_at.map(|end| u64::try_from(end.0.saturating_sub(now.0)).unwrap_or_default());
         left_ms.into_iter().chain(reauth_ms).min()
     }
 
-    /// Has a client that logs in anew stay who it is.
-    fn check_stays(&self, step: Step) -> Result<Step, (String, &'static str)> {
+    /// Rejects a re-authentication that changes the principal.
+    fn check_same_principal(&self, step: Step) -> Result<Step, (String, &'static str)> {
         let before = self.peer.principal();
         match &step {
             Step::Done(now, ..) if self.peer.login.get().is_some() && *now != *before => {
                 let (before, now) = (&before.name, &now.name);
-                let told = format!("Cannot change principals during re-authentication from User.{before}: User.{now}");
-                Err((told, "a client cannot become another user"))
+                let client_message =
+                    format!("Cannot change principals during re-authentication from User.{before}: User.{now}");
+                Err((client_message, "a client cannot become another user"))
             }
             _ => Ok(step),
         }
     }
 
-    /// Receives the next frame. A large one first needs room in the shard's budget for logins.
+    /// Receives the next frame. A large one first needs memory from the shard's login budget.
     async fn frame(&self, buffer: &mut BytesMut) -> Result<Bytes, End<S>> {
         let Self { shard, transport, responses, .. } = *self;
         let mut large = LargeRequest::default();
@@ -306,7 +311,7 @@ impl<S: ShardSys> Login<'_, S> {
         let frame = self.frame(buffer).await?;
         match api::parse(frame, self.peer, self.shard.is_in_cluster()) {
             Ok(request) => Ok(request),
-            Err(why) => Err(self.refuse(why).await),
+            Err(error) => Err(self.refuse(error.to_string()).await),
         }
     }
 
@@ -328,13 +333,13 @@ impl<S: ShardSys> Login<'_, S> {
         self.responses.flush().await;
     }
 
-    /// Makes those wait who guess passwords.
+    /// Delays a failure, to slow down password guessing.
     async fn pause(&self) {
         let sys = &self.shard.sys;
         sys.sleep_until(sys.now().plus_ms(self.sasl.failure_delay_ms)).await;
     }
 
-    /// The end of a connection that gets no answer.
+    /// Closes the connection without a response, after the failure delay.
     async fn refuse(&self, why: String) -> End<S> {
         self.pause().await;
         End::Broker(why)

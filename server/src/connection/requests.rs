@@ -48,7 +48,7 @@ pub(super) struct RequestReader<'a, S: ShardSys> {
     read_ahead: ReadAhead,
     /// Requests whose appends the write batcher has deferred. It is empty whenever the reader has to wait.
     deferred: Vec<InProgress<S>>,
-    /// The time of the last look at the clock.
+    /// The last reading of the clock.
     now: Monotonic,
 }
 
@@ -57,7 +57,7 @@ struct ReceivedFrame {
     frame: Bytes,
     /// The memory that it holds if it is a large one.
     memory: Vec<RequestMemory>,
-    /// Whether more of the next request is there too, at least in part.
+    /// Whether at least a part of the next request has arrived too.
     is_more_at_hand: bool,
 }
 
@@ -122,9 +122,9 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
     }
 
-    /// Begins all requests that are complete. Gives the number of bytes that are missing of the next one.
+    /// Begins all requests that are complete. Returns the number of bytes that are missing of the next one.
     async fn serve_received(&mut self) -> Result<usize, End<S>> {
-        // Every other task has had its turn since the last receive began.
+        // Every other task has run since the last receive began.
         let mut yielded_at = self.now;
         loop {
             if self.now.since_ns(yielded_at) > TASK_BUDGET_US * 1_000 {
@@ -154,26 +154,21 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         }
     }
 
-    /// Sends the responses that are ready, then receives more of a request of which so many bytes are missing. Gives
-    /// whether the connection is still open.
+    /// Sends the responses that are ready, then receives more of a request that lacks `missing_bytes`. Returns whether
+    /// the connection is still open.
     async fn receive(&mut self, missing_bytes: usize) -> bool {
-        let Self { shard, transport, responses, peer, .. } = *self;
+        let Self { shard, connections, transport, responses, peer, .. } = *self;
         if peer.muted_until.get().is_some() && !self.large.holds_memory() && !self.wait_while_muted().await {
             return false;
         }
         let mut copied_bytes = 0;
-        let step = self.large.step(
-            &self.connections.request_budget,
-            &mut self.buffer,
-            missing_bytes,
-            self.now,
-            &mut copied_bytes,
-        );
+        let step =
+            self.large.step(&connections.request_budget, &mut self.buffer, missing_bytes, self.now, &mut copied_bytes);
         let holds_more = transport.holds_more();
         if matches!(step, Step::Wait { .. }) || responses.has_ready() || !holds_more {
             self.write_deferred();
         }
-        if self.connections.services.fetches.feeds.has_woken_readers.take() && responses.has_ready() {
+        if connections.services.fetches.feeds.has_woken_readers.take() && responses.has_ready() {
             // Consumers get new records before their producer gets its response. Otherwise they would wait for this
             // send, and for the next request of the producer.
             shard.sys.yield_now().await;
@@ -190,8 +185,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
                 &mut copied_bytes,
             ),
             Step::Wait { bytes } => {
-                let Some(memory) = wait_for_memory(shard, &self.connections.request_budget, responses, bytes).await
-                else {
+                let Some(memory) = wait_for_memory(shard, &connections.request_budget, responses, bytes).await else {
                     return false;
                 };
                 self.large.grow(memory, &mut self.buffer, missing_bytes, shard.sys.now(), &mut copied_bytes)
@@ -212,12 +206,12 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         true
     }
 
-    /// Waits until the client has made up for what it used beyond its quota. Gives whether the connection is still open.
+    /// Waits until the client's throttle time has passed. Returns whether the connection is still open.
     async fn wait_while_muted(&mut self) -> bool {
         let Self { shard, responses, peer, .. } = *self;
         self.write_deferred();
         responses.flush().await;
-        // A request in progress may make it longer.
+        // A request in progress may extend the throttle time.
         while let Some(until) = peer.muted_until.get().filter(|until| *until > shard.sys.now()) {
             if let Either::First(()) = first_of(responses.until_closed(), shard.sys.sleep_until(until)).await {
                 return false;
@@ -245,23 +239,24 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
 
     /// Begins to serve a request, and serves it to its end unless it overlaps with others.
     async fn begin(&mut self, received: ReceivedFrame) -> Result<(), End<S>> {
-        let Self { shard, responses, .. } = *self;
+        let Self { shard, connections, responses, .. } = *self;
         let ReceivedFrame { frame, mut memory, is_more_at_hand } = received;
         let is_large = frame.len() >= EXACT_RECEIVE_BYTES_MIN;
-        let request = api::parse(frame, self.peer, shard.is_in_cluster()).map_err(End::Broker)?;
+        let request =
+            api::parse(frame, self.peer, shard.is_in_cluster()).map_err(|error| End::Broker(error.to_string()))?;
         if let Some(session) = self.peer.login.get() {
             if request.key == ApiKey::SaslHandshake && session.is_renewable(self.now) {
-                return Box::pin(self.log_in_anew(request)).await;
+                return Box::pin(self.reauthenticate(request)).await;
             }
             if request.key != ApiKey::SaslHandshake && session.has_ended(self.received_at) {
                 return Err(End::Broker("the client has not logged in anew in time".to_owned()));
             }
         }
-        // Of a client with a limit nothing more is read until it is known whether it has to wait.
-        let overlaps = matches!(request.key, ApiKey::Produce | ApiKey::Fetch)
-            && !self.connections.services.quotas.is_limited(&request);
+        // A client with a quota gets no pipelining: nothing more is read until its throttle time is known.
+        let overlaps =
+            matches!(request.key, ApiKey::Produce | ApiKey::Fetch) && !connections.services.quotas.is_limited(&request);
         if !overlaps || !responses.has_capacity() || !shard.outbox.has_capacity() {
-            self.wait_for_turn(overlaps).await;
+            self.wait_until_admitted(overlaps).await;
         }
         if responses.is_closed() {
             return Ok(());
@@ -271,12 +266,12 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         shard.counters.stages.add(Stage::Socket, self.received_at, begun);
         shard.counters.requests.begun(request.key, request.version);
         let number = responses.push(request.key, self.received_at);
-        let mut handler = api::serve(Rc::clone(&self.connections.services), request);
+        let mut handler = api::serve(Rc::clone(&connections.services), request);
         if !overlaps {
             let mut response = handler.await;
             if let Response::Postponed(postponed) = response {
                 response = match self.grant(*postponed, &mut memory).await {
-                    Ok(request) => api::serve(Rc::clone(&self.connections.services), request).await,
+                    Ok(request) => api::serve(Rc::clone(&connections.services), request).await,
                     Err(refused) => refused,
                 };
             }
@@ -289,11 +284,11 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         shard.write_batcher.set_enabled(is_more_at_hand);
         let mut first_poll = poll_once::<S>(&mut handler);
         if let Poll::Ready(Response::Postponed(postponed)) = first_poll {
-            // Other connections append meanwhile, and nobody would write that.
+            // Other connections append during the wait, and nothing would write their deferred appends.
             shard.write_batcher.set_enabled(false);
             first_poll = match self.grant(*postponed, &mut memory).await {
                 Ok(request) => {
-                    handler = api::serve(Rc::clone(&self.connections.services), request);
+                    handler = api::serve(Rc::clone(&connections.services), request);
                     shard.write_batcher.set_enabled(is_more_at_hand);
                     poll_once::<S>(&mut handler)
                 }
@@ -318,13 +313,13 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         Ok(())
     }
 
-    /// Waits until a request can have the memory that it takes. The error is the response if it never can.
+    /// Waits for the memory that a postponed request needs. The error is the response to send if it never gets it.
     async fn grant(
         &mut self,
         postponed: Postponed,
         memory: &mut Vec<RequestMemory>,
     ) -> Result<Request, Response<S::File>> {
-        let Self { shard, responses, .. } = *self;
+        let Self { shard, connections, responses, .. } = *self;
         let bytes = postponed.bytes;
         if bytes > shard.settings.request_bytes_max() {
             return Err(postponed.refuse());
@@ -332,25 +327,23 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let more = match memory
             .iter()
             .find_map(RequestMemory::more)
-            .or_else(|| self.connections.request_budget.take(bytes, false))
+            .or_else(|| connections.request_budget.take(bytes, false))
         {
             Some(more) => more,
             None => {
                 self.write_deferred();
                 responses.flush().await;
-                wait_for_memory(shard, &self.connections.request_budget, responses, bytes)
-                    .await
-                    .ok_or(Response::Close)?
+                wait_for_memory(shard, &connections.request_budget, responses, bytes).await.ok_or(Response::Close)?
             }
         };
         memory.push(more);
         Ok(postponed.granted())
     }
 
-    /// Has the client log in anew, after all its earlier requests are answered.
-    async fn log_in_anew(&mut self, handshake: Request) -> Result<(), End<S>> {
+    /// Re-authenticates the client (KIP-368), after all its earlier requests are answered.
+    async fn reauthenticate(&mut self, handshake: Request) -> Result<(), End<S>> {
         let Self { shard, transport, responses, peer, .. } = *self;
-        self.wait_for_turn(false).await;
+        self.wait_until_admitted(false).await;
         let sasl = shard.settings.config.sasl(peer.origin.listener).expect("a session begins on a listener with SASL");
         let login = Login {
             shard,
@@ -367,17 +360,17 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         Ok(())
     }
 
-    /// Waits until there is room for one more request, and if it does not overlap until all earlier ones are answered.
-    async fn wait_for_turn(&mut self, overlaps: bool) {
+    /// Waits for capacity for one more request. A request that does not overlap also waits for all earlier responses.
+    async fn wait_until_admitted(&mut self, overlaps: bool) {
         let Self { shard, responses, .. } = *self;
         self.write_deferred();
-        // The responses that are ready leave first: no other task may be there to make room.
+        // Ready responses are sent first, because there may be no other task to free capacity.
         responses.flush().await;
         if !overlaps {
             responses.all_sent().await;
         }
-        responses.room().await;
-        shard.outbox.room().await;
+        responses.wait_for_capacity().await;
+        shard.outbox.wait_for_capacity().await;
         self.now = shard.sys.now();
     }
 }

@@ -1,10 +1,9 @@
 //! The connections of a shard.
 //!
-//! A connection on which nothing happens is closed after `connections.max.idle.ms`; so is one that holds memory for a request
-//! that hardly arrives while others wait for that memory. The shard looks at each connection once per idle time, whatever
-//! happens on it, so that neither a request nor silence costs anything. Every byte that arrives or leaves counts as activity.
-//! While a request is in progress its connection is not idle: the client has to wait. Whether such a client is still there,
-//! the kernel finds out (see `sys::linux::socket`).
+//! An idle connection is closed after `connections.max.idle.ms`. So is a connection whose large request arrives too
+//! slowly while others wait for its memory. The shard checks each connection once per idle period, so requests need no
+//! timer updates. Every byte received or sent counts as activity. A connection with a request in progress is not idle;
+//! the kernel detects whether its client is still there (see `sys::linux::socket`).
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,21 +37,21 @@ pub(crate) struct Connections<S: ShardSys> {
     pub(crate) request_budget: RequestBudget,
     /// The same for the large frames of logins.
     pub(super) login_budget: RequestBudget,
-    /// Which shard serves a connection.
+    /// Decides which shard serves a connection.
     pub(crate) placement: Placement,
     /// The connections that this shard serves.
     serving: RefCell<BTreeMap<u64, Rc<ResponseQueue<S>>>>,
-    /// How many of them came by each listener.
+    /// The number of connections of each listener.
     by_listener: RefCell<Vec<usize>>,
     next_number: Cell<u64>,
     /// Raised whenever a connection ends.
     ended: Signal,
-    /// How long nothing may happen on a connection, if there is a limit.
+    /// `connections.max.idle.ms`, unless there is no limit.
     idle_ms_max: Option<u64>,
-    /// When each connection is looked at next, with its number.
-    next_looks: RefCell<BTreeSet<(Monotonic, u64)>>,
-    /// When the shard next looks for requests that hardly arrive.
-    slow_look_at: Cell<Monotonic>,
+    /// The time of each connection's next idle check, with its number.
+    next_checks: RefCell<BTreeSet<(Monotonic, u64)>>,
+    /// The time of the next check for slow requests.
+    slow_check_at: Cell<Monotonic>,
 }
 
 impl<S: ShardSys> Connections<S> {
@@ -69,8 +68,8 @@ impl<S: ShardSys> Connections<S> {
             next_number: Cell::new(0),
             ended: Signal::default(),
             idle_ms_max: settings.connection_idle_ms_max(),
-            next_looks: RefCell::default(),
-            slow_look_at: Cell::new(Monotonic(0)),
+            next_checks: RefCell::default(),
+            slow_check_at: Cell::new(Monotonic(0)),
         })
     }
 
@@ -89,7 +88,7 @@ impl<S: ShardSys> Connections<S> {
         self.by_listener.borrow_mut()[listener] += 1;
         let number = self.next_number.replace(self.next_number.get() + 1);
         self.serving.borrow_mut().insert(number, Rc::clone(responses));
-        self.look_later(number, responses, now);
+        self.schedule_check(number, responses, now);
         ConnectionNumber(number)
     }
 
@@ -97,12 +96,13 @@ impl<S: ShardSys> Connections<S> {
     pub(crate) fn end(&self, listener: usize, ConnectionNumber(number): ConnectionNumber) {
         self.by_listener.borrow_mut()[listener] -= 1;
         if let Some(responses) = self.serving.borrow_mut().remove(&number) {
-            self.next_looks.borrow_mut().remove(&(responses.liveness.look_at(), number));
+            self.next_checks.borrow_mut().remove(&(responses.liveness.check_at(), number));
         }
         self.ended.raise();
     }
 
-    /// Hands a connection that shard `from` has served to another, on shard 0; back, if that one has as many as it may.
+    /// Runs on shard 0, and hands a connection from shard `from` to shard `to`. If `to` is at its connection limit, the
+    /// connection goes back.
     pub(crate) fn connection_moves(self: &Rc<Self>, from: ShardId, to: ShardId, handover: Box<Handover<S::Socket>>) {
         let to = self.services.node().connection_counts.moved(from, to);
         if to == self.shard.sys.shard() {
@@ -112,8 +112,8 @@ impl<S: ShardSys> Connections<S> {
         }
     }
 
-    /// Closes idle connections, and tells the others when this shard has become busy, or no longer is.
-    pub(crate) fn look_at_load(&self) {
+    /// Closes idle and slow connections, and notifies the other shards when this one becomes busy or stops being busy.
+    pub(crate) fn check_load(&self) {
         let now = self.shard.sys.now();
         self.close_idle(now);
         if self.request_budget.is_awaited() {
@@ -123,7 +123,7 @@ impl<S: ShardSys> Connections<S> {
             let Activity { cpu_ns, spun_ns, .. } = self.shard.sys.activity();
             cpu_ns.saturating_sub(spun_ns)
         };
-        let Some(is_busy) = self.placement.look(now, used_ns) else { return };
+        let Some(is_busy) = self.placement.measure(now, used_ns) else { return };
         for other in self.shard.everybody().filter(|other| *other != self.shard.sys.shard()) {
             self.shard.outbox.post(other, Mail::Busy(is_busy));
         }
@@ -142,12 +142,12 @@ impl<S: ShardSys> Connections<S> {
         }
     }
 
-    /// Looks at a connection again when it can have been idle for too long since `active_at`.
-    fn look_later(&self, number: u64, responses: &ResponseQueue<S>, active_at: Monotonic) {
+    /// Schedules the next idle check for one idle period after `active_at`.
+    fn schedule_check(&self, number: u64, responses: &ResponseQueue<S>, active_at: Monotonic) {
         if let Some(idle_ms_max) = self.idle_ms_max {
             let at = active_at.plus_ms(idle_ms_max);
-            responses.liveness.set_look_at(at);
-            self.next_looks.borrow_mut().insert((at, number));
+            responses.liveness.set_check_at(at);
+            self.next_checks.borrow_mut().insert((at, number));
         }
     }
 
@@ -155,7 +155,7 @@ impl<S: ShardSys> Connections<S> {
     pub(crate) fn close_idle(&self, now: Monotonic) {
         loop {
             let number = {
-                let mut next = self.next_looks.borrow_mut();
+                let mut next = self.next_checks.borrow_mut();
                 match next.first() {
                     Some((at, _)) if *at <= now => next.pop_first().expect("there is a first").1,
                     _ => break,
@@ -170,17 +170,17 @@ impl<S: ShardSys> Connections<S> {
                 tracing::debug!(target: LOGGER, "connection closed: nothing has happened on it for connections.max.idle.ms");
                 responses.close();
             } else {
-                self.look_later(number, &responses, active_at);
+                self.schedule_check(number, &responses, active_at);
             }
         }
     }
 
     /// Closes the connections whose requests arrive too slowly to hold the memory that others wait for.
     pub(crate) fn close_slow(&self, now: Monotonic) {
-        if now < self.slow_look_at.get() {
+        if now < self.slow_check_at.get() {
             return;
         }
-        self.slow_look_at.set(now.plus_ms(FRAME_CHECK_INTERVAL_MS));
+        self.slow_check_at.set(now.plus_ms(FRAME_LOOK_MS));
         let is_slow = |responses: &&Rc<ResponseQueue<S>>| responses.liveness.is_too_slow(now);
         let slow: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().filter(is_slow).cloned().collect();
         for responses in slow {

@@ -1,8 +1,8 @@
 //! The life of a node: start, serve, stop.
 //!
-//! Shard 0 starts first: it claims the data directory, reads the metadata log and publishes what it finds; each shard
-//! then opens the partitions that map to it, and only when all have is the first connection accepted. A stop goes the
-//! other way round. The order of the files at both ends:
+//! Shard 0 starts first: it locks the data directories, reads the metadata log and publishes the catalog. Each shard
+//! then opens its partitions. The first connection is accepted only when all shards are done. A stop reverses this
+//! order. The files change in this order:
 //!
 //! | moment | on disk | a crash here is seen as |
 //! | --- | --- | --- |
@@ -38,8 +38,8 @@ use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, RE
 use corelane_core::log::CleanShutdown;
 use corelane_core::metadata::TokenChange;
 
-use self::data_directory::{claim, claim_further, note_recovered, remove_deleted};
-use self::listeners::{Door, OpenListener, accept, listen};
+use self::data_directory::{acquire, acquire_others, note_recovered, remove_deleted};
+use self::listeners::{ListenerPort, OpenListener, accept, listen};
 use self::metrics_queries::answer_queries;
 use crate::catalog::StartFacts;
 use crate::cluster;
@@ -56,6 +56,7 @@ use crate::services::{Services, housekeeping};
 use crate::settings::Settings;
 use crate::shard::calls::{ChangeToken, CloseLogs, LogStats, Mail, StopServing};
 use crate::shard::partitions::OpenFailure;
+use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
 use crate::storage::files::checkpoints::CheckpointOffsets;
@@ -67,7 +68,7 @@ pub use crate::error_hints::StartError;
 
 static STOP_IS_REQUESTED: AtomicBool = AtomicBool::new(false);
 
-/// Has the node that runs in this process stop, as the `stop` that [`run`] was given does.
+/// Stops the node in this process, like the `stop` future of [`run`].
 pub fn request_stop() {
     STOP_IS_REQUESTED.store(true, Ordering::Relaxed);
 }
@@ -79,12 +80,11 @@ async fn stop_requested<S: ShardSys>(shard: &Shard<S>) {
     }
 }
 
-/// What a node that has started tells.
+/// The facts that a node reports once it has started.
 #[derive(Clone, Debug)]
 pub struct Ready {
     /// Where it listens: for each listener its name and its addresses.
     pub listening: Vec<(String, Vec<SocketAddr>)>,
-    /// Identity of the cluster.
     pub cluster_id: String,
     /// Partitions that it opened.
     pub partitions: usize,
@@ -96,7 +96,7 @@ pub struct Ready {
 /// neither is used.
 ///
 /// # Errors
-/// On shard 0: why the node could not start, or what could not be made durable at its stop.
+/// On shard 0: the node could not start, or could not make its data durable at the stop.
 pub async fn run<S: ShardSys>(
     sys: S,
     settings: Arc<Settings>,
@@ -126,7 +126,7 @@ pub async fn run<S: ShardSys>(
     if shard.is_in_cluster() {
         sys.spawn("in-sync replicas", Rc::clone(&services.leading).keep_isr());
     }
-    if sys.shard() != ShardId(0) {
+    if sys.shard() != CONTROLLER_SHARD {
         exit.take().await;
         return Ok(());
     }
@@ -146,24 +146,24 @@ async fn lead<S: ShardSys>(
     let (shard, node) = (&connections.shard, connections.services.node());
     let root = shard.settings.data_directory.clone();
     let mut stopped = pin!(first_of(stop, stop_requested(shard)));
-    let mut claimed = claim(shard, &root).await?;
-    let mut further = claim_further(shard, &mut claimed).await?;
+    let mut first = acquire(shard, &root).await?;
+    let mut others = acquire_others(shard, &mut first).await?;
     let listeners = listen(shard).await?;
-    let directories = once(&mut claimed).chain(&mut further).map(|one| one.take_directory(&shard.settings));
+    let directories = once(&mut first).chain(&mut others).map(|one| one.take_directory(&shard.settings));
     let directories = LogDirectories(directories.collect());
     let facts = StartFacts {
         directories,
-        cluster_id: claimed.meta.cluster_id.clone(),
+        cluster_id: first.meta.cluster_id.clone(),
         controller_versions: Arc::default(),
         cluster_node: shard.is_in_cluster().then_some(shard.settings.config.node_id),
         incarnation_id: shard.is_in_cluster().then(|| Uuid::from_random(shard.random_bits())),
-        ports: listeners.iter().map(|listener| listener.ports(shard)).collect(),
+        ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
         throttles: Arc::default(),
         cleaning_permits: Arc::default(),
         refused_logs: Arc::default(),
         names_in_deletion: Arc::default(),
-        // A directory of a cluster has never been in another form.
-        in_place: Arc::new(AtomicBool::new(claimed.run.is_in_place || shard.is_in_cluster())),
+        // A broker of a cluster never needs a relocation of coordinator records.
+        in_place: Arc::new(AtomicBool::new(first.run.is_in_place || shard.is_in_cluster())),
     };
     node.checkpoint_writer.note(facts.directories.of_partitions().flat_map(|(_, it)| it.checkpoints.entries()));
     shard.set_start_facts(Arc::new(facts));
@@ -173,27 +173,27 @@ async fn lead<S: ShardSys>(
 
     let membership = match &node.cluster {
         Some(cluster) => {
-            let joined = cluster::join(shard, Rc::clone(cluster), &claimed.meta, claimed.cleanly_stopped);
+            let joined = cluster::join(shard, Rc::clone(cluster), &first.meta, first.cleanly_stopped);
             match first_of(joined, stopped.as_mut()).await {
                 Either::First(joined) => joined.map(|log| Membership::Broker(Rc::clone(cluster), log))?,
-                // Nobody was served yet. The controllers may not answer for a long time.
+                // No client has been served yet. The controllers may not answer for a long time.
                 Either::Second(_) => return Ok(()),
             }
         }
         None => {
             forget_clean_stop(shard).await?;
-            let controller = Controller::open(shard, &claimed.meta, claimed.cleanly_stopped).await?;
+            let controller = Controller::open(shard, &first.meta, first.cleanly_stopped).await?;
             node.controller.get_or_init(|| Rc::clone(&controller));
             Membership::Alone(controller)
         }
     };
 
-    for one in once(&mut claimed).chain(&mut further).filter(|one| one.recovers_from_power_loss) {
+    for one in once(&mut first).chain(&mut others).filter(|one| one.recovers_from_power_loss) {
         let noted = note_recovered(shard, &one.path, &mut one.run).await;
         noted.map_err(|error| failed(&one.path, "cannot be written", &error))?;
     }
-    if !claimed.run.is_in_place && !shard.is_in_cluster() {
-        relocation::begin(shard, claimed.run).await;
+    if !first.run.is_in_place && !shard.is_in_cluster() {
+        relocation::begin(shard, first.run).await;
     }
 
     let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard))).collect();
@@ -201,7 +201,7 @@ async fn lead<S: ShardSys>(
     crate::metadata::warn_of_unserved_groups(&shard.catalog().image);
     let partitions = shard.catalog().held_partitions();
     node.phase.set(Phase::Running);
-    ready(Ready { listening, cluster_id: claimed.meta.cluster_id, partitions });
+    ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions });
 
     let failure = match &membership {
         Membership::Alone(_) => {
@@ -230,13 +230,13 @@ async fn lead<S: ShardSys>(
 fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<OpenListener<S>>) {
     let (shard, services) = (&connections.shard, &connections.services);
     for (index, listener) in listeners.into_iter().enumerate() {
-        for Door { to, sockets } in listener.doors {
+        for ListenerPort { to, sockets } in listener.ports {
             for socket in sockets {
                 shard.sys.spawn("accept", accept(Rc::clone(connections), socket, index, to));
             }
         }
     }
-    shard.sys.spawn("tell", tell(Rc::clone(shard)));
+    shard.sys.spawn("tell", log_stats_on_signal(Rc::clone(shard)));
     shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services)));
     let config = &shard.settings.config;
     for listener in (0..config.listeners.len()).filter(|listener| config.key_source(*listener).is_some()) {
@@ -247,16 +247,16 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     }
 }
 
-/// Where the metadata come from.
+/// The source of the metadata.
 enum Membership<S: ShardSys> {
-    /// A single node decides on them itself.
+    /// A single node is its own controller.
     Alone(Rc<Controller<S>>),
-    /// The controllers of a cluster do. This node has a copy of their log.
+    /// A broker of a cluster keeps a copy of the controllers' log.
     Broker(Rc<Cluster<S>>, Rc<MetadataStore<S>>),
 }
 
-/// Has every shard say in the log what it does, whenever somebody asks.
-async fn tell<S: ShardSys>(shard: Rc<Shard<S>>) {
+/// Makes every shard log its statistics on each SIGUSR1.
+async fn log_stats_on_signal<S: ShardSys>(shard: Rc<Shard<S>>) {
     loop {
         if let Err(error) = shard.sys.stats_signal().await {
             tracing::warn!(%error, "SIGUSR1 cannot be received");
@@ -281,11 +281,11 @@ async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>) {
     }
 }
 
-/// Removes delegation tokens whose time is over. In a cluster the controllers do that.
+/// Removes expired delegation tokens. In a cluster the controllers do that.
 async fn remove_expired_tokens<S: ShardSys>(shard: Rc<Shard<S>>) {
     while !shard.stopping.get() {
         shard.sys.sleep_until(shard.sys.now().plus_ms(shard.settings.config.token_check_ms())).await;
-        if let Err(why) = shard.call(ShardId(0), ChangeToken(TokenChange::RemoveExpired)).await {
+        if let Err(why) = shard.call(CONTROLLER_SHARD, ChangeToken(TokenChange::RemoveExpired)).await {
             tracing::warn!(%why, "delegation tokens that have ended could not be removed");
         }
     }
@@ -301,8 +301,8 @@ async fn open_unopened<S: ShardSys>(services: Rc<Services<S>>) {
     }
 }
 
-/// Finds out which data directories take no records, so that others lead what is there.
-fn look_at_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLog<S>>]) {
+/// Finds the data directories that fail writes, so that other brokers can lead their partitions.
+fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLog<S>>]) {
     let shard = &services.shard;
     let catalog = shard.catalog();
     let directories = &catalog.start.directories;
@@ -322,7 +322,7 @@ fn look_at_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<Partition
     }
 }
 
-/// Syncs what has waited as long as its topic allows, forgets producers that are silent, and looks how busy the shard is.
+/// Periodically syncs logs whose flush interval has passed, expires idle producers, and measures the shard's load.
 async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
     let (shard, services) = (&connections.shard, &connections.services);
     loop {
@@ -335,12 +335,12 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
             }
         }
         if shard.is_in_cluster() {
-            look_at_directories(services, &logs);
+            check_directories(services, &logs);
         }
         if let Some(controller) = services.node.as_ref().and_then(|node| node.controller.get()) {
             controller.run_housekeeping();
         }
-        connections.look_at_load();
+        connections.check_load();
         shard.report_file_shortage();
     }
 }
@@ -362,7 +362,8 @@ async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>, membership
     }
     let missing = shard.catalog().held_partitions().saturating_sub(checkpoint_offsets.len());
     if missing > 0 {
-        // Nobody has recovered them since the crash before, and a clean stop would say that there is no need to.
+        // These logs were not recovered since the last crash. A clean-shutdown file would make the next start skip
+        // that.
         let message = format!("logs that could not be opened: {missing}; the next start checks all logs again");
         return Err(io::Error::other(message));
     }

@@ -1,4 +1,4 @@
-//! What one request costs.
+//! Measures the cost of one request, for quotas.
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
@@ -17,13 +17,12 @@ const PERCENT_NS: f64 = 1e7;
 pub(crate) struct Meter {
     pub(crate) user: KafkaString,
     pub(crate) client_id: KafkaString,
-    /// The whole request, but for the size in front of it.
+    /// The size of the request without its size field.
     pub(crate) request_bytes: usize,
-    /// Time that this shard has spent on it, without the present turn.
+    /// The time that this shard has spent on it, excluding the current poll.
     spent_ns: Cell<u64>,
-    /// When the present turn began.
-    turn_began: Cell<Monotonic>,
-    /// How long the client has to wait.
+    poll_began: Cell<Monotonic>,
+    /// The throttle time.
     owed_ms: Cell<u64>,
 }
 
@@ -34,7 +33,7 @@ impl Meter {
             client_id: request.client_id.clone().unwrap_or_default(),
             request_bytes: request.bytes(),
             spent_ns: Cell::new(0),
-            turn_began: Cell::new(Monotonic(0)),
+            poll_began: Cell::new(Monotonic(0)),
             owed_ms: Cell::new(0),
         }
     }
@@ -42,10 +41,10 @@ impl Meter {
     /// Runs a handler to its end, and measures the time in which it keeps the shard from other work.
     pub(crate) async fn time<S: Sys, F: Future + ?Sized>(&self, sys: &S, mut handler: Pin<&mut F>) -> F::Output {
         poll_fn(|context| {
-            self.turn_began.set(sys.now());
+            self.poll_began.set(sys.now());
             let polled = handler.as_mut().poll(context);
-            self.spent_ns.set(self.spent_ns.get() + sys.now().since_ns(self.turn_began.get()));
-            self.turn_began.set(sys.now());
+            self.spent_ns.set(self.spent_ns.get() + sys.now().since_ns(self.poll_began.get()));
+            self.poll_began.set(sys.now());
             polled
         })
         .await
@@ -53,10 +52,10 @@ impl Meter {
 
     /// The time spent until now, as Kafka counts it: 100 is a second of one thread.
     pub(crate) fn percent(&self, now: Monotonic) -> f64 {
-        (self.spent_ns.get() + now.since_ns(self.turn_began.get())) as f64 / PERCENT_NS
+        (self.spent_ns.get() + now.since_ns(self.poll_began.get())) as f64 / PERCENT_NS
     }
 
-    /// The client has to wait at least so long.
+    /// Raises the throttle time to at least `wait_ms`.
     pub(crate) fn owes(&self, wait_ms: u64) {
         self.owed_ms.set(self.owed_ms.get().max(wait_ms));
     }

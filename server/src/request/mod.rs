@@ -31,7 +31,7 @@ pub(crate) struct Request {
     pub(crate) origin: Origin,
     /// The client. A long poll ends when it closes the connection.
     pub(crate) peer: Rc<Peer>,
-    /// Counts what it costs, if there are quotas.
+    /// Measures the cost of the request, if there are quotas.
     pub(crate) meter: Option<Rc<Meter>>,
     pub(crate) body: Reader,
 }
@@ -45,15 +45,14 @@ impl Request {
         frame: Bytes,
         peer: &Rc<Peer>,
         served_versions: impl Fn(ApiKey) -> Option<RangeInclusive<i16>>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, HeaderError> {
         let origin = peer.origin;
         let mut peek = Reader::new(frame.clone());
-        let malformed = |error: DecodeError| format!("malformed request header: {error}");
-        let number = peek.field("request_api_key").i16().map_err(malformed)?;
-        let version = peek.field("request_api_version").i16().map_err(malformed)?;
-        let correlation_id = peek.field("correlation_id").i32().map_err(malformed)?;
-        let key = ApiKey::from_i16(number).ok_or_else(|| format!("unknown api key {number}"))?;
-        let served = served_versions(key).ok_or_else(|| format!("{} ({number}) is not served", key.name()))?;
+        let number = peek.field("request_api_key").i16()?;
+        let version = peek.field("request_api_version").i16()?;
+        let correlation_id = peek.field("correlation_id").i32()?;
+        let key = ApiKey::from_i16(number).ok_or(HeaderError::UnknownApi(number))?;
+        let served = served_versions(key).ok_or(HeaderError::UnsupportedApi(key))?;
         let refused = !served.contains(&version);
         if refused && key == ApiKey::ApiVersions {
             // Only this API responds to versions that are not served. It does not read their body.
@@ -62,10 +61,10 @@ impl Request {
             return Ok(Self { key, version, correlation_id, client_id: None, origin, peer, meter: None, body });
         }
         if refused {
-            return Err(format!("{} version {version} is not served, only {served:?}", key.name()));
+            return Err(HeaderError::UnsupportedVersion { key, version, served });
         }
         let mut body = Reader::new(frame);
-        let header = RequestHeader::decode(&mut body, key.request_header_version(version)).map_err(malformed)?;
+        let header = RequestHeader::decode(&mut body, key.request_header_version(version))?;
         let body = body.with_memory(SERVED_BYTES_FREE, SERVED_PART_BYTES);
         let (client_id, peer) = (header.client_id, Rc::clone(peer));
         Ok(Self { key, version, correlation_id, client_id, origin, peer, meter: None, body })
@@ -93,7 +92,7 @@ impl Request {
         self.encode(self.version, &M::error_response(ErrorCode::INVALID_REQUEST)?).ok()?.into_frame().ok()
     }
 
-    /// The request, to be served with so much memory.
+    /// Lets the decoded request use up to `bytes` of memory.
     fn with_memory(self, bytes: usize) -> Self {
         Self { body: self.body.with_memory(bytes, SERVED_PART_BYTES), ..self }
     }
@@ -119,6 +118,19 @@ impl Request {
     }
 }
 
+/// A request header that the broker does not accept.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HeaderError {
+    #[error("malformed request header: {0}")]
+    Malformed(#[from] DecodeError),
+    #[error("unknown api key {0}")]
+    UnknownApi(i16),
+    #[error("{} ({}) is not served", .0.name(), *.0 as i16)]
+    UnsupportedApi(ApiKey),
+    #[error("{} version {version} is not served, only {served:?}", .key.name())]
+    UnsupportedVersion { key: ApiKey, version: i16, served: RangeInclusive<i16> },
+}
+
 /// The reason why there is no response, and the connection is closed.
 #[derive(Debug)]
 pub(crate) enum ServeError {
@@ -126,18 +138,18 @@ pub(crate) enum ServeError {
     Decode(DecodeError),
     /// The response could not be encoded, which is the broker's fault.
     Encode(EncodeError),
-    /// The request takes more memory than it may yet.
+    /// Decoding the request needs more memory than it has reserved.
     Memory {
         bytes: usize,
-        /// The response if it never gets as much.
+        /// Builds the response for the case that the memory is denied.
         refuse: fn(&Request) -> Option<Vec<Bytes>>,
     },
 }
 
-/// A request that is not served before it has memory.
+/// A request that waits for memory.
 pub(crate) struct Postponed {
     request: Request,
-    /// Bytes that it takes beside its frame.
+    /// The memory that it needs in addition to its frame.
     pub(crate) bytes: usize,
     refuse: fn(&Request) -> Option<Vec<Bytes>>,
 }
@@ -148,7 +160,7 @@ impl Postponed {
         self.request.with_memory(self.bytes)
     }
 
-    /// The response if nobody gets as much memory.
+    /// The response to a request that needs more memory than any request may have.
     pub(crate) fn refuse<F>(&self) -> Response<F> {
         let Request { key, version, client_id, body, .. } = &self.request;
         let (api, client) = (key.name(), client_id.as_deref().unwrap_or_default());
@@ -167,7 +179,7 @@ impl Postponed {
     }
 }
 
-/// What the client gets: the response, or the end of the connection.
+/// Converts the result of a handler. Malformed requests and encoding errors are logged, and close the connection.
 pub(crate) fn response_or_close<F>(answered: Result<Response<F>, ServeError>, request: Request) -> Response<F> {
     answered.unwrap_or_else(|error| {
         if let ServeError::Memory { bytes, refuse } = error {

@@ -1,25 +1,25 @@
-//! Which shard owns what.
+//! Maps partitions to the shards that own them.
 //!
-//! Every shard computes the owner of a partition from its catalog. A partition's files say nothing about shards, so a broker may
-//! be started with another number of cores.
+//! Every shard computes the owner of a partition from its catalog. A partition's files say nothing about shards, so a
+//! broker may be started with another number of cores.
 
 use corelane_core::base::ShardId;
 
 use crate::catalog::Catalog;
 use crate::storage::PartitionKey;
 
-/// Where metadata is decided.
+/// The shard that changes the metadata and runs the node's own services.
 pub(crate) const CONTROLLER_SHARD: ShardId = ShardId(0);
 
-/// The shard that owns a partition. Partitions with neighbouring [places](crate::catalog::places) lie on neighbouring shards,
-/// so that the load of a topic spreads evenly whatever its id is.
+/// The shard that owns a partition. Partitions with neighbouring [places](crate::catalog::places) lie on neighbouring
+/// shards, so that the load of a topic spreads evenly whatever its id is.
 pub(crate) fn owner_of(catalog: &Catalog, partition: PartitionKey, shards: u16) -> ShardId {
     if shards <= 1 {
         return ShardId(0);
     }
     let mut low = [0; 8];
     low.copy_from_slice(&partition.topic.0[8..]);
-    let place = catalog.topic_by_id(partition.topic).map_or(0, |topic| topic.places.of(partition.index));
-    let shard = u64::from_be_bytes(low).wrapping_add(place.into()) % u64::from(shards);
+    let position = catalog.topic_by_id(partition.topic).map_or(0, |topic| topic.places.of(partition.index));
+    let shard = u64::from_be_bytes(low).wrapping_add(position.into()) % u64::from(shards);
     ShardId(u16::try_from(shard).expect("less than the number of shards"))
 }
