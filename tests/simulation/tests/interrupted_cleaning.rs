@@ -1,4 +1,4 @@
-//! Folders as Kafka's log cleaner leaves them when it is killed: a start finishes the exchange of segments, and a crash at
+//! Folders as Kafka's log cleaner leaves them when it is killed. A start finishes the swap of segments, and a crash at
 //! any point of that start loses nothing.
 
 use bytes::Bytes;
@@ -8,6 +8,8 @@ use corelane_simulation::machine::Machine;
 use corelane_simulation::plans::short_life;
 use corelane_simulation::promises::Durability;
 use corelane_simulation::workload::{Plan, TopicPlan, Way};
+
+use crate::chosen;
 
 const FOLDER: &str = "/data/corelane/rolling-0";
 
@@ -48,7 +50,7 @@ fn remove(machine: &Machine, name: &str) {
     machine.put(format!("{FOLDER}/{name}"), None);
 }
 
-/// Kafka was killed, so it left no word of a clean stop.
+/// Kafka was killed, so it left no marker of a clean shutdown.
 fn killed(machine: &Machine) {
     machine.put("/data/corelane/.kafka_cleanshutdown", None);
 }
@@ -61,7 +63,7 @@ fn all_is_there(machine: &Machine) {
     killed(machine);
 }
 
-/// As before, but two of the three are out of the log already.
+/// The same, but two of the three are already removed from the log.
 fn some_are_deleted(machine: &Machine) {
     all_is_there(machine);
     for name in &logs(machine)[..2] {
@@ -71,7 +73,7 @@ fn some_are_deleted(machine: &Machine) {
     }
 }
 
-/// The copy of the log has its name, but its indexes do not have theirs.
+/// The copy of the log is already renamed, but its indexes are not.
 fn the_log_is_renamed(machine: &Machine) {
     let logs = logs(machine);
     let copy: Vec<u8> = logs[..3].iter().flat_map(|name| read(machine, name).to_vec()).collect();
@@ -86,7 +88,7 @@ fn the_log_is_renamed(machine: &Machine) {
     killed(machine);
 }
 
-/// Of two copies only the second has got as far as `.swap`; neither may be used.
+/// Only the second of two copies has reached `.swap`, so neither may be used.
 fn copies_are_incomplete(machine: &Machine) {
     let logs = logs(machine);
     put(machine, &format!("{}.cleaned", logs[0]), &b"half a copy"[..]);
@@ -94,7 +96,7 @@ fn copies_are_incomplete(machine: &Machine) {
     killed(machine);
 }
 
-/// Crashes at each point, or every so many points, of the start.
+/// Crashes at every `step`th point of the start.
 fn check(tamper: fn(&Machine), step: usize) {
     let undisturbed = life(tamper).run();
     assert!(undisturbed.violations.is_empty(), "{undisturbed}");
@@ -111,16 +113,16 @@ fn check(tamper: fn(&Machine), step: usize) {
 
 #[test]
 fn a_copy_takes_the_place_of_all_segments_that_it_was_made_of() {
-    check(all_is_there, 1);
+    check(all_is_there, chosen::step(5, 1));
 }
 
 #[test]
 fn an_exchange_that_was_half_done_is_finished() {
-    check(some_are_deleted, 3);
-    check(the_log_is_renamed, 3);
+    check(some_are_deleted, chosen::step(7, 3));
+    check(the_log_is_renamed, chosen::step(7, 3));
 }
 
 #[test]
 fn copies_that_are_not_all_there_are_not_used() {
-    check(copies_are_incomplete, 3);
+    check(copies_are_incomplete, chosen::step(7, 3));
 }
