@@ -7,7 +7,7 @@ use corelane_core::base::{Offset, Uuid};
 use corelane_core::protocol::messages::{
     FetchRequest, MetadataRequest, fetch_request, fetch_response, metadata_request,
 };
-use corelane_core::record::Batches;
+use corelane_core::record::{BatchError, Batches, CodecError, RecordError};
 
 use crate::client::{Link, Lost};
 use crate::promises::Partition;
@@ -54,7 +54,7 @@ pub(crate) async fn read_partition(link: &mut Link, partition: Partition) -> (Ve
                 return (read, Some(format!("nothing at {offset} below the high watermark {}", part.high_watermark)));
             }
             Ok(values) => read.extend(values),
-            Err(fault) => return (read, Some(fault)),
+            Err(fault) => return (read, Some(fault.to_string())),
         }
     }
 }
@@ -158,37 +158,58 @@ impl FetchSession {
     }
 }
 
+/// A fetch response that a correct broker never sends.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BadFetch {
+    #[error("the answer is not a batch: {0}")]
+    NotABatch(#[source] BatchError),
+    #[error("the batch at {base} has a wrong checksum")]
+    Checksum { base: i64 },
+    #[error("a batch at {base} where {expected} was expected")]
+    Gap { base: i64, expected: i64 },
+    #[error("the answer begins with the batch at {base}, which ends below {from}")]
+    BelowFetchOffset { base: i64, from: i64 },
+    #[error("the batch at {base}: {source}")]
+    Compression { base: i64, source: CodecError },
+    #[error("the batch at {base}: {source}")]
+    Record { base: i64, source: RecordError },
+    #[error("the batch at {base} is beyond the high watermark {high_watermark}")]
+    BeyondHighWatermark { base: i64, high_watermark: Offset },
+    #[error("the log starts at {0}, and nobody has asked for that")]
+    UnexpectedLogStart(Offset),
+}
+
 /// The values of a fetched partition from an offset on, which must be there without a gap.
-pub(crate) fn values(part: &fetch_response::PartitionData, from: i64) -> Result<Vec<Bytes>, String> {
+pub(crate) fn values(part: &fetch_response::PartitionData, from: i64) -> Result<Vec<Bytes>, BadFetch> {
     let mut values = Vec::new();
     let mut next = None;
     for batch in Batches::new(part.records.clone().unwrap_or_default()) {
         let batch = match batch {
             Ok(batch) => batch,
             // An answer may end in the middle of a batch, but not begin so.
-            Err(error) if next.is_none() => return Err(format!("the answer is not a batch: {error}")),
+            Err(error) if next.is_none() => return Err(BadFetch::NotABatch(error)),
             Err(_) => break,
         };
         let base = batch.header().base_offset().0;
         if !batch.is_crc_valid() {
-            return Err(format!("the batch at {base} has a wrong checksum"));
+            return Err(BadFetch::Checksum { base });
         }
         if next.is_some_and(|next| next != base) || (next.is_none() && base > from) {
-            return Err(format!("a batch at {base} where {} was expected", next.unwrap_or(from)));
+            return Err(BadFetch::Gap { base, expected: next.unwrap_or(from) });
         }
         if next.is_none() && batch.header().last_offset().0 < from {
-            return Err(format!("the answer begins with the batch at {base}, which ends below {from}"));
+            return Err(BadFetch::BelowFetchOffset { base, from });
         }
         next = Some(batch.header().last_offset().0 + 1);
-        let opened = batch.open(OPENED_BYTES_MAX).map_err(|error| format!("the batch at {base}: {error}"))?;
+        let opened = batch.open(OPENED_BYTES_MAX).map_err(|source| BadFetch::Compression { base, source })?;
         for record in batch.records(&opened) {
-            let record = record.map_err(|error| format!("the batch at {base}: {error}"))?;
+            let record = record.map_err(|source| BadFetch::Record { base, source })?;
             if base + i64::from(record.offset_delta) >= from {
                 values.push(Bytes::copy_from_slice(record.value.unwrap_or_default()));
             }
         }
         if base > part.high_watermark.0 || next.is_some_and(|next| next > part.high_watermark.0) {
-            return Err(format!("the batch at {base} is beyond the high watermark {}", part.high_watermark));
+            return Err(BadFetch::BeyondHighWatermark { base, high_watermark: part.high_watermark });
         }
     }
     Ok(values)

@@ -14,6 +14,17 @@ use crate::sys::SimulatedSys;
 /// Longest request that is taken.
 const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// A request that cannot be decoded.
+#[derive(Debug, thiserror::Error)]
+pub enum MalformedRequest {
+    #[error(transparent)]
+    Header(#[from] DecodeError),
+    #[error("there is no API with key {0}")]
+    UnknownApi(i16),
+    #[error("{api} {version}: {source}")]
+    Body { api: &'static str, version: i16, source: DecodeError },
+}
+
 /// A request of which the header is decoded.
 pub struct Asked {
     /// The API.
@@ -29,13 +40,12 @@ impl Asked {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn parse(frame: Bytes) -> Result<Self, String> {
+    pub fn parse(frame: Bytes) -> Result<Self, MalformedRequest> {
         let mut beginning = Reader::new(frame.clone());
-        let text = |error: DecodeError| error.to_string();
-        let (key, version) = (beginning.i16().map_err(text)?, beginning.i16().map_err(text)?);
-        let api = ApiKey::from_i16(key).ok_or_else(|| format!("there is no API with key {key}"))?;
+        let (key, version) = (beginning.i16()?, beginning.i16()?);
+        let api = ApiKey::from_i16(key).ok_or(MalformedRequest::UnknownApi(key))?;
         let mut body = Reader::new(frame);
-        let header = RequestHeader::decode(&mut body, api.request_header_version(version)).map_err(text)?;
+        let header = RequestHeader::decode(&mut body, api.request_header_version(version))?;
         Ok(Self { api, version, correlation_id: header.correlation_id, body })
     }
 
@@ -43,11 +53,11 @@ impl Asked {
     ///
     /// # Errors
     /// What is wrong with it.
-    pub fn decode<R: Request>(&self) -> Result<R, String> {
+    pub fn decode<R: Request>(&self) -> Result<R, MalformedRequest> {
         let mut body = self.body.clone();
-        let text = |error: DecodeError| format!("{} {}: {error}", R::NAME, self.version);
-        let request = R::decode(&mut body, self.version).map_err(text)?;
-        body.finish().map_err(text)?;
+        let malformed = |source| MalformedRequest::Body { api: R::NAME, version: self.version, source };
+        let request = R::decode(&mut body, self.version).map_err(malformed)?;
+        body.finish().map_err(malformed)?;
         Ok(request)
     }
 
@@ -86,7 +96,7 @@ impl Served {
     ///
     /// # Panics
     /// If the client sends no frames.
-    pub async fn next(&mut self) -> Result<Option<Asked>, String> {
+    pub async fn next(&mut self) -> Result<Option<Asked>, MalformedRequest> {
         loop {
             let missing = match next_frame(&mut self.received, FRAME_BYTES_MAX).expect("a frame of a sane length") {
                 Frame::Complete(frame) => return Asked::parse(frame).map(Some),

@@ -130,8 +130,8 @@ fn is_found(planted: Planted, crash: Crash) {
     };
     // Begin at the end, where most records are acknowledged. Several seeds are needed, because most runs damage the
     // metadata log, and then no broker starts that could serve the records.
-    let mut cases =
-        (SEED..SEED + 8).flat_map(|seed| crash_at_every_nth_point(&short_life(seed), crash, 5).into_iter().rev().step_by(3));
+    let mut cases = (SEED..SEED + 8)
+        .flat_map(|seed| crash_at_every_nth_point(&short_life(seed), crash, 5).into_iter().rev().step_by(3));
     assert!(cases.any(accused), "an early acknowledgement was not found");
 }
 

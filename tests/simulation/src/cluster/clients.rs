@@ -24,7 +24,7 @@ use crate::executor::Executor;
 use crate::network::Network;
 use crate::promises::{Durability, Partition};
 use crate::random::Random;
-use crate::reading::{fetch, values};
+use crate::reading::{BadFetch, fetch, values};
 use crate::signal::Signal;
 use crate::workload::TopicPlan;
 
@@ -437,14 +437,14 @@ impl Clients {
         part: &fetch_response::PartitionData,
         from: i64,
         asked_at: Monotonic,
-    ) -> Result<i64, String> {
+    ) -> Result<i64, BadFetch> {
         let (image, mut told) = (self.controller.image(), self.told.borrow_mut());
         told.saw_high_watermark(partition, part.high_watermark.0, asked_at, &image);
         let cleanup = Cleanup::of(&image, partition.0);
         // Retention also removes the first segments of a compacted log once the cleaner has emptied them.
         let may_start_later = cleanup == Cleanup::Compact || told.may_have_lost(partition);
         if part.log_start_offset.0 > told.deleted_below(partition) && !may_start_later {
-            return Err(format!("the log starts at {}, and nobody has asked for that", part.log_start_offset));
+            return Err(BadFetch::UnexpectedLogStart(part.log_start_offset));
         }
         let log = logs::parse(part.records.clone().unwrap_or_default());
         let records: Vec<(i64, Bytes)> = match cleanup {

@@ -41,7 +41,7 @@ use crate::changes::Changes;
 use crate::executor::{Executor, Group};
 use crate::machine::{Machine, Simulation};
 use crate::random::Random;
-use crate::requests::{Asked, Served};
+use crate::requests::{Asked, MalformedRequest, Served};
 use crate::sys::SimulatedSys;
 pub use brokers::SESSION_MS;
 use fetch::Fetched;
@@ -67,6 +67,15 @@ const SERVED: [(ApiKey, i16, i16); 12] = [
     (ApiKey::AllocateProducerIds, 0, 0),
     (ApiKey::AssignReplicasToDirs, 0, 0),
 ];
+
+/// A request that no broker may send to a controller.
+#[derive(Debug, thiserror::Error)]
+enum BadRequest {
+    #[error(transparent)]
+    Malformed(#[from] MalformedRequest),
+    #[error("a controller was asked for {}", .0.name())]
+    Unsupported(ApiKey),
+}
 
 /// How well the controllers work.
 #[derive(Clone, Copy, Debug, Default)]
@@ -258,12 +267,12 @@ impl Controller {
             let asked = match connection.next().await {
                 Ok(Some(asked)) => asked,
                 Ok(None) => return,
-                Err(fault) => return self.0.state.borrow_mut().fault(fault),
+                Err(fault) => return self.0.state.borrow_mut().fault(fault.to_string()),
             };
             let answer = match Box::pin(self.answer(&asked, index)).await {
                 Ok(Some(answer)) => answer,
                 Ok(None) => return,
-                Err(fault) => return self.0.state.borrow_mut().fault(fault),
+                Err(fault) => return self.0.state.borrow_mut().fault(fault.to_string()),
             };
             let conduct = self.0.conduct.get();
             let wait_ms = self.draw_ms(conduct.answer_ms_max);
@@ -282,7 +291,7 @@ impl Controller {
     }
 
     /// The answer to a request; `None` if the connection ends instead.
-    async fn answer(&self, asked: &Asked, index: usize) -> Result<Option<Bytes>, String> {
+    async fn answer(&self, asked: &Asked, index: usize) -> Result<Option<Bytes>, BadRequest> {
         /// Decides, waits for the commit, and says 41 if another controller leads before that.
         macro_rules! decide {
             ($response:ident, $decide:expr) => {{
@@ -350,7 +359,7 @@ impl Controller {
                 let error = if response_data.is_some() { ErrorCode::NONE } else { ErrorCode::NOT_CONTROLLER };
                 asked.answer(&EnvelopeResponse { response_data, error_code: error })
             }
-            other => return Err(format!("a controller was asked for {}", other.name())),
+            other => return Err(BadRequest::Unsupported(other)),
         };
         Ok(Some(answer))
     }
@@ -362,7 +371,7 @@ impl Controller {
         asked: &Asked,
         index: usize,
         decide: impl FnOnce(&mut State, &R, Monotonic) -> M,
-    ) -> Result<Option<M>, String> {
+    ) -> Result<Option<M>, BadRequest> {
         let request: R = asked.decode()?;
         if self.0.state.borrow().active != index {
             return Ok(None);
@@ -381,7 +390,7 @@ impl Controller {
         Ok(is_committed.await.filter(|is_committed| *is_committed).map(|_| response))
     }
 
-    async fn fetch(&self, asked: &Asked, index: usize) -> Result<Bytes, String> {
+    async fn fetch(&self, asked: &Asked, index: usize) -> Result<Bytes, BadRequest> {
         let request: FetchRequest = asked.decode()?;
         self.0.state.borrow_mut().check_follower(&request);
         let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use corelane_core::config::InvalidTopicConfig;
 use corelane_core::metadata::{
     BrokerId, Decision, MetadataRecord, NewTopic, TopicDefaults, TopicToDelete, allocate_producer_ids, create_topics,
     delete_topics,
@@ -121,7 +122,7 @@ impl State {
 }
 
 /// Settings of topics are not what is tested.
-fn accept(_configs: &BTreeMap<&str, &str>) -> Result<(), String> {
+fn accept(_configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
     Ok(())
 }
 
