@@ -62,13 +62,13 @@ pub(crate) fn sync_request(
     member: &Member,
     assignments: &[(&KafkaString, &'static [u8])],
 ) -> SyncGroupRequest {
-    let told = version >= 5;
+    let has_protocol = version >= 5;
     SyncGroupRequest {
         group_id: member.group.clone(),
         generation_id: member.generation,
         member_id: member.id.clone(),
-        protocol_type: told.then(|| text(CONSUMER)),
-        protocol_name: told.then(|| text("range")),
+        protocol_type: has_protocol.then(|| text(CONSUMER)),
+        protocol_name: has_protocol.then(|| text("range")),
         assignments: assignments
             .iter()
             .map(|(id, assignment)| sync_group_request::SyncGroupRequestAssignment {
@@ -145,11 +145,11 @@ pub(crate) async fn committed(
         let request = OffsetFetchRequest { groups: vec![group], ..Default::default() };
         let answer = link.call(version, &request).await.expect("is answered");
         let found = &answer.groups[0];
-        if let (Some(topic), Some(told)) = (topic, found.topics.first()) {
+        if let (Some(topic), Some(reported)) = (topic, found.topics.first()) {
             if by_id {
-                assert_eq!(told.topic_id, topic.id);
+                assert_eq!(reported.topic_id, topic.id);
             } else {
-                assert_eq!(*told.name, *topic.name);
+                assert_eq!(*reported.name, *topic.name);
             }
         }
         let one = found.topics.iter().flat_map(|topic| &topic.partitions).find(|one| one.partition_index == partition);

@@ -20,8 +20,8 @@ pub(crate) async fn offset_commit(version: i16, link: &mut Link) {
     ] {
         let request = commit_request(version, &member, topic, partition, offset);
         let answer = link.call(version, &request).await.expect("is answered");
-        let told = &answer.topics[0].partitions[0];
-        assert_eq!((told.partition_index, told.error_code), (partition, code));
+        let reported = &answer.topics[0].partitions[0];
+        assert_eq!((reported.partition_index, reported.error_code), (partition, code));
     }
     let group = member.group.to_string();
     assert_eq!(committed(link, 10, &group, Some(&topic), 0).await, (Some((42, ErrorCode::NONE)), ErrorCode::NONE));

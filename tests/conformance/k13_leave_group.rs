@@ -17,7 +17,7 @@ pub(crate) async fn leave_group(version: i16, link: &mut Link) {
             members: if several { vec![identity] } else { Vec::new() },
         };
         let answer = link.call(version, &request).await.expect("is answered");
-        let told = answer.members.first().map_or(answer.error_code, |member| member.error_code);
-        assert_eq!((told, answer.members.len()), (code, usize::from(several)));
+        let reported = answer.members.first().map_or(answer.error_code, |member| member.error_code);
+        assert_eq!((reported, answer.members.len()), (code, usize::from(several)));
     }
 }

@@ -18,9 +18,9 @@ pub(crate) async fn describe_groups(version: i16, link: &mut Link) {
     assert_eq!((described.error_code, &*described.group_state), (ErrorCode::NONE, "Stable"));
     assert_eq!((&*described.protocol_type, &*described.protocol_data), (CONSUMER, "range"));
     assert_eq!(described.authorized_operations, if version >= 3 { 0b1101_0100_1000 } else { i32::MIN });
-    let [told] = described.members.as_slice() else { panic!("one member") };
-    assert_eq!((&told.member_id, &*told.client_host), (&member.id, "/127.0.0.1"));
-    assert_eq!((&*told.member_metadata, &*told.member_assignment), (METADATA, ASSIGNMENT));
+    let [reported] = described.members.as_slice() else { panic!("one member") };
+    assert_eq!((&reported.member_id, &*reported.client_host), (&member.id, "/127.0.0.1"));
+    assert_eq!((&*reported.member_metadata, &*reported.member_assignment), (METADATA, ASSIGNMENT));
     assert_eq!(&*none.group_state, "Dead");
     let code = if version >= 6 { ErrorCode::GROUP_ID_NOT_FOUND } else { ErrorCode::NONE };
     assert_eq!(none.error_code, code);

@@ -9,11 +9,11 @@ use corelane_simulation::client::Link;
 use crate::{Topic, append, create, text};
 
 async fn first_offset(link: &mut Link, topic: &Topic) -> i64 {
-    let asked = list_offsets_request::ListOffsetsTopic {
+    let requested = list_offsets_request::ListOffsetsTopic {
         name: text(&topic.name),
         partitions: vec![list_offsets_request::ListOffsetsPartition { timestamp: -2, ..Default::default() }],
     };
-    let request = ListOffsetsRequest { replica_id: -1, topics: vec![asked], ..Default::default() };
+    let request = ListOffsetsRequest { replica_id: -1, topics: vec![requested], ..Default::default() };
     link.call(7, &request).await.expect("is answered").topics[0].partitions[0].offset.0
 }
 

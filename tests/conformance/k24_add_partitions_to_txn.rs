@@ -20,7 +20,7 @@ const VERSION_OF_BROKERS: i16 = 4;
 
 pub(crate) async fn add_partitions(version: i16, link: &mut Link) {
     if version >= VERSION_OF_BROKERS {
-        return ask_as_leader(version, link).await;
+        return call_as_leader(version, link).await;
     }
     let topic = create(link, format!("add-{version}"), 2).await;
     let producer = producer(link, format!("add-{version}")).await;
@@ -44,25 +44,31 @@ pub(crate) async fn add_partitions(version: i16, link: &mut Link) {
 }
 
 /// What the leader of a partition asks for a producer that writes there.
-async fn ask_as_leader(version: i16, link: &mut Link) {
+async fn call_as_leader(version: i16, link: &mut Link) {
     let topic = create(link, format!("claim-{version}"), 2).await;
     let producer = producer(link, format!("claim-{version}")).await;
     let other = Producer { transactional_id: "nobody".into(), ..producer.clone() };
     let name = &*topic.name;
-    let (verify, claim) = (true, false);
+    let (verify, register) = (true, false);
     let answer = |code: ErrorCode| vec![code];
-    assert_eq!(asked(link, version, &producer, verify, &[(name, 0)]).await, answer(ErrorCode::TRANSACTION_ABORTABLE));
-    assert_eq!(asked(link, version, &other, claim, &[(name, 0)]).await, answer(ErrorCode::INVALID_PRODUCER_ID_MAPPING));
+    assert_eq!(
+        add_as_leader(link, version, &producer, verify, &[(name, 0)]).await,
+        answer(ErrorCode::TRANSACTION_ABORTABLE)
+    );
+    assert_eq!(
+        add_as_leader(link, version, &other, register, &[(name, 0)]).await,
+        answer(ErrorCode::INVALID_PRODUCER_ID_MAPPING)
+    );
     let (unknown, untried) = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, ErrorCode::OPERATION_NOT_ATTEMPTED);
-    assert_eq!(asked(link, version, &producer, claim, &[(name, 0), (name, 2)]).await, [untried, unknown]);
-    assert_eq!(asked(link, version, &producer, claim, &[(name, 0)]).await, answer(ErrorCode::NONE));
-    assert_eq!(asked(link, version, &producer, verify, &[(name, 0)]).await, answer(ErrorCode::NONE));
+    assert_eq!(add_as_leader(link, version, &producer, register, &[(name, 0), (name, 2)]).await, [untried, unknown]);
+    assert_eq!(add_as_leader(link, version, &producer, register, &[(name, 0)]).await, answer(ErrorCode::NONE));
+    assert_eq!(add_as_leader(link, version, &producer, verify, &[(name, 0)]).await, answer(ErrorCode::NONE));
     assert_eq!(write(link, PRODUCE_ADDING, &producer, &topic, 0).await, ErrorCode::NONE);
     assert_eq!(end(link, END_RAISES_EPOCH, &producer, true).await.error_code, ErrorCode::NONE);
     assert_eq!(read_committed(link, &topic).await.high_watermark, Offset(2));
 }
 
-async fn asked(
+async fn add_as_leader(
     link: &mut Link,
     version: i16,
     producer: &Producer,

@@ -22,8 +22,8 @@ pub(crate) async fn describe_log_dirs(version: i16, link: &mut Link) {
     let [partition] = directory.topics[0].partitions.as_slice() else { panic!("one of the two exists") };
     assert_eq!((partition.partition_index.0, partition.offset_lag, partition.is_future_key), (1, 0, false));
     assert!(partition.partition_size > 61, "a batch is there");
-    let tells_space = version >= 4;
-    assert_eq!((directory.total_bytes > 0, directory.usable_bytes > 0), (tells_space, tells_space));
+    let reports_space = version >= 4;
+    assert_eq!((directory.total_bytes > 0, directory.usable_bytes > 0), (reports_space, reports_space));
     let answer = link.call(version, &DescribeLogDirsRequest { topics: None }).await.expect("is answered");
     let found = answer.results[0].topics.iter().find(|found| *found.name == *topic.name).expect("is among all");
     assert_eq!(found.partitions.len(), 2);

@@ -18,8 +18,8 @@ pub(crate) async fn elect_leaders(version: i16, link: &mut Link) {
     let answer = link.call(version, &request).await.expect("is answered");
     assert_eq!(answer.error_code, ErrorCode::NONE);
     let results = &answer.replica_election_results[0].partition_result;
-    let told: Vec<_> = results.iter().map(|result| (result.partition_id, result.error_code)).collect();
-    assert_eq!(told, [(0, ErrorCode::ELECTION_NOT_NEEDED), (7, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)]);
+    let reported: Vec<_> = results.iter().map(|result| (result.partition_id, result.error_code)).collect();
+    assert_eq!(reported, [(0, ErrorCode::ELECTION_NOT_NEEDED), (7, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)]);
     assert!(results.iter().all(|result| result.error_message.is_some()));
     let everything = ElectLeadersRequest { topic_partitions: None, ..Default::default() };
     let answer = link.call(version, &everything).await.expect("is answered");

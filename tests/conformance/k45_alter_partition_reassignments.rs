@@ -17,10 +17,10 @@ pub(crate) async fn alter_partition_reassignments(version: i16, link: &mut Link)
         (&*topic.name, None, ErrorCode::NO_REASSIGNMENT_IN_PROGRESS),
         ("nowhere", Some(vec![NODE]), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
     ] {
-        let asked = alter_partition_reassignments_request::ReassignablePartition { partition_index: 0, replicas };
+        let requested = alter_partition_reassignments_request::ReassignablePartition { partition_index: 0, replicas };
         let topics = vec![alter_partition_reassignments_request::ReassignableTopic {
             name: text(name),
-            partitions: vec![asked],
+            partitions: vec![requested],
         }];
         let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
         let answer = link.call(version, &request).await.expect("is answered");

@@ -17,7 +17,7 @@ pub(crate) async fn describe_user_scram_credentials(version: i16, link: &mut Lin
         ),
     ] {
         let answer = link.call(version, &DescribeUserScramCredentialsRequest { users }).await.expect("is answered");
-        let told: Vec<_> = answer.results.iter().map(|result| result.error_code).collect();
-        assert_eq!((answer.error_code, told), (ErrorCode::NONE, codes));
+        let reported: Vec<_> = answer.results.iter().map(|result| result.error_code).collect();
+        assert_eq!((answer.error_code, reported), (ErrorCode::NONE, codes));
     }
 }

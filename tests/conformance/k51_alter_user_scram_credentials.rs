@@ -25,8 +25,8 @@ pub(crate) async fn alter_user_scram_credentials(version: i16, link: &mut Link) 
     ] {
         let request = AlterUserScramCredentialsRequest { deletions, upsertions };
         let answer = link.call(version, &request).await.expect("is answered");
-        let told: Vec<_> = answer.results.iter().map(|result| result.error_code).collect();
-        assert_eq!(told, codes);
+        let reported: Vec<_> = answer.results.iter().map(|result| result.error_code).collect();
+        assert_eq!(reported, codes);
         let described = link.call(0, &DescribeUserScramCredentialsRequest { users: None }).await.expect("is answered");
         assert_eq!(described.results.len(), known);
     }

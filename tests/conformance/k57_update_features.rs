@@ -23,8 +23,8 @@ pub(crate) async fn update_features(version: i16, link: &mut Link) {
         let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
         let answer = link.call(version, &request).await.expect("is answered");
         let expected = if refused { ErrorCode::INVALID_UPDATE_VERSION } else { ErrorCode::NONE };
-        let told = (answer.error_code, answer.error_message.is_some());
-        assert_eq!(told, (expected, refused), "{feature} {level}");
+        let reported = (answer.error_code, answer.error_message.is_some());
+        assert_eq!(reported, (expected, refused), "{feature} {level}");
         assert_eq!(answer.results.len(), usize::from(version < 2 && !refused));
         assert!(answer.results.iter().all(|result| result.error_code.is_none()));
     }

@@ -7,8 +7,9 @@ use corelane_simulation::client::Link;
 use crate::{CLUSTER_OPERATIONS, NO_OPERATIONS};
 
 pub(crate) async fn describe_cluster(version: i16, link: &mut Link) {
-    for (asked, operations) in [(false, NO_OPERATIONS), (true, CLUSTER_OPERATIONS)] {
-        let request = DescribeClusterRequest { include_cluster_authorized_operations: asked, ..Default::default() };
+    for (include_operations, operations) in [(false, NO_OPERATIONS), (true, CLUSTER_OPERATIONS)] {
+        let request =
+            DescribeClusterRequest { include_cluster_authorized_operations: include_operations, ..Default::default() };
         let answer = link.call(version, &request).await.expect("is answered");
         assert_eq!((answer.error_code, answer.endpoint_type, answer.brokers.len()), (ErrorCode::NONE, 1, 1));
         let broker = &answer.brokers[0];

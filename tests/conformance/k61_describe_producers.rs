@@ -9,8 +9,8 @@ use crate::{append, create, text};
 pub(crate) async fn describe_producers(version: i16, link: &mut Link) {
     let topic = create(link, format!("producers-{version}"), 1).await;
     append(link, &topic, 0, "by nobody").await;
-    let asked = describe_producers_request::TopicRequest { name: text(&topic.name), partition_indexes: vec![0, 7] };
-    let request = DescribeProducersRequest { topics: vec![asked] };
+    let requested = describe_producers_request::TopicRequest { name: text(&topic.name), partition_indexes: vec![0, 7] };
+    let request = DescribeProducersRequest { topics: vec![requested] };
     let answer = link.call(version, &request).await.expect("is answered");
     let [here, none] = answer.topics[0].partitions.as_slice() else { panic!("two partitions were asked for") };
     // A batch without a producer id leaves nobody to tell of; tests/protocol has one with an id.

@@ -9,12 +9,12 @@ use crate::{TOPIC_OPERATIONS, create, text};
 
 pub(crate) async fn describe_topic_partitions(version: i16, link: &mut Link) {
     let topic = create(link, format!("pages-{version}"), 3).await;
-    let asked = |names: &[&str], limit, cursor| DescribeTopicPartitionsRequest {
+    let request_for = |names: &[&str], limit, cursor| DescribeTopicPartitionsRequest {
         topics: names.iter().map(|name| describe_topic_partitions_request::TopicRequest { name: text(name) }).collect(),
         response_partition_limit: limit,
         cursor,
     };
-    let answer = link.call(version, &asked(&[&topic.name], 2, None)).await.expect("is answered");
+    let answer = link.call(version, &request_for(&[&topic.name], 2, None)).await.expect("is answered");
     let found = &answer.topics[0];
     assert_eq!(
         (found.error_code, found.name.as_deref(), found.topic_id),
@@ -32,11 +32,11 @@ pub(crate) async fn describe_topic_partitions(version: i16, link: &mut Link) {
         topic_name: cursor.topic_name.clone(),
         partition_index: cursor.partition_index,
     };
-    let answer = link.call(version, &asked(&[&topic.name], 2, Some(cursor))).await.expect("is answered");
+    let answer = link.call(version, &request_for(&[&topic.name], 2, Some(cursor))).await.expect("is answered");
     assert_eq!(answer.topics[0].partitions[0].partition_index, PartitionIndex(2));
     assert_eq!(answer.next_cursor, None);
-    let answer = link.call(version, &asked(&["nowhere"], 2, None)).await.expect("is answered");
+    let answer = link.call(version, &request_for(&["nowhere"], 2, None)).await.expect("is answered");
     assert_eq!(answer.topics[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-    let answer = link.call(version, &asked(&[], 2_000, None)).await.expect("is answered");
+    let answer = link.call(version, &request_for(&[], 2_000, None)).await.expect("is answered");
     assert!(answer.topics.iter().any(|found| found.name.as_deref() == Some(&*topic.name)), "no names are all names");
 }

@@ -107,8 +107,8 @@ fn every_advertised_version_answers_as_it_should() {
                 let key = ApiKey::from_i16(key).expect("is known");
                 for version in min..=max {
                     let link = clients.honest().await;
-                    let asked = clients.within_ms(10_000, ask(&clients, key, version, link)).await;
-                    assert!(asked.is_some(), "{} {version} is not answered", key.name());
+                    let finished = clients.within_ms(10_000, check_version(&clients, key, version, link)).await;
+                    assert!(finished.is_some(), "{} {version} is not answered", key.name());
                 }
             }
         });
@@ -122,7 +122,7 @@ async fn advertised(clients: &Clients) -> BTreeMap<i16, (i16, i16)> {
 }
 
 /// One conversation about one API in one version.
-async fn ask(clients: &Clients, key: ApiKey, version: i16, mut link: Link) {
+async fn check_version(clients: &Clients, key: ApiKey, version: i16, mut link: Link) {
     let link = &mut link;
     match key {
         ApiKey::Produce => k00_produce::produce(version, link).await,

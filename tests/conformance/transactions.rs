@@ -179,14 +179,14 @@ fn commit_request(producer: &Producer, group: &str, topic: &Topic) -> TxnOffsetC
 }
 
 async fn committed_offset(link: &mut Link, group: &str, topic: &Topic) -> (ErrorCode, i64) {
-    let asked = offset_fetch_request::OffsetFetchRequestTopics {
+    let requested = offset_fetch_request::OffsetFetchRequestTopics {
         name: text(&topic.name),
         partition_indexes: vec![0],
         ..Default::default()
     };
     let groups = vec![offset_fetch_request::OffsetFetchRequestGroup {
         group_id: text(group),
-        topics: Some(vec![asked]),
+        topics: Some(vec![requested]),
         ..Default::default()
     }];
     let request = OffsetFetchRequest { groups, require_stable: true, ..Default::default() };

@@ -9,7 +9,7 @@ use crate::producer::Producer;
 use crate::promises::Durability;
 use crate::random::Random;
 use crate::reading::{describe, fetch, values};
-use crate::workload::{Clients, Plan, REFUSALS_MAX, TopicPlan, Way};
+use crate::workload::{Clients, Plan, REJECTIONS_MAX, TopicPlan, Way};
 
 /// The topic that comes and goes.
 const NAME: &str = "changing";
@@ -26,7 +26,7 @@ pub(crate) struct Administrator {
     pub(crate) random: Random,
     pub(crate) seed: u64,
     pub(crate) disk_fails: bool,
-    pub(crate) refusals: u32,
+    pub(crate) rejections: u32,
 }
 
 impl Administrator {
@@ -61,7 +61,7 @@ impl Administrator {
             way,
             name: format!("a{life}.{index}"),
             disk_fails: self.disk_fails,
-            refusals: 0,
+            rejections: 0,
         };
         producer.run(&Plan { batches: BATCHES, pause_ms_max: 0, ..plan.clone() }).await;
     }
@@ -146,8 +146,8 @@ impl Administrator {
     }
 
     async fn may_try_again(&mut self, what: &str, code: ErrorCode) -> bool {
-        self.refusals += 1;
-        if self.disk_fails && self.refusals <= REFUSALS_MAX || !self.disk_fails && code.is_retriable() {
+        self.rejections += 1;
+        if self.disk_fails && self.rejections <= REJECTIONS_MAX || !self.disk_fails && code.is_retriable() {
             self.clients.pause().await;
             return true;
         }

@@ -168,12 +168,12 @@ pub struct Outcome {
 impl Outcome {
     /// Each failure in two lines, and the first one in full.
     #[must_use]
-    pub fn told(&self) -> String {
-        let mut told = format!("{} cases fail:\n", self.failures.len());
+    pub fn summary(&self) -> String {
+        let mut summary = format!("{} cases fail:\n", self.failures.len());
         for failure in self.failures.values() {
-            failure.lines().take(2).for_each(|line| told.extend([line, "\n"]));
+            failure.lines().take(2).for_each(|line| summary.extend([line, "\n"]));
         }
-        told + "the first:\n" + self.failures.values().next().map_or("", String::as_str)
+        summary + "the first:\n" + self.failures.values().next().map_or("", String::as_str)
     }
 }
 

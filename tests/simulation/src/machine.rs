@@ -11,7 +11,7 @@ use corelane_core::base::{ShardId, Timestamp};
 use corelane_server::shard::calls;
 
 use crate::disk::names::Inode;
-use crate::disk::{AfterCut, Crash, Disk, Faults, Planted};
+use crate::disk::{AfterTruncation, Crash, Disk, Faults, Planted};
 use crate::executor::{Executor, Group, Slot, Stuck};
 use crate::mailbox::Mailboxes;
 use crate::network::{End, Network};
@@ -226,14 +226,14 @@ impl Machine {
     }
 
     /// Has a fault strike as soon as the process has cut synced bytes off a segment.
-    pub fn after_cut(&self, fault: AfterCut) {
-        self.0.disk.borrow_mut().after_cut = Some(fault);
+    pub fn after_truncation(&self, fault: AfterTruncation) {
+        self.0.disk.borrow_mut().after_truncation = Some(fault);
     }
 
-    /// Whether [`after_cut`](Self::after_cut) still waits for a cut.
+    /// Whether [`after_truncation`](Self::after_truncation) still waits for a cut.
     #[must_use]
-    pub fn awaits_cut(&self) -> bool {
-        self.0.disk.borrow().after_cut.is_some()
+    pub fn awaits_truncation(&self) -> bool {
+        self.0.disk.borrow().after_truncation.is_some()
     }
 
     /// Takes back what was asked of [`crash_at`](Self::crash_at) and was not reached.

@@ -65,7 +65,7 @@ struct Life {
     reads: BTreeSet<i32>,
     topic_id: Uuid,
     /// An answer was lost, or put off: it tells everything.
-    tells_all: bool,
+    is_full_heartbeat: bool,
 }
 
 impl Member {
@@ -86,7 +86,7 @@ impl Member {
                 epoch: 0,
                 reads: BTreeSet::new(),
                 topic_id: Uuid::ZERO,
-                tells_all: false,
+                is_full_heartbeat: false,
             };
             for _ in 0..self.random.between(1, BEATS_MAX) {
                 self.beat(&mut link, &mut life).await;
@@ -118,33 +118,34 @@ impl Member {
     }
 
     /// Asks until it is answered with something else than «not now»; whether an answer was lost before.
-    async fn ask(
+    async fn call(
         &self,
         link: &mut Link,
         request: impl Fn(bool) -> ConsumerGroupHeartbeatRequest,
-        mut tells_all: bool,
+        mut is_full_heartbeat: bool,
     ) -> (ConsumerGroupHeartbeatResponse, bool) {
         loop {
-            match link.call(1, &request(tells_all)).await {
+            match link.call(1, &request(is_full_heartbeat)).await {
                 Err(Lost) => {
                     *link = self.connect().await;
-                    tells_all = true;
+                    is_full_heartbeat = true;
                 }
                 Ok(answer) => match answer.error_code {
                     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
                     | ErrorCode::COORDINATOR_NOT_AVAILABLE
                     | ErrorCode::NOT_COORDINATOR => {
                         self.clients.pause().await;
-                        tells_all = true;
+                        is_full_heartbeat = true;
                     }
-                    _ => return (answer, tells_all),
+                    _ => return (answer, is_full_heartbeat),
                 },
             }
         }
     }
 
     async fn beat(&self, link: &mut Link, life: &mut Life) {
-        let (answer, _) = self.ask(link, |tells_all| life.request(tells_all), life.tells_all).await;
+        let (answer, _) =
+            self.call(link, |is_full_heartbeat| life.request(is_full_heartbeat), life.is_full_heartbeat).await;
         if !answer.error_code.is_none() {
             let code = answer.error_code;
             return self.violation(&format!("{} in epoch {}: {code} {:?}", life.id, life.epoch, answer.error_message));
@@ -152,7 +153,7 @@ impl Member {
         if answer.member_epoch < life.epoch {
             self.violation(&format!("{} goes back from epoch {} to {}", life.id, life.epoch, answer.member_epoch));
         }
-        (life.epoch, life.tells_all) = (answer.member_epoch, false);
+        (life.epoch, life.is_full_heartbeat) = (answer.member_epoch, false);
         let Some(assignment) = answer.assignment else { return };
         let mut reads = BTreeSet::new();
         for topic in assignment.topic_partitions {
@@ -186,7 +187,7 @@ impl Member {
             member_epoch: epoch,
             ..Default::default()
         };
-        let (answer, was_lost) = self.ask(link, request, false).await;
+        let (answer, was_lost) = self.call(link, request, false).await;
         match answer.error_code {
             ErrorCode::NONE => {}
             ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::GROUP_ID_NOT_FOUND if was_lost => {}
@@ -219,7 +220,7 @@ impl Member {
 }
 
 impl Life {
-    fn request(&self, tells_all: bool) -> ConsumerGroupHeartbeatRequest {
+    fn request(&self, is_full_heartbeat: bool) -> ConsumerGroupHeartbeatRequest {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: KafkaString::copied(&self.id),
@@ -228,7 +229,7 @@ impl Life {
             topic_partitions: Some(self.owned()),
             ..Default::default()
         };
-        if self.epoch > 0 && !tells_all {
+        if self.epoch > 0 && !is_full_heartbeat {
             return request;
         }
         ConsumerGroupHeartbeatRequest {

@@ -9,9 +9,9 @@ use corelane_core::protocol::messages::{InitProducerIdRequest, ProduceRequest, p
 use corelane_core::protocol::wire::KafkaString;
 use corelane_core::record::{BatchBuilder, BatchOptions, Codec, Compression};
 
-use crate::promises::{Incarnation, Partition, Told};
+use crate::promises::{Evidence, Incarnation, Partition};
 use crate::random::Random;
-use crate::workload::{Clients, Plan, REFUSALS_MAX, Way};
+use crate::workload::{Clients, Plan, REJECTIONS_MAX, Way};
 
 const INIT_PRODUCER_ID_VERSION: i16 = 5;
 const PRODUCE_VERSION: i16 = 9;
@@ -29,7 +29,7 @@ pub(crate) struct Producer {
     pub(crate) way: Way,
     pub(crate) name: String,
     pub(crate) disk_fails: bool,
-    pub(crate) refusals: u32,
+    pub(crate) rejections: u32,
 }
 
 struct Batch {
@@ -67,8 +67,8 @@ impl Producer {
             }
             unanswered.clear();
             while !(unsent.is_empty() && unanswered.is_empty()) {
-                let room = unanswered.len() < PRODUCES_IN_FLIGHT_MAX;
-                if let Some(mut batch) = room.then(|| unsent.pop_front()).flatten() {
+                let can_send = unanswered.len() < PRODUCES_IN_FLIGHT_MAX;
+                if let Some(mut batch) = can_send.then(|| unsent.pop_front()).flatten() {
                     if plan.pause_ms_max > 0 && !batch.was_sent {
                         let pause_ms = self.random.below(plan.pause_ms_max);
                         self.clients.network.executor().sleep_ms(pause_ms).await;
@@ -120,13 +120,13 @@ impl Producer {
     fn answered(&mut self, batch: &Batch, code: ErrorCode, base_offset: i64, by: Incarnation) -> Next {
         let executor = self.clients.network.executor();
         executor.trace(format_args!("{} on {:?}: {code:?}, offset {base_offset}", self.name, self.partition));
-        self.refusals += u32::from(!code.is_none());
+        self.rejections += u32::from(!code.is_none());
         let mut promises = self.clients.promises.borrow_mut();
         match code {
-            _ if self.disk_fails && self.refusals > REFUSALS_MAX => Next::GiveUp,
+            _ if self.disk_fails && self.rejections > REJECTIONS_MAX => Next::GiveUp,
             code if code.is_none() => {
                 for (offset, value) in (base_offset..).zip(&batch.values) {
-                    promises.told(self.partition, offset, value.clone(), Told::Acknowledged, by);
+                    promises.observed(self.partition, offset, value.clone(), Evidence::Acknowledged, by);
                 }
                 Next::GoOn
             }
@@ -156,9 +156,9 @@ impl Producer {
                     self.clients.promises.borrow_mut().given(response.producer_id.0);
                     return Some((response.producer_id.0, response.producer_epoch.0));
                 }
-                _ if self.disk_fails && self.refusals > REFUSALS_MAX => return None,
+                _ if self.disk_fails && self.rejections > REJECTIONS_MAX => return None,
                 code if code.is_retriable() || self.disk_fails => {
-                    self.refusals += 1;
+                    self.rejections += 1;
                     self.clients.pause().await;
                 }
                 code => {

@@ -35,7 +35,7 @@ pub enum Durability {
 
 /// How a client came to know of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Told {
+pub enum Evidence {
     /// The broker acknowledged it.
     Acknowledged,
     /// A fetch returned it.
@@ -56,7 +56,7 @@ struct Topic {
 pub struct Promises {
     topics: BTreeMap<&'static str, Topic>,
     /// By partition and offset: the value, and the process that told it last.
-    records: BTreeMap<(Partition, i64), (Bytes, Told, Incarnation)>,
+    records: BTreeMap<(Partition, i64), (Bytes, Evidence, Incarnation)>,
     sent: BTreeMap<Partition, BTreeSet<Bytes>>,
     /// Ids of topics that were deleted, as the broker said.
     deleted: BTreeSet<Uuid>,
@@ -142,7 +142,7 @@ impl Promises {
 
     /// A record was shown by that process.
     pub fn shown(&mut self, partition: Partition, offset: i64, value: Bytes, by: Incarnation) {
-        self.told(partition, offset, value, Told::Shown, by);
+        self.observed(partition, offset, value, Evidence::Shown, by);
     }
 
     /// Topics that were acknowledged.
@@ -164,11 +164,11 @@ impl Promises {
     }
 
     /// A record was acknowledged or shown by that process.
-    pub fn told(&mut self, partition: Partition, offset: i64, value: Bytes, told: Told, by: Incarnation) {
+    pub fn observed(&mut self, partition: Partition, offset: i64, value: Bytes, evidence: Evidence, by: Incarnation) {
         if self.may_be_damaged(partition) {
             return;
         }
-        if told == Told::Shown && !self.sent.get(&partition).is_some_and(|sent| sent.contains(&value)) {
+        if evidence == Evidence::Shown && !self.sent.get(&partition).is_some_and(|sent| sent.contains(&value)) {
             self.violations
                 .push(format!("{partition:?} offset {offset}: shown {}, which was never sent", text(&value)));
         }
@@ -178,14 +178,14 @@ impl Promises {
             && self.still_promised(partition, by)
         {
             self.violations.push(format!(
-                "{partition:?} offset {offset}: {} was {how:?} by process {since}, then {} was {told:?} by process {by}",
+                "{partition:?} offset {offset}: {} was {how:?} by process {since}, then {} was {evidence:?} by process {by}",
                 text(before),
                 text(&value)
             ));
         }
         // What an old process told and a newer one confirmed is the newer one's promise.
         let latest = self.records.get(&(partition, offset)).map_or(by, |(_, _, since)| by.max(*since));
-        self.records.insert((partition, offset), (value, told, latest));
+        self.records.insert((partition, offset), (value, evidence, latest));
     }
 
     fn still_promised(&self, partition: Partition, by: Incarnation) -> bool {
@@ -218,14 +218,14 @@ impl Promises {
                 violations.push(format!("topic {name} was deleted and is there"));
             }
         }
-        for ((partition, offset), (value, told, by)) in &self.records {
+        for ((partition, offset), (value, evidence, by)) in &self.records {
             if !self.still_promised(*partition, *by) {
                 continue;
             }
             let found = left.records.get(partition).and_then(|records| records.get(usize::try_from(*offset).ok()?));
             if found != Some(value) {
                 violations.push(format!(
-                    "{partition:?} offset {offset}: {} was {told:?} by process {by}, and {} is left",
+                    "{partition:?} offset {offset}: {} was {evidence:?} by process {by}, and {} is left",
                     text(value),
                     found.map_or("nothing".into(), text)
                 ));
@@ -281,7 +281,7 @@ mod tests {
         promises.created("strict", Uuid([2; 16]), 1, Durability::Strict);
         for partition in [PLAIN, STRICT] {
             promises.sent(partition, &[value(partition.0)]);
-            promises.told(partition, 0, value(partition.0), Told::Acknowledged, 0);
+            promises.observed(partition, 0, value(partition.0), Evidence::Acknowledged, 0);
         }
         promises
     }
@@ -329,8 +329,8 @@ mod tests {
         promises.given(7);
         promises.given(7);
         promises.sent(STRICT, &[value("other")]);
-        promises.told(STRICT, 0, value("other"), Told::Shown, 0);
-        promises.told(PLAIN, 1, value("invented"), Told::Shown, 0);
+        promises.observed(STRICT, 0, value("other"), Evidence::Shown, 0);
+        promises.observed(PLAIN, 1, value("invented"), Evidence::Shown, 0);
         assert!(promises.check(&left(&["plain"], &["strict"])).len() >= 3);
     }
 

@@ -110,22 +110,22 @@ impl FetchSession {
         wait_ms: i32,
     ) -> Result<(fetch_response::PartitionData, Option<String>), Lost> {
         let shown = fetch(link, partition, offset, 0).await?;
-        let told = self.fetch_in_session(link, partition, offset, wait_ms).await?;
+        let in_session = self.fetch_in_session(link, partition, offset, wait_ms).await?;
         let has_records =
             |part: &fetch_response::PartitionData| !part.records.as_deref().unwrap_or_default().is_empty();
         let keeps_back = shown.error_code.is_none()
-            && told.error_code.is_none()
-            && (has_records(&shown) && !has_records(&told) || told.high_watermark < shown.high_watermark);
+            && in_session.error_code.is_none()
+            && (has_records(&shown) && !has_records(&in_session) || in_session.high_watermark < shown.high_watermark);
         let fault = keeps_back.then(|| {
             format!(
                 "the session tells {} bytes below {} where {} bytes below {} were shown",
-                told.records.as_deref().unwrap_or_default().len(),
-                told.high_watermark,
+                in_session.records.as_deref().unwrap_or_default().len(),
+                in_session.high_watermark,
                 shown.records.as_deref().unwrap_or_default().len(),
                 shown.high_watermark
             )
         });
-        Ok((told, fault))
+        Ok((in_session, fault))
     }
 
     /// A partition that is not mentioned is as it was, without records.

@@ -26,7 +26,7 @@ pub enum MalformedRequest {
 }
 
 /// A request of which the header is decoded.
-pub struct Asked {
+pub struct ReceivedRequest {
     /// The API.
     pub api: ApiKey,
     /// Its version, which is also that of the answer.
@@ -35,7 +35,7 @@ pub struct Asked {
     body: Reader,
 }
 
-impl Asked {
+impl ReceivedRequest {
     /// Reads the header.
     ///
     /// # Errors
@@ -96,10 +96,10 @@ impl Served {
     ///
     /// # Panics
     /// If the client sends no frames.
-    pub async fn next(&mut self) -> Result<Option<Asked>, MalformedRequest> {
+    pub async fn next(&mut self) -> Result<Option<ReceivedRequest>, MalformedRequest> {
         loop {
             let missing = match next_frame(&mut self.received, FRAME_BYTES_MAX).expect("a frame of a sane length") {
-                Frame::Complete(frame) => return Asked::parse(frame).map(Some),
+                Frame::Complete(frame) => return ReceivedRequest::parse(frame).map(Some),
                 Frame::Incomplete { missing_bytes } => missing_bytes,
             };
             let buffer = std::mem::take(&mut self.received);
@@ -111,7 +111,7 @@ impl Served {
         }
     }
 
-    /// Sends what [`Asked::answer`] has returned.
+    /// Sends what [`ReceivedRequest::answer`] has returned.
     ///
     /// # Errors
     /// The connection has ended.

@@ -27,7 +27,7 @@ const WALL_START_MS: i64 = 1_750_000_000_000;
 /// Typical durations. The clock does not pass while code runs, so these alone make up time.
 /// What the simulated file system says that it holds.
 const DISK_BYTES: u64 = 1 << 40;
-const BREATHE_NS: u64 = 500;
+const YIELD_NS: u64 = 500;
 const MAIL_NS: u64 = 5_000;
 const STALLED_MAIL_NS: u64 = 3_000_000;
 const WORK_NS: u64 = 100_000;
@@ -211,7 +211,7 @@ impl Sys for SimulatedSys {
 
     fn yield_now(&self) -> impl Future<Output = ()> + 'static {
         let sys = self.clone();
-        async move { sys.pause(BREATHE_NS).await }
+        async move { sys.pause(YIELD_NS).await }
     }
 
     fn activity(&self) -> Activity {
@@ -254,12 +254,12 @@ impl Sys for SimulatedSys {
     }
 
     fn mailbox_capacity(&self, to: ShardId) -> usize {
-        self.process.0.mailboxes.borrow_mut().room(self.shard, to)
+        self.process.0.mailboxes.borrow_mut().capacity(self.shard, to)
     }
 
     fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
         let sys = self.clone();
-        poll_fn(move |context| sys.process.0.mailboxes.borrow_mut().poll_room(sys.shard, to, context))
+        poll_fn(move |context| sys.process.0.mailboxes.borrow_mut().poll_capacity(sys.shard, to, context))
     }
 
     fn mail(&self) -> impl Future<Output = (ShardId, Mail)> + 'static {

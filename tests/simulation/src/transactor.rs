@@ -131,14 +131,14 @@ impl Transactor {
 
     /// How far it has come.
     async fn committed(&self, link: &mut Link) -> Result<i64, Broken> {
-        let asked = offset_fetch_request::OffsetFetchRequestTopics {
+        let requested = offset_fetch_request::OffsetFetchRequestTopics {
             name: TOPIC.into(),
             partition_indexes: vec![0],
             ..Default::default()
         };
         let groups = vec![offset_fetch_request::OffsetFetchRequestGroup {
             group_id: NAME.into(),
-            topics: Some(vec![asked]),
+            topics: Some(vec![requested]),
             ..Default::default()
         }];
         let request = OffsetFetchRequest { groups, require_stable: true, ..Default::default() };

@@ -16,7 +16,7 @@ use crate::client::Link;
 use crate::member::{Member, Readers};
 use crate::network::Network;
 use crate::producer::Producer;
-use crate::promises::{Durability, Incarnation, Left, Partition, Promises, Told};
+use crate::promises::{Durability, Evidence, Incarnation, Left, Partition, Promises};
 use crate::random::Random;
 use crate::reading::{CONNECTION_BROKE, FetchSession, describe, fetch, read_partition, values};
 use crate::signal::Signal;
@@ -25,7 +25,7 @@ use crate::transactor::{self, Transactor};
 const CREATE_TOPICS_VERSION: i16 = 7;
 
 /// Refusals after which a client gives up, where the disk fails on purpose.
-pub(crate) const REFUSALS_MAX: u32 = 20;
+pub(crate) const REJECTIONS_MAX: u32 = 20;
 /// Wait after an answer that says «not now».
 const RETRY_MS: u64 = 5;
 
@@ -149,7 +149,7 @@ impl Clients {
                 way,
                 name: format!("p{number}"),
                 disk_fails: plan.disk_fails,
-                refusals: 0,
+                rejections: 0,
             };
             let (plan, running, finished) = (plan.clone(), Rc::clone(&running), finished.clone());
             self.network.executor().spawn_client(format!("producer {number}"), async move {
@@ -183,7 +183,7 @@ impl Clients {
         if plan.changes > 0 {
             let random = Random::new(seed, "administrator");
             let disk_fails = plan.disk_fails;
-            let administrator = Administrator { clients: self.clone(), random, seed, disk_fails, refusals: 0 };
+            let administrator = Administrator { clients: self.clone(), random, seed, disk_fails, rejections: 0 };
             let (running, finished) = (Rc::clone(&running), finished.clone());
             self.network.executor().spawn_client("administrator", async move {
                 administrator.run(&plan).await;
@@ -230,7 +230,7 @@ impl Clients {
     pub(crate) async fn create(&self, plan: &TopicPlan, disk_fails: bool) -> bool {
         let flush = (plan.durability == Durability::Strict).then_some(("flush.messages", "1"));
         let request = create_request(plan, flush.into_iter());
-        let mut refusals = 0;
+        let mut rejections = 0;
         loop {
             let mut session = self.connect().await;
             let Ok(response) = session.link.call(CREATE_TOPICS_VERSION, &request).await else { continue };
@@ -251,8 +251,8 @@ impl Clients {
                     return true;
                 }
                 _ if disk_fails => {
-                    refusals += 1;
-                    if refusals > REFUSALS_MAX {
+                    rejections += 1;
+                    if rejections > REJECTIONS_MAX {
                         return false;
                     }
                     self.pause().await;
@@ -294,7 +294,7 @@ impl Clients {
                             }
                             Ok(values) => {
                                 for value in values {
-                                    promises.told(partition, offset, value, Told::Shown, session.incarnation);
+                                    promises.observed(partition, offset, value, Evidence::Shown, session.incarnation);
                                     offset += 1;
                                 }
                             }

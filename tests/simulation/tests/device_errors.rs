@@ -9,7 +9,7 @@ const SEED: u64 = 1;
 
 fn check(cases: &[Case]) {
     let outcome = run_all(cases);
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
     assert!(outcome.crashes as usize >= cases.len() / 2, "{} of {} cases crash", outcome.crashes, cases.len());
 }
 
@@ -57,7 +57,7 @@ fn what_readers_see_of_a_log_does_not_shrink_when_it_is_opened_again() {
         }
     }
     let outcome = run_all(&cases);
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
 }
 
 /// The approximate number of writes before the producers begin. Each case fails one of the next `WRITES`.

@@ -10,7 +10,7 @@ use corelane_simulation::workload::Way;
 
 fn all_go_well(cases: &[Case]) {
     let outcome = run_all(cases);
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
     assert!(outcome.crashes as usize >= cases.len() / 2, "{} of {} cases crash", outcome.crashes, cases.len());
 }
 

@@ -108,7 +108,7 @@ fn check(tamper: fn(&Machine), step: usize) {
         .flat_map(|point| crashes.map(|crash| Case { last_crashes: last(point, crash), ..life(tamper) }))
         .collect();
     let outcome = run_all(&cases);
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
 }
 
 #[test]

@@ -18,13 +18,13 @@ fn a_kill_at_every_point() {
     assert!(report.violations.is_empty(), "{report}");
     assert!(report.points > 100, "{} points", report.points);
     let outcome = run_all(&cut_at_every_point(&life, Crash::Kill));
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
 }
 
 #[test]
 fn longer_lives() {
     let lives: Vec<Case> = seeds(SEEDS).map(long_life_of_members).collect();
     let outcome = run_all(&lives);
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
     assert!(outcome.crashes as usize >= lives.len() / 2, "{} kills were reached", outcome.crashes);
 }

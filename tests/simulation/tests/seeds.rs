@@ -13,7 +13,7 @@ const SEEDS: u64 = 10;
 fn lives_drawn_from_seeds() {
     let cases: Vec<Case> = seeds(SEEDS).map(long_life).collect();
     let outcome = run_all(&cases);
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
     // A run in which nothing happens proves nothing.
     let (records, crashes) = (outcome.records, outcome.crashes);
     let has_substance = records > 1000 && crashes as usize > cases.len() / 2;

@@ -20,7 +20,7 @@ fn a_kill_at_every_point_of(life: &Case) {
     assert!(report.violations.is_empty(), "{report}");
     assert!(report.points > 100, "{} points", report.points);
     let outcome = run_all(&cut_at_every_point(life, Crash::Kill));
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
 }
 
 #[test]
@@ -37,6 +37,6 @@ fn a_kill_at_every_point_with_clients_that_say_what_they_write_to() {
 fn longer_lives() {
     let lives: Vec<Case> = seeds(SEEDS).map(long_transactional_life).collect();
     let outcome = run_all(&lives);
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
     assert!(outcome.crashes as usize >= lives.len() / 2, "{} kills were reached", outcome.crashes);
 }

@@ -33,15 +33,15 @@ impl Cluster {
             self.executor().sleep_ms(LOOK_MS).await;
         };
         let mut left = Left::new();
-        let partitions = self.clients.told.borrow().partitions(&self.clients.controller.image());
+        let partitions = self.clients.history.borrow().partitions(&self.clients.controller.image());
         for partition in partitions.into_iter().filter(|(topic, _)| !topic.starts_with("__")) {
             let log = logs::read(self.nodes[self.clients.first_replica(partition)].machine(), partition);
             if let Some(what) = logs::batch_behind_its_marker(&log)
-                && self.clients.told.borrow().keeps_transactions(partition)
+                && self.clients.history.borrow().keeps_transactions(partition)
             {
                 self.clients.violation(format!("{partition:?}: {what}"));
             }
-            self.clients.told.borrow_mut().check_transactions(partition, &logs::transactions(&log));
+            self.clients.history.borrow_mut().check_transactions(partition, &logs::transactions(&log));
             left.insert(partition, logs::values(&log));
         }
         let missing = match missing {
@@ -84,7 +84,7 @@ impl Cluster {
                 return Some(format!("{name}-{index} has the leader {:?} and the ISR {:?}", is.leader, is.isr));
             }
             let cleanup = Cleanup::of(&image, name);
-            let from = self.clients.told.borrow().deleted_below((name, index));
+            let from = self.clients.history.borrow().deleted_below((name, index));
             let mut replicas =
                 is.replicas.iter().map(|id| logs::read(self.nodes[broker_of(*id)].machine(), (name, index)));
             let first = replicas.next()?;

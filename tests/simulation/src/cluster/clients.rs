@@ -15,8 +15,8 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::{ErrorCode, Request};
 use corelane_core::record::{BatchBuilder, BatchOptions};
 
+use super::history::History;
 use super::logs::{self, Cleanup};
-use super::told::Told;
 use super::{broker_of, node_id};
 use crate::client::Link;
 use crate::controller::Controller;
@@ -55,7 +55,7 @@ pub(super) struct Clients {
     pub(super) network: Network,
     pub(super) brokers: Vec<SocketAddr>,
     pub(super) controller: Controller,
-    pub(super) told: Rc<RefCell<Told>>,
+    pub(super) history: Rc<RefCell<History>>,
     /// Producers begin nothing new.
     pub(super) finish: Signal,
     /// Producers that have not finished.
@@ -93,7 +93,7 @@ impl Clients {
 
     /// Something is wrong.
     pub(super) fn violation(&self, what: String) {
-        self.told.borrow_mut().violation(what);
+        self.history.borrow_mut().violation(what);
     }
 
     /// A partition as the controllers know it.
@@ -117,24 +117,24 @@ impl Clients {
     }
 
     /// Asks a broker once, over a new connection; `None` if there is no answer in time.
-    pub(super) async fn ask<R: Request>(&self, broker: usize, version: i16, request: &R) -> Option<R::Response> {
+    pub(super) async fn call<R: Request>(&self, broker: usize, version: i16, request: &R) -> Option<R::Response> {
         self.executor().within(ANSWER_MS, self.connect(broker)?.call(version, request)).await?.ok()
     }
 
     /// The same for the leader of a partition.
-    pub(super) async fn ask_leader<R: Request>(
+    pub(super) async fn call_leader<R: Request>(
         &self,
         partition: Partition,
         version: i16,
         request: &R,
     ) -> Option<R::Response> {
-        self.ask(self.leader(partition)?, version, request).await
+        self.call(self.leader(partition)?, version, request).await
     }
 
     /// Reviews what is promised at every change of the metadata. Never returns.
     pub(super) async fn review(self) {
         let review = |image: &MetadataImage| {
-            self.told.borrow_mut().review(self.now(), image);
+            self.history.borrow_mut().review(self.now(), image);
             false
         };
         self.controller.until(review).await;
@@ -145,9 +145,9 @@ impl Clients {
     async fn find(&self, random: &mut Random, (topic, index): Partition, any: bool) -> Option<(Link, LeaderEpoch)> {
         let mut link =
             Link::over(&self.network, self.network.connect(self.brokers[random.index(self.brokers.len())]).ok()?);
-        let asked = metadata_request::MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
+        let requested = metadata_request::MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
         let request =
-            MetadataRequest { topics: Some(vec![asked]), allow_auto_topic_creation: false, ..Default::default() };
+            MetadataRequest { topics: Some(vec![requested]), allow_auto_topic_creation: false, ..Default::default() };
         let metadata = self.executor().within(ANSWER_MS, link.call(METADATA_VERSION, &request)).await?.ok()?;
         let topic = metadata.topics.iter().find(|found| found.name.as_deref() == Some(topic))?;
         let partition = topic.partitions.iter().find(|partition| partition.partition_index == PartitionIndex(index))?;
@@ -174,7 +174,7 @@ impl Clients {
             ..Default::default()
         };
         self.create_at(topic, || self.creates_topics_at(random)).await;
-        self.told.borrow_mut().created(plan.name, plan.durability);
+        self.history.borrow_mut().created(plan.name, plan.durability);
     }
 
     /// Makes a topic with these replicas for each partition.
@@ -260,8 +260,8 @@ impl Clients {
                 }
                 // A leader takes the first batch of a producer that it does not know, whichever that is.
                 let in_flight_max = if is_known { IN_FLIGHT_MAX } else { 1 };
-                let room = unanswered.len() < in_flight_max;
-                if let Some(batch) = room.then(|| unsent.pop_front()).flatten() {
+                let can_send = unanswered.len() < in_flight_max;
+                if let Some(batch) = can_send.then(|| unsent.pop_front()).flatten() {
                     let request = produce_request(partition, batch.bytes.clone());
                     unanswered.push_back((batch, self.now()));
                     let sent = self.executor().within(ANSWER_MS, link.send(PRODUCE_VERSION, &request)).await;
@@ -283,15 +283,15 @@ impl Clients {
                 let part = &response.responses[0].partition_responses[0];
                 match judge(part.error_code, part.base_offset.0) {
                     Answer::Written(offset) => {
-                        let (batch, asked_at) = unanswered.pop_front().expect("was in flight");
-                        self.note_written(partition, &batch.values, offset, asked_at);
+                        let (batch, sent_at) = unanswered.pop_front().expect("was in flight");
+                        self.note_written(partition, &batch.values, offset, sent_at);
                         is_known = true;
                     }
                     // A deposed leader lacks what its successors took. Real clients do not even ask it (KIP-320).
                     Answer::Forgotten(code) if epoch == newest_epoch => {
-                        let mut told = self.told.borrow_mut();
-                        if !told.may_have_lost(partition) {
-                            told.violation(format!("{name} on {partition:?} was refused: {code}"));
+                        let mut history = self.history.borrow_mut();
+                        if !history.may_have_lost(partition) {
+                            history.violation(format!("{name} on {partition:?} was refused: {code}"));
                         }
                         return Err(());
                     }
@@ -305,14 +305,14 @@ impl Clients {
     }
 
     /// A batch was acknowledged with acks=all, in answer to a request from some time.
-    pub(super) fn note_written(&self, partition: Partition, values: &[Bytes], base_offset: i64, asked_at: Monotonic) {
+    pub(super) fn note_written(&self, partition: Partition, values: &[Bytes], base_offset: i64, sent_at: Monotonic) {
         self.executor().trace(format_args!("{partition:?}: acknowledged {} records at {base_offset}", values.len()));
         let image = self.controller.image();
-        let mut told = self.told.borrow_mut();
-        told.acknowledged(partition, values, asked_at, &image);
+        let mut history = self.history.borrow_mut();
+        history.acknowledged(partition, values, sent_at, &image);
         if base_offset >= 0 {
             for (offset, value) in (base_offset..).zip(values) {
-                told.told(partition, offset, value.clone(), asked_at, &image);
+                history.acknowledged_at(partition, offset, value.clone(), sent_at, &image);
             }
         }
         self.acknowledged.set(self.acknowledged.get() + values.len());
@@ -359,7 +359,7 @@ impl Clients {
         };
         let values: Vec<Bytes> = (0..count).map(value).collect();
         *sequence += i32::try_from(count).expect("is small");
-        self.told.borrow_mut().sent(partition, name, &values);
+        self.history.borrow_mut().sent(partition, name, &values);
         Batch { bytes: self.encode(partition, &values, options), values }
     }
 
@@ -373,7 +373,7 @@ impl Clients {
     ) -> (Bytes, Bytes) {
         let name = format!("{name} #{}", self.single_records.replace(self.single_records.get() + 1));
         let values = [Bytes::from(format!("{name}  {}", "x".repeat(bytes)))];
-        self.told.borrow_mut().sent(partition, &name, &values);
+        self.history.borrow_mut().sent(partition, &name, &values);
         (values[0].clone(), self.encode(partition, &values, options))
     }
 
@@ -402,14 +402,14 @@ impl Clients {
             let any = random.chance(FETCHES_FROM_ANY_PER_MILLE);
             if let Some((mut link, _)) = self.find(&mut random, partition, any).await {
                 for _ in 0..random.between(1, 50) {
-                    let asked_at = self.now();
+                    let sent_at = self.now();
                     let fetched = fetch(&mut link, partition, offset, FETCH_WAIT_MS);
                     let Some(Ok(part)) = self.executor().within(ANSWER_MS, fetched).await else { break };
                     if !part.error_code.is_none() {
                         // After a loss the partition may be shorter. Otherwise the records are deleted, or the replica lags.
                         if part.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
-                            let told = self.told.borrow();
-                            offset = told.deleted_below(partition).max(if told.may_have_lost(partition) {
+                            let history = self.history.borrow();
+                            offset = history.deleted_below(partition).max(if history.may_have_lost(partition) {
                                 0
                             } else {
                                 offset
@@ -417,7 +417,7 @@ impl Clients {
                         }
                         break;
                     }
-                    match self.note_shown(partition, &part, offset, asked_at) {
+                    match self.note_shown(partition, &part, offset, sent_at) {
                         Ok(next) => offset = next,
                         Err(fault) => {
                             self.violation(format!("{partition:?} from {offset}: {fault}"));
@@ -436,14 +436,14 @@ impl Clients {
         partition: Partition,
         part: &fetch_response::PartitionData,
         from: i64,
-        asked_at: Monotonic,
+        sent_at: Monotonic,
     ) -> Result<i64, BadFetch> {
-        let (image, mut told) = (self.controller.image(), self.told.borrow_mut());
-        told.saw_high_watermark(partition, part.high_watermark.0, asked_at, &image);
+        let (image, mut history) = (self.controller.image(), self.history.borrow_mut());
+        history.saw_high_watermark(partition, part.high_watermark.0, sent_at, &image);
         let cleanup = Cleanup::of(&image, partition.0);
         // Retention also removes the first segments of a compacted log once the cleaner has emptied them.
-        let may_start_later = cleanup == Cleanup::Compact || told.may_have_lost(partition);
-        if part.log_start_offset.0 > told.deleted_below(partition) && !may_start_later {
+        let may_start_later = cleanup == Cleanup::Compact || history.may_have_lost(partition);
+        if part.log_start_offset.0 > history.deleted_below(partition) && !may_start_later {
             return Err(BadFetch::UnexpectedLogStart(part.log_start_offset));
         }
         let log = logs::parse(part.records.clone().unwrap_or_default());
@@ -452,7 +452,7 @@ impl Clients {
             Cleanup::Compact => logs::records(&log).filter(|(offset, _)| *offset >= from).collect(),
         };
         for (offset, value) in records {
-            told.shown(partition, offset, value, asked_at, &image);
+            history.shown(partition, offset, value, sent_at, &image);
         }
         Ok(from.max(logs::end(&log)))
     }

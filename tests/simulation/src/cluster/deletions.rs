@@ -33,7 +33,7 @@ impl Clients {
             }
             // The last acknowledged batch stays. A new replica learns the producer's sequence number from it.
             let kept = i64::try_from(random.below(KEPT_RECORDS_MAX.unsigned_abs())).expect("is small");
-            let before = self.told.borrow().last_acknowledged(partition) - kept;
+            let before = self.history.borrow().last_acknowledged(partition) - kept;
             let leader = self.leader(partition).filter(|_| !random.chance(TO_ANY_PER_MILLE));
             let broker = leader.unwrap_or_else(|| random.index(self.brokers.len()));
             if before > 0 {
@@ -44,12 +44,13 @@ impl Clients {
 
     /// Asks a broker to delete the records below an offset. If it says that it has, the leader must not have them any more.
     pub(super) async fn delete_records(&self, broker: usize, partition: Partition, before: i64) -> Option<ErrorCode> {
-        let asked = delete_records_request::DeleteRecordsPartition { partition_index: partition.1, offset: before };
-        let topic = delete_records_request::DeleteRecordsTopic { name: partition.0.into(), partitions: vec![asked] };
+        let requested = delete_records_request::DeleteRecordsPartition { partition_index: partition.1, offset: before };
+        let topic =
+            delete_records_request::DeleteRecordsTopic { name: partition.0.into(), partitions: vec![requested] };
         let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: DELETE_TIMEOUT_MS };
-        self.told.borrow_mut().may_delete(partition, before);
+        self.history.borrow_mut().may_delete(partition, before);
         let at_first = self.state_of(partition)?;
-        let code = self.ask(broker, DELETE_RECORDS_VERSION, &request).await?.topics[0].partitions[0].error_code;
+        let code = self.call(broker, DELETE_RECORDS_VERSION, &request).await?.topics[0].partitions[0].error_code;
         self.executor().trace(format_args!("{partition:?}: deletion below {before} by broker {broker}: {code}"));
         self.deletions.set(self.deletions.get() + usize::from(code.is_none()));
         // As in Kafka, the records may come back with the election of a replica that was not alive.
@@ -70,15 +71,15 @@ impl Clients {
     /// The first offset that the leader serves.
     pub(super) async fn log_start(&self, partition: Partition) -> Option<i64> {
         let is = self.state_of(partition)?;
-        let asked = list_offsets_request::ListOffsetsPartition {
+        let requested = list_offsets_request::ListOffsetsPartition {
             partition_index: partition.1,
             current_leader_epoch: is.leader_epoch.0,
             timestamp: EARLIEST,
             ..Default::default()
         };
-        let topic = list_offsets_request::ListOffsetsTopic { name: partition.0.into(), partitions: vec![asked] };
+        let topic = list_offsets_request::ListOffsetsTopic { name: partition.0.into(), partitions: vec![requested] };
         let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-        let response = self.ask(broker_of(is.leader?), LIST_OFFSETS_VERSION, &request).await?;
+        let response = self.call(broker_of(is.leader?), LIST_OFFSETS_VERSION, &request).await?;
         let part = &response.topics[0].partitions[0];
         part.error_code.is_none().then_some(part.offset.0)
     }

@@ -6,7 +6,7 @@ use corelane_core::protocol::ApiKey;
 
 use super::Cluster;
 use crate::controller::Conduct;
-use crate::disk::{AfterCut, Crash, Faults};
+use crate::disk::{AfterTruncation, Crash, Faults};
 use crate::random::Random;
 
 /// Something that happens. Brokers and controllers are named by their place, from 0.
@@ -20,11 +20,11 @@ pub enum Fault {
         down_ms: u64,
     },
     /// A fault strikes a broker between the next cut of one of its logs and the sync of that cut.
-    AfterCut {
+    AfterTruncation {
         /// Which broker.
         broker: usize,
         /// The fault.
-        fault: AfterCut,
+        fault: AfterTruncation,
     },
     /// The disk of a broker works again.
     MendDisk {
@@ -178,7 +178,7 @@ impl Cluster {
             | Fault::Pause { broker, .. }
                 if !self.nodes[broker].runs() => {}
             Fault::Kill { broker, down_ms } => self.nodes[broker].crash(Crash::Kill, down_ms),
-            Fault::AfterCut { broker, fault } => self.nodes[broker].machine().after_cut(fault),
+            Fault::AfterTruncation { broker, fault } => self.nodes[broker].machine().after_truncation(fault),
             Fault::MendDisk { broker } => self.nodes[broker].machine().set_faults(Faults::default()),
             Fault::LosePower { broker, down_ms } => self.nodes[broker].crash(Crash::PowerLoss, down_ms),
             Fault::LoseDisk { broker, down_ms } => self.nodes[broker].lose_disk(down_ms),

@@ -3,10 +3,10 @@
 //!
 //! | after each run | |
 //! | --- | --- |
-//! | nothing that was acknowledged with acks=all, or shown to a consumer, is lost | `told` says when that may happen |
-//! | order is kept, and an idempotent producer has written nothing twice | `told` |
-//! | no consumer has seen a higher high watermark than there is | `told` |
-//! | each transaction has ended as its producer was told, and none is open | `told` |
+//! | nothing that was acknowledged with acks=all, or shown to a consumer, is lost | `history` says when that may happen |
+//! | order is kept, and an idempotent producer has written nothing twice | `history` |
+//! | no consumer has seen a higher high watermark than there is | `history` |
+//! | each transaction has ended as its producer was told, and none is open | `history` |
 //! | the leader does not serve records that a client was told are deleted | `deletions` |
 //! | replicas are equal, byte for byte; compacted ones have the same last record of each key | `logs` |
 //! | each leader epoch had one leader: where two logs have a batch of one epoch at one offset, it is the same one, at any time | `logs` |
@@ -19,11 +19,11 @@ mod checks;
 mod clients;
 mod deletions;
 pub mod faults;
+pub mod history;
 mod logs;
 mod nodes;
 mod script;
 mod starts;
-pub mod told;
 pub mod transactions;
 
 use std::cell::{Cell, RefCell};
@@ -47,10 +47,10 @@ use crate::workload::TopicPlan;
 use checks::Left;
 use clients::Clients;
 use faults::{Fault, Planned};
+use history::History;
 pub use nodes::Software;
 use nodes::{Common, Node};
 pub use script::Script;
-use told::Told;
 use transactions::TRANSACTION_TOPIC;
 
 const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
@@ -162,8 +162,8 @@ impl ClusterCase {
         let mut random = Random::new(seed, "full disk");
         if software == Software::Corelane && random.chance(300) {
             let fault = Fault::FillDisk { broker: random.index(case.brokers), ms: random.between(500, 20_000) };
-            let place = random.index(case.faults.len());
-            case.faults.insert(place, (random.below(10_000), fault));
+            let position = random.index(case.faults.len());
+            case.faults.insert(position, (random.below(10_000), fault));
         }
         case
     }
@@ -195,8 +195,8 @@ impl ClusterCase {
             Fault::SecondProcess { broker: doubled, ms: random.between(1000, 50_000) },
             Fault::DelayVerifications { delay_ms: random.between(5, 1000), ms: random.between(5000, 50_000) },
         ] {
-            let place = random.index(case.faults.len());
-            case.faults.insert(place, (random.below(3000), fault));
+            let position = random.index(case.faults.len());
+            case.faults.insert(position, (random.below(3000), fault));
         }
         case
     }
@@ -216,9 +216,9 @@ impl ClusterCase {
         let course = simulation.run(LIMIT_MS, cluster.clone().course(self.clone(), script));
         cluster.check_second_processes();
         let mut violations = match course {
-            Ok(left) => cluster.clients.told.borrow().check(&left, &cluster.clients.controller.image()),
+            Ok(left) => cluster.clients.history.borrow().check(&left, &cluster.clients.controller.image()),
             Err(Stuck { reason, waiting, .. }) => {
-                [cluster.clients.told.borrow().violations(), &[reason, format!("waiting: {}", waiting.join(", "))]]
+                [cluster.clients.history.borrow().violations(), &[reason, format!("waiting: {}", waiting.join(", "))]]
                     .concat()
             }
         };
@@ -226,11 +226,11 @@ impl ClusterCase {
         violations.dedup();
         let partitions = self.partitions();
         let may_have_lost =
-            partitions.iter().filter(|partition| cluster.clients.told.borrow().may_have_lost(**partition));
+            partitions.iter().filter(|partition| cluster.clients.history.borrow().may_have_lost(**partition));
         Report {
             violations,
             acknowledged: cluster.clients.acknowledged.get(),
-            committed: cluster.clients.told.borrow().committed(),
+            committed: cluster.clients.history.borrow().committed(),
             deletions: cluster.clients.deletions.get(),
             may_have_lost: may_have_lost.count(),
             trace: simulation.executor.trace_hash(),
@@ -265,7 +265,7 @@ struct Cluster {
 impl Cluster {
     fn new(simulation: &Simulation, case: &ClusterCase) -> Self {
         let controller = Controller::start(simulation, CLUSTER_ID, case.controllers);
-        let told = Rc::new(RefCell::new(Told::default()));
+        let history = Rc::new(RefCell::new(History::default()));
         let common = Common {
             seed: case.seed,
             cluster_id: CLUSTER_ID.to_owned(),
@@ -273,7 +273,7 @@ impl Cluster {
             shards: case.shards,
             settings: case.settings.clone(),
             controller: controller.clone(),
-            told: Rc::clone(&told),
+            history: Rc::clone(&history),
         };
         let node = |id| Node::on(simulation.machine(&format!("broker {id}")), id, &common);
         let nodes: Vec<Node> = (0..case.brokers).map(node_id).map(node).collect();
@@ -283,7 +283,7 @@ impl Cluster {
             network: simulation.network.clone(),
             brokers: nodes.iter().map(Node::address).collect(),
             controller,
-            told,
+            history,
             finish: Signal::default(),
             running: Rc::new(Cell::new(case.partitions().len() + usize::from(case.has_transactions))),
             acknowledged: Rc::default(),
@@ -307,7 +307,7 @@ impl Cluster {
         let count = case.brokers;
         let all_live = |image: &MetadataImage| image.brokers.values().filter(|broker| !broker.fenced).count() == count;
         if executor.within(START_MS, clients.controller.until(all_live)).await.is_none() {
-            clients.told.borrow_mut().violation("not every broker has joined the cluster".to_owned());
+            clients.history.borrow_mut().violation("not every broker has joined the cluster".to_owned());
             return BTreeMap::new();
         }
         self.start_clients(&case).await;
@@ -324,7 +324,7 @@ impl Cluster {
         self.nodes.iter().for_each(Node::let_start);
         clients.finish.raise();
         let left = self.recover().await;
-        if self.nodes.iter().any(|node| node.machine().awaits_cut()) {
+        if self.nodes.iter().any(|node| node.machine().awaits_truncation()) {
             clients.violation("the plan waits for a cut, and no log was cut".to_owned());
         }
         left

@@ -11,7 +11,7 @@ use corelane_core::base::{NodeId, ShardId, Uuid};
 use corelane_core::log::MetaProperties;
 use corelane_server::sys::Sys as _;
 
-use super::told::{Loss, Told};
+use super::history::{History, Loss};
 use crate::controller::{Controller, LISTENER};
 use crate::disk::Crash;
 use crate::machine::{Ended, Machine, Process};
@@ -47,7 +47,7 @@ struct Inner {
     shards: u16,
     settings: Vec<(&'static str, &'static str)>,
     controller: Controller,
-    told: Rc<RefCell<Told>>,
+    history: Rc<RefCell<History>>,
     random: RefCell<Random>,
     /// Has the running process stop.
     stop: RefCell<Signal>,
@@ -73,7 +73,7 @@ pub(super) struct Common {
     pub(super) shards: u16,
     pub(super) settings: Vec<(&'static str, &'static str)>,
     pub(super) controller: Controller,
-    pub(super) told: Rc<RefCell<Told>>,
+    pub(super) history: Rc<RefCell<History>>,
 }
 
 impl Node {
@@ -88,7 +88,7 @@ impl Node {
             shards: if common.software == Software::Corelane { common.shards } else { 1 },
             settings: common.settings.clone(),
             controller: common.controller.clone(),
-            told: Rc::clone(&common.told),
+            history: Rc::clone(&common.history),
             random,
             may_start: Signal::default(),
             stop: RefCell::default(),
@@ -150,7 +150,7 @@ impl Node {
                 if !has_failed || self.0.ready.borrow().is_raised() {
                     controller.note_unclean_stop(self.0.id);
                 }
-                self.0.told.borrow_mut().stopped(self.0.id, loss, now, &controller.image());
+                self.0.history.borrow_mut().stopped(self.0.id, loss, now, &controller.image());
             }
             self.0.machine.0.executor.sleep_ms(self.0.down_ms.get().max(1)).await;
         }
@@ -203,7 +203,7 @@ impl Node {
             self.0.has_failed.set(true);
             self.0.down_ms.set(self.0.down_ms.get().max(AFTER_FAILURE_MS));
         } else {
-            self.0.told.borrow_mut().violation(format!("broker {} ended: {error}", self.0.id));
+            self.0.history.borrow_mut().violation(format!("broker {} ended: {error}", self.0.id));
         }
     }
 

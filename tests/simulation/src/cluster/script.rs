@@ -54,7 +54,7 @@ impl Script {
     /// Creates a topic with these replicas for each partition. The first one leads.
     pub async fn create(&self, name: &'static str, replicas: &[&[usize]], configs: &[(&'static str, &'static str)]) {
         self.0.clients.create_on(name, replicas, configs).await;
-        self.0.clients.told.borrow_mut().created(name, Durability::Plain);
+        self.0.clients.history.borrow_mut().created(name, Durability::Plain);
     }
 
     /// Has a replica that is in sync lead, and waits until the brokers know.
@@ -154,8 +154,8 @@ impl Script {
     }
 
     /// Sends a request to a broker, and waits for the answer.
-    pub async fn ask<R: Request>(&self, broker: usize, version: i16, request: &R) -> R::Response {
-        self.0.clients.ask(broker, version, request).await.unwrap_or_else(|| panic!("{} has no answer", R::NAME))
+    pub async fn call<R: Request>(&self, broker: usize, version: i16, request: &R) -> R::Response {
+        self.0.clients.call(broker, version, request).await.unwrap_or_else(|| panic!("{} has no answer", R::NAME))
     }
 
     /// Sends one record of about that size to the leader, once. It must stay if it is acknowledged with acks=all.
@@ -164,11 +164,11 @@ impl Script {
         let (value, records) = clients.single_record(partition, "script", bytes, BatchOptions::default());
         let mut request = produce_request(partition, records);
         (request.acks, request.timeout_ms) = (acks, PRODUCE_TIMEOUT_MS);
-        let (leader, asked_at) = (self.leader(partition).expect("the partition has a leader"), self.executor().now());
-        let response = self.ask(leader, PRODUCE_VERSION, &request).await;
+        let (leader, sent_at) = (self.leader(partition).expect("the partition has a leader"), self.executor().now());
+        let response = self.call(leader, PRODUCE_VERSION, &request).await;
         let part = &response.responses[0].partition_responses[0];
         if part.error_code.is_none() && acks == -1 {
-            clients.note_written(partition, &[value], part.base_offset.0, asked_at);
+            clients.note_written(partition, &[value], part.base_offset.0, sent_at);
         }
         part.error_code
     }

@@ -13,7 +13,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::record::BatchOptions;
 
 use super::clients::{ANSWER_MS, Clients, RETRY_MS, produce_request};
-use super::told::Outcome;
+use super::history::Outcome;
 use crate::client::Link;
 use crate::promises::Partition;
 use crate::random::Random;
@@ -62,7 +62,7 @@ impl Clients {
             ..Default::default()
         };
         loop {
-            let answer = self.ask_leader(coordinator, INIT_PRODUCER_ID_VERSION, &request).await;
+            let answer = self.call_leader(coordinator, INIT_PRODUCER_ID_VERSION, &request).await;
             if let Some(answer) = answer.filter(|answer| answer.error_code.is_none()) {
                 let (producer_id, producer_epoch) = (answer.producer_id.0, answer.producer_epoch.0);
                 let (clients, values) = (self.clone(), Vec::new());
@@ -110,7 +110,7 @@ impl Transaction {
             v3_and_below_topics: vec![topic],
             ..Default::default()
         };
-        let answer = self.clients.ask_leader(self.coordinator, ADD_PARTITIONS_VERSION, &request).await?;
+        let answer = self.clients.call_leader(self.coordinator, ADD_PARTITIONS_VERSION, &request).await?;
         Some(answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code)
     }
 
@@ -125,7 +125,7 @@ impl Transaction {
         };
         let mut link = self.clients.connect(self.clients.leader(partition)?)?;
         let (value, records) = self.clients.single_record(partition, self.name, 0, options);
-        self.clients.told.borrow_mut().expect(partition, value.clone(), Outcome::Aborted);
+        self.clients.history.borrow_mut().expect(partition, value.clone(), Outcome::Aborted);
         self.values.push((partition, value));
         let request =
             ProduceRequest { transactional_id: Some(self.name.into()), ..produce_request(partition, records) };
@@ -137,7 +137,7 @@ impl Transaction {
     pub async fn end(&self, commits: bool) -> Option<ErrorCode> {
         let expect = |outcome| {
             for (partition, value) in self.values.iter().filter(|_| commits) {
-                self.clients.told.borrow_mut().expect(*partition, value.clone(), outcome);
+                self.clients.history.borrow_mut().expect(*partition, value.clone(), outcome);
             }
         };
         let request = EndTxnRequest {
@@ -147,7 +147,7 @@ impl Transaction {
             committed: commits,
         };
         expect(Outcome::InDoubt);
-        let code = self.clients.ask_leader(self.coordinator, END_TXN_VERSION, &request).await?.error_code;
+        let code = self.clients.call_leader(self.coordinator, END_TXN_VERSION, &request).await?.error_code;
         self.clients
             .executor()
             .trace(format_args!("{} ends epoch {}, commits {commits}: {code}", self.name, self.producer_epoch));

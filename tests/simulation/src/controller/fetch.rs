@@ -31,10 +31,10 @@ impl State {
             return fail(ErrorCode::INCONSISTENT_CLUSTER_ID);
         }
         let [topic] = request.topics.as_slice() else { return fail(ErrorCode::INVALID_REQUEST) };
-        let [asked] = topic.partitions.as_slice() else { return fail(ErrorCode::INVALID_REQUEST) };
+        let [requested] = topic.partitions.as_slice() else { return fail(ErrorCode::INVALID_REQUEST) };
         let is_metadata = topic.topic_id == Uuid::METADATA_TOPIC || topic.topic.as_str() == "__cluster_metadata";
-        let epoch_is_known = (0..=self.epoch).contains(&asked.last_fetched_epoch);
-        if !is_metadata || request.max_wait_ms < 0 || asked.fetch_offset < 0 || !epoch_is_known {
+        let epoch_is_known = (0..=self.epoch).contains(&requested.last_fetched_epoch);
+        if !is_metadata || request.max_wait_ms < 0 || requested.fetch_offset < 0 || !epoch_is_known {
             return fail(ErrorCode::INVALID_REQUEST);
         }
         let mut part = fetch_response::PartitionData {
@@ -46,17 +46,17 @@ impl State {
             records: Some(Default::default()),
             ..Default::default()
         };
-        let error = self.refusal(controller, asked.current_leader_epoch);
+        let error = self.leadership_error(controller, requested.current_leader_epoch);
         part.error_code = error;
         let mut is_ready = !error.is_none();
         if error.is_none() {
             part.high_watermark = Offset(self.high_watermark);
             part.log_start_offset = Offset(self.log.start_offset());
-            is_ready = self.high_watermark > asked.high_watermark;
-            match self.log.standing(asked.fetch_offset, asked.last_fetched_epoch) {
+            is_ready = self.high_watermark > requested.high_watermark;
+            match self.log.standing(requested.fetch_offset, requested.last_fetched_epoch) {
                 Standing::Agrees => {
                     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(usize::MAX);
-                    let records = self.log.read(asked.fetch_offset, bytes_max);
+                    let records = self.log.read(requested.fetch_offset, bytes_max);
                     is_ready |= !records.is_empty();
                     part.records = Some(records);
                 }
@@ -97,7 +97,7 @@ impl State {
         }]
     }
 
-    fn refusal(&self, controller: usize, leader_epoch: i32) -> ErrorCode {
+    fn leadership_error(&self, controller: usize, leader_epoch: i32) -> ErrorCode {
         if leader_epoch >= 0 && leader_epoch < self.epoch {
             ErrorCode::FENCED_LEADER_EPOCH
         } else if leader_epoch > self.epoch {
@@ -133,20 +133,21 @@ impl State {
     fn snapshot_piece(&self, controller: usize, request: &FetchSnapshotRequest) -> Option<FetchSnapshotResponse> {
         use fetch_snapshot_response::{PartitionSnapshot, SnapshotId, TopicSnapshot};
         let topic = request.topics.first()?;
-        let asked = topic.partitions.first()?;
+        let requested = topic.partitions.first()?;
         let snapshot = self.log.snapshot.as_ref()?;
-        let is_it = (snapshot.end_offset, snapshot.epoch) == (asked.snapshot_id.end_offset, asked.snapshot_id.epoch);
-        if !is_it || !self.refusal(controller, asked.current_leader_epoch).is_none() {
+        let is_it =
+            (snapshot.end_offset, snapshot.epoch) == (requested.snapshot_id.end_offset, requested.snapshot_id.epoch);
+        if !is_it || !self.leadership_error(controller, requested.current_leader_epoch).is_none() {
             return None;
         }
-        let begin = usize::try_from(asked.position).ok().filter(|begin| *begin < snapshot.bytes.len())?;
+        let begin = usize::try_from(requested.position).ok().filter(|begin| *begin < snapshot.bytes.len())?;
         let most = usize::try_from(request.max_bytes).ok().filter(|most| *most > 0)?;
         let end = snapshot.bytes.len().min(begin.saturating_add(most));
         let piece = PartitionSnapshot {
-            index: asked.partition,
+            index: requested.partition,
             snapshot_id: SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch },
             size: i64::try_from(snapshot.bytes.len()).ok()?,
-            position: asked.position,
+            position: requested.position,
             unaligned_records: snapshot.bytes.slice(begin..end),
             ..Default::default()
         };

@@ -41,7 +41,7 @@ use crate::changes::Changes;
 use crate::executor::{Executor, Group};
 use crate::machine::{Machine, Simulation};
 use crate::random::Random;
-use crate::requests::{Asked, MalformedRequest, Served};
+use crate::requests::{MalformedRequest, ReceivedRequest, Served};
 use crate::sys::SimulatedSys;
 pub use brokers::SESSION_MS;
 use fetch::Fetched;
@@ -264,12 +264,12 @@ impl Controller {
 
     async fn serve(self, mut connection: Served, index: usize) {
         loop {
-            let asked = match connection.next().await {
-                Ok(Some(asked)) => asked,
+            let received = match connection.next().await {
+                Ok(Some(received)) => received,
                 Ok(None) => return,
                 Err(fault) => return self.0.state.borrow_mut().fault(fault.to_string()),
             };
-            let answer = match Box::pin(self.answer(&asked, index)).await {
+            let answer = match Box::pin(self.answer(&received, index)).await {
                 Ok(Some(answer)) => answer,
                 Ok(None) => return,
                 Err(fault) => return self.0.state.borrow_mut().fault(fault.to_string()),
@@ -291,20 +291,20 @@ impl Controller {
     }
 
     /// The answer to a request; `None` if the connection ends instead.
-    async fn answer(&self, asked: &Asked, index: usize) -> Result<Option<Bytes>, BadRequest> {
+    async fn answer(&self, received: &ReceivedRequest, index: usize) -> Result<Option<Bytes>, BadRequest> {
         /// Decides, waits for the commit, and says 41 if another controller leads before that.
         macro_rules! decide {
             ($response:ident, $decide:expr) => {{
                 let not_active = || $response { error_code: ErrorCode::NOT_CONTROLLER, ..Default::default() };
-                asked.answer(&self.decide(asked, index, $decide).await?.unwrap_or_else(not_active))
+                received.answer(&self.decide(received, index, $decide).await?.unwrap_or_else(not_active))
             }};
         }
-        let answer = match asked.api {
-            ApiKey::ApiVersions => asked.answer(&self.versions()),
-            ApiKey::Fetch => return self.fetch(asked, index).await.map(Some),
+        let answer = match received.api {
+            ApiKey::ApiVersions => received.answer(&self.versions()),
+            ApiKey::Fetch => return self.fetch(received, index).await.map(Some),
             ApiKey::FetchSnapshot => {
-                let request = asked.decode()?;
-                asked.answer(&self.0.state.borrow().fetch_snapshot(index, &request))
+                let request = received.decode()?;
+                received.answer(&self.0.state.borrow().fetch_snapshot(index, &request))
             }
             ApiKey::BrokerRegistration => decide!(BrokerRegistrationResponse, |state, request, now| {
                 match state.register(request, now) {
@@ -337,27 +337,27 @@ impl Controller {
                 response
             }),
             ApiKey::CreateTopics => {
-                let decided = self.decide(asked, index, |state, request, now| {
+                let decided = self.decide(received, index, |state, request, now| {
                     let (records, response) = state.create_topics(request);
                     state.append(records, now);
                     response
                 });
-                return Ok(decided.await?.map(|response| asked.answer(&response)));
+                return Ok(decided.await?.map(|response| received.answer(&response)));
             }
             ApiKey::DeleteTopics => {
-                let decided = self.decide(asked, index, |state, request, now| {
+                let decided = self.decide(received, index, |state, request, now| {
                     let (records, response) = state.delete_topics(request);
                     state.append(records, now);
                     response
                 });
-                return Ok(decided.await?.map(|response| asked.answer(&response)));
+                return Ok(decided.await?.map(|response| received.answer(&response)));
             }
             ApiKey::Envelope => {
-                let envelope: EnvelopeRequest = asked.decode()?;
-                let inner = Asked::parse(envelope.request_data)?;
+                let envelope: EnvelopeRequest = received.decode()?;
+                let inner = ReceivedRequest::parse(envelope.request_data)?;
                 let response_data = Box::pin(self.answer(&inner, index)).await?;
                 let error = if response_data.is_some() { ErrorCode::NONE } else { ErrorCode::NOT_CONTROLLER };
-                asked.answer(&EnvelopeResponse { response_data, error_code: error })
+                received.answer(&EnvelopeResponse { response_data, error_code: error })
             }
             other => return Err(BadRequest::Unsupported(other)),
         };
@@ -368,11 +368,11 @@ impl Controller {
     /// is not active, or no longer.
     async fn decide<R: Request, M: Message>(
         &self,
-        asked: &Asked,
+        received: &ReceivedRequest,
         index: usize,
         decide: impl FnOnce(&mut State, &R, Monotonic) -> M,
     ) -> Result<Option<M>, BadRequest> {
-        let request: R = asked.decode()?;
+        let request: R = received.decode()?;
         if self.0.state.borrow().active != index {
             return Ok(None);
         }
@@ -390,13 +390,13 @@ impl Controller {
         Ok(is_committed.await.filter(|is_committed| *is_committed).map(|_| response))
     }
 
-    async fn fetch(&self, asked: &Asked, index: usize) -> Result<Bytes, BadRequest> {
-        let request: FetchRequest = asked.decode()?;
+    async fn fetch(&self, received: &ReceivedRequest, index: usize) -> Result<Bytes, BadRequest> {
+        let request: FetchRequest = received.decode()?;
         self.0.state.borrow_mut().check_follower(&request);
         let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
         let mut latest = None;
         let ready = self.wait(Some(self.0.executor.now().plus_ms(wait_ms)), |state| {
-            match state.fetch(index, asked.version, &request) {
+            match state.fetch(index, received.version, &request) {
                 Fetched::Now(response) => Some(response),
                 Fetched::Later(response) => {
                     latest = Some(response);
@@ -405,7 +405,7 @@ impl Controller {
             }
         });
         let ready = ready.await;
-        Ok(asked.answer(&ready.or(latest).expect("one of them is there")))
+        Ok(received.answer(&ready.or(latest).expect("one of them is there")))
     }
 
     async fn wait<T>(&self, deadline: Option<Monotonic>, mut ready: impl FnMut(&State) -> Option<T>) -> Option<T> {

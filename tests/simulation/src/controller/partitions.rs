@@ -116,18 +116,19 @@ impl State {
         }
         let mut records = Vec::new();
         let topics = request.topics.iter().map(|topic| {
-            let partitions =
-                topic.partitions.iter().map(|asked| match self.alter_partition(sender, topic.topic_id, asked) {
+            let partitions = topic.partitions.iter().map(|requested| {
+                match self.alter_partition(sender, topic.topic_id, requested) {
                     Ok((record, partition)) => {
                         records.extend(record.map(MetadataRecord::from));
-                        altered(asked.partition_index, sender, &partition)
+                        altered(requested.partition_index, sender, &partition)
                     }
                     Err(code) => alter_partition_response::PartitionData {
-                        partition_index: asked.partition_index,
+                        partition_index: requested.partition_index,
                         error_code: code,
                         ..Default::default()
                     },
-                });
+                }
+            });
             alter_partition_response::TopicData { topic_id: topic.topic_id, partitions: partitions.collect() }
         });
         let topics = topics.collect();
@@ -139,13 +140,14 @@ impl State {
         &self,
         sender: NodeId,
         topic_id: TopicId,
-        asked: &alter_partition_request::PartitionData,
+        requested: &alter_partition_request::PartitionData,
     ) -> Result<(Option<PartitionChangeRecord>, Partition), ErrorCode> {
-        let index = asked.partition_index;
+        let index = requested.partition_index;
         let topic = self.image.topic_by_id(topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
         let partition = topic.partition(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        let isr = self.check_alteration(sender, partition, asked)?;
-        let change = Change { isr, recovery_state: Some(asked.leader_recovery_state), ..Change::election(partition) };
+        let isr = self.check_alteration(sender, partition, requested)?;
+        let change =
+            Change { isr, recovery_state: Some(requested.leader_recovery_state), ..Change::election(partition) };
         let record = change.record((topic_id, index), partition, &self.rules(topic, &|id| self.is_active(id)));
         let Some(record) = record else { return Ok((None, partition.clone())) };
         let mut after = self.image.clone();
@@ -158,30 +160,30 @@ impl State {
         &self,
         sender: NodeId,
         partition: &Partition,
-        asked: &alter_partition_request::PartitionData,
+        requested: &alter_partition_request::PartitionData,
     ) -> Result<Vec<NodeId>, ErrorCode> {
         let (leader_epoch, partition_epoch) = (partition.leader_epoch, partition.partition_epoch);
-        if asked.leader_epoch > leader_epoch || asked.partition_epoch > partition_epoch {
+        if requested.leader_epoch > leader_epoch || requested.partition_epoch > partition_epoch {
             return Err(ErrorCode::NOT_CONTROLLER);
         }
-        if asked.leader_epoch < leader_epoch {
+        if requested.leader_epoch < leader_epoch {
             return Err(ErrorCode::FENCED_LEADER_EPOCH);
         }
         if partition.leader != Some(sender) {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        if asked.partition_epoch < partition_epoch {
+        if requested.partition_epoch < partition_epoch {
             return Err(ErrorCode::INVALID_UPDATE_VERSION);
         }
-        let members: Vec<(NodeId, BrokerEpoch)> = if asked.new_isr_with_epochs.is_empty() {
-            asked.new_isr.iter().map(|id| (*id, BrokerEpoch::NONE)).collect()
+        let members: Vec<(NodeId, BrokerEpoch)> = if requested.new_isr_with_epochs.is_empty() {
+            requested.new_isr.iter().map(|id| (*id, BrokerEpoch::NONE)).collect()
         } else {
-            asked.new_isr_with_epochs.iter().map(|state| (state.broker_id, state.broker_epoch)).collect()
+            requested.new_isr_with_epochs.iter().map(|state| (state.broker_id, state.broker_epoch)).collect()
         };
         let isr: Vec<NodeId> = members.iter().map(|(id, _)| *id).collect();
         let is_repeated = (1..isr.len()).any(|at| isr[..at].contains(&isr[at]));
         let is_foreign = isr.iter().any(|id| !partition.replicas.contains(id));
-        let is_recovering = asked.leader_recovery_state == RECOVERING;
+        let is_recovering = requested.leader_recovery_state == RECOVERING;
         if is_repeated
             || is_foreign
             || !isr.contains(&sender)
@@ -215,15 +217,15 @@ impl State {
             PartitionData { partition_index, error_code }
         };
         let mut directories = Vec::new();
-        for asked in &request.directories {
+        for requested in &request.directories {
             let mut topics = Vec::new();
-            for topic in &asked.topics {
+            for topic in &requested.topics {
                 let of_topic = topic.partitions.iter();
                 let partitions =
-                    of_topic.map(|asked_partition| assign(asked.id, topic.topic_id, asked_partition.partition_index));
+                    of_topic.map(|assigned| assign(requested.id, topic.topic_id, assigned.partition_index));
                 topics.push(TopicData { topic_id: topic.topic_id, partitions: partitions.collect() });
             }
-            directories.push(DirectoryData { id: asked.id, topics });
+            directories.push(DirectoryData { id: requested.id, topics });
         }
         (records, AssignReplicasToDirsResponse { directories, ..Default::default() })
     }
@@ -237,9 +239,10 @@ impl State {
     ) -> Result<PartitionChangeRecord, ErrorCode> {
         let topic = self.image.topic_by_id(topic_id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
         let partition = topic.partition(partition_id).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        let place = partition.replicas.iter().position(|id| *id == broker).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        let position =
+            partition.replicas.iter().position(|id| *id == broker).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         let mut directories = partition.directories.clone();
-        directories[place] = directory;
+        directories[position] = directory;
         Ok(PartitionChangeRecord { topic_id, partition_id, directories: Some(directories), ..Default::default() })
     }
 }

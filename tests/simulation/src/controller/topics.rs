@@ -41,10 +41,10 @@ impl State {
                 configs: Some(Vec::new()),
                 ..Default::default()
             },
-            Err(refusal) => create_topics_response::CreatableTopicResult {
+            Err(error) => create_topics_response::CreatableTopicResult {
                 name: name.into(),
-                error_code: refusal.code,
-                error_message: Some(refusal.message.into()),
+                error_code: error.code,
+                error_message: Some(error.message.into()),
                 configs: Some(Vec::new()),
                 ..Default::default()
             },
@@ -63,8 +63,8 @@ impl State {
         let responses = answers.into_iter().map(|answer| delete_topics_response::DeletableTopicResult {
             name: answer.name.map(Into::into),
             topic_id: answer.id,
-            error_code: answer.outcome.as_ref().err().map_or(ErrorCode::NONE, |refusal| refusal.code),
-            error_message: answer.outcome.err().map(|refusal| refusal.message.into()),
+            error_code: answer.outcome.as_ref().err().map_or(ErrorCode::NONE, |error| error.code),
+            error_message: answer.outcome.err().map(|error| error.message.into()),
         });
         (records, DeleteTopicsResponse { responses: responses.collect(), ..Default::default() })
     }
@@ -74,7 +74,7 @@ impl State {
         request: &ElectLeadersRequest,
     ) -> (Vec<MetadataRecord>, ElectLeadersResponse) {
         let is_preferred = request.election_type == PREFERRED;
-        let asked: Vec<(String, i32)> = match &request.topic_partitions {
+        let requested: Vec<(String, i32)> = match &request.topic_partitions {
             None => self.partitions().map(|(topic, index, _)| (topic.name.to_string(), index.0)).collect(),
             Some(topics) => {
                 let of_topic =
@@ -84,7 +84,7 @@ impl State {
         };
         let mut records = Vec::new();
         let mut results: Vec<elect_leaders_response::ReplicaElectionResult> = Vec::new();
-        for (name, partition_id) in asked {
+        for (name, partition_id) in requested {
             let elected = self.elect(&name, partition_id, is_preferred);
             let error_code = elected.as_ref().err().copied().unwrap_or_default();
             if error_code == ErrorCode::ELECTION_NOT_NEEDED && request.topic_partitions.is_none() {

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_and_regrown_file_shows_no_old_bytes_beyond_the_cut() {
+    fn a_truncated_and_regrown_file_shows_no_old_bytes() {
         for seed in 0..200 {
             let mut file = file_with(&[7; 5000], &[]);
             file.truncate(100);

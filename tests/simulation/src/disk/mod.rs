@@ -3,10 +3,10 @@
 //! An operation begins and, some time later, completes; both are *points* at which the machine can be told to crash.
 //! At a crash each operation between its two points is done, not done or, for a write, half done: drawn.
 
-mod cuts;
 pub mod file;
 pub mod names;
-mod room;
+mod space;
+mod truncation;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,9 +18,9 @@ use bytes::Bytes;
 use corelane_server::sys::{DirectoryEntry, OpenMode};
 
 use crate::random::Random;
-pub use cuts::AfterCut;
 use file::{File, Loss};
 use names::{Inode, Names};
+pub use truncation::AfterTruncation;
 
 /// How a machine's process ends before its time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,7 +138,7 @@ pub struct Disk {
     points: u64,
     crash_at: Option<(u64, Crash)>,
     /// Happens as soon as the process has cut synced bytes off a segment.
-    pub after_cut: Option<AfterCut>,
+    pub after_truncation: Option<AfterTruncation>,
     /// Set at the point of a crash; until the crash is carried out the disk does nothing more.
     dead: Option<Crash>,
 
@@ -167,7 +167,7 @@ impl Disk {
             failed_at: None,
             points: 0,
             crash_at: None,
-            after_cut: None,
+            after_truncation: None,
             dead: None,
             faults: Faults::default(),
             planted: Planted::default(),
@@ -258,7 +258,7 @@ impl Disk {
             return None;
         }
         let begun = self.in_flight.remove(&id)?;
-        self.strike_if_cut(&begun.operation);
+        self.strike_if_truncation(&begun.operation);
         Some(match self.fault(&begun) {
             Some(error) => {
                 self.failed_at.get_or_insert(self.points);
@@ -323,9 +323,9 @@ impl Disk {
                     return Some(io::ErrorKind::StorageFull.into());
                 }
                 let grows = (position + bytes.len()).saturating_sub(self.file(*inode).cached().len());
-                let room = self.capacity_left()?;
-                (grows > room).then(|| {
-                    let part = bytes.len() - (grows - room).min(bytes.len());
+                let free_bytes = self.capacity_left()?;
+                (grows > free_bytes).then(|| {
+                    let part = bytes.len() - (grows - free_bytes).min(bytes.len());
                     self.file(*inode).write(*position, &bytes.slice(..part));
                     io::ErrorKind::StorageFull.into()
                 })
@@ -333,13 +333,13 @@ impl Disk {
             Operation::WriteBlocks(inode, position, bytes) => {
                 let fails = self.faults.failing_write == Some(begun.number)
                     || self.random.chance(self.faults.write_errors_per_mille);
-                let has_no_room = self.fits(*inode, position + bytes.len()).is_some();
+                let is_full = self.fits(*inode, position + bytes.len()).is_some();
                 let file = self.files.entry(*inode).or_default();
                 if fails {
                     file.tear_through(*position, bytes, &mut self.random);
                     return Some(device_error());
                 }
-                if has_no_room {
+                if is_full {
                     return Some(io::ErrorKind::StorageFull.into());
                 }
                 let grows = (position + bytes.len()).saturating_sub(file.cached().len());
@@ -404,7 +404,7 @@ impl Disk {
                 self.file(*inode).truncate(*len);
             }
             Operation::CreateDirectory(path) => {
-                let name = self.names.place(path)?;
+                let name = self.names.locate(path)?;
                 match self.names.get(&name) {
                     Some(inode) if self.names.is_directory(inode) => {}
                     Some(_) => return Err(io::ErrorKind::AlreadyExists.into()),
@@ -413,7 +413,7 @@ impl Disk {
             }
             Operation::Rename(from, to) => self.rename(from, to)?,
             Operation::RemoveFile(path) => {
-                let name = self.names.place(path)?;
+                let name = self.names.locate(path)?;
                 let inode = self.names.get(&name).ok_or(io::ErrorKind::NotFound)?;
                 if self.names.is_directory(inode) {
                     return Err(io::ErrorKind::IsADirectory.into());
@@ -421,7 +421,7 @@ impl Disk {
                 self.names.remove(name);
             }
             Operation::RemoveDirectory(path) => {
-                let name = self.names.place(path)?;
+                let name = self.names.locate(path)?;
                 let inode = self.names.get(&name).ok_or(io::ErrorKind::NotFound)?;
                 if !self.names.list(inode)?.is_empty() {
                     return Err(io::ErrorKind::DirectoryNotEmpty.into());
@@ -442,7 +442,7 @@ impl Disk {
     }
 
     fn open(&mut self, path: &Path, mode: OpenMode) -> io::Result<Inode> {
-        let name = self.names.place(path)?;
+        let name = self.names.locate(path)?;
         match (self.names.get(&name), mode) {
             (Some(inode), _) if self.names.is_directory(inode) => Err(io::ErrorKind::IsADirectory.into()),
             (Some(_), OpenMode::CreateNew) => Err(io::ErrorKind::AlreadyExists.into()),
@@ -453,7 +453,7 @@ impl Disk {
     }
 
     fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let (from, to) = (self.names.place(from)?, self.names.place(to)?);
+        let (from, to) = (self.names.locate(from)?, self.names.locate(to)?);
         let moved = self.names.get(&from).ok_or(io::ErrorKind::NotFound)?;
         if let Some(target) = self.names.get(&to) {
             match (self.names.is_directory(moved), self.names.is_directory(target)) {
@@ -504,7 +504,7 @@ impl Disk {
     /// # Errors
     /// If its parent is missing.
     pub fn make_directory(&mut self, path: &Path) -> io::Result<()> {
-        let name = self.names.place(path)?;
+        let name = self.names.locate(path)?;
         let parent = name.directory;
         if self.names.get(&name).is_none() {
             self.names.make(name, true);
@@ -518,7 +518,7 @@ impl Disk {
     /// # Errors
     /// If its directory is missing.
     pub fn put(&mut self, path: &Path, contents: Option<Bytes>) -> io::Result<()> {
-        let name = self.names.place(path)?;
+        let name = self.names.locate(path)?;
         let directory = name.directory;
         if self.names.get(&name).is_some() {
             self.names.remove(name.clone());

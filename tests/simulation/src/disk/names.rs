@@ -79,7 +79,7 @@ impl Names {
     ///
     /// # Errors
     /// Those of [`find`](Self::find), or `InvalidInput` for the root.
-    pub fn place(&self, path: &Path) -> io::Result<Name> {
+    pub fn locate(&self, path: &Path) -> io::Result<Name> {
         if !path.is_absolute() {
             return Err(io::ErrorKind::InvalidInput.into());
         }
@@ -175,8 +175,8 @@ impl Names {
             }
         }
         let mut rest = Vec::new();
-        for (place, (number, change)) in self.unsynced.drain(..).enumerate() {
-            if place <= last && number < below && directories.iter().any(|directory| change.is_in(*directory)) {
+        for (position, (number, change)) in self.unsynced.drain(..).enumerate() {
+            if position <= last && number < below && directories.iter().any(|directory| change.is_in(*directory)) {
                 change.apply(&mut self.durable);
             } else {
                 rest.push((number, change));
@@ -190,9 +190,9 @@ impl Names {
         let journal = random.chance(500);
         let kept = random.index(self.unsynced.len() + 1);
         let mut stopped = BTreeSet::new();
-        for (place, (_, change)) in std::mem::take(&mut self.unsynced).into_iter().enumerate() {
+        for (position, (_, change)) in std::mem::take(&mut self.unsynced).into_iter().enumerate() {
             let keep = if journal {
-                place < kept
+                position < kept
             } else {
                 random.chance(600) && !change.directories().any(|directory| stopped.contains(&directory))
             };

@@ -346,12 +346,12 @@ impl Network {
                     pipe.sending = false;
                     return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
                 }
-                let room = PIPE_BYTES_MAX - pipe.held_bytes;
-                if room == 0 {
+                let free_bytes = PIPE_BYTES_MAX - pipe.held_bytes;
+                if free_bytes == 0 {
                     pipe.sender = Some(context.waker().clone());
                     return Poll::Pending;
                 }
-                let piece = match take(random.index(left.min(room)) + 1) {
+                let piece = match take(random.index(left.min(free_bytes)) + 1) {
                     Ok(piece) => piece,
                     Err(error) => {
                         pipe.sending = false;
@@ -389,12 +389,12 @@ impl Network {
         if connection.pipes[side].late > 0 || !links.let_pass(connection.direction(side)) {
             connection.pipes[side].late += 1;
         } else if connection.deliver(side) {
-            self.tell_peer(&mut state, id, 1 - side, Parcel::Reset);
+            self.notify_peer(&mut state, id, 1 - side, Parcel::Reset);
         }
     }
 
     /// Has the peer of a side learn what that side has done to the connection.
-    fn tell_peer(&self, state: &mut State, id: Id, side: usize, parcel: Parcel) {
+    fn notify_peer(&self, state: &mut State, id: Id, side: usize, parcel: Parcel) {
         let State { connections, links, random, .. } = state;
         let Some(connection) = connections.get_mut(&id) else { return };
         match connection.direction(side) {
@@ -423,7 +423,7 @@ impl Network {
         connection.pipes[1 - side].broken_for_receiver = true;
         connection.pipes.iter_mut().for_each(Pipe::wake);
         if !gone {
-            self.tell_peer(&mut state, id, side, Parcel::Close);
+            self.notify_peer(&mut state, id, side, Parcel::Close);
         }
         if !had_said_all {
             self.executor.trace(format_args!("connection {id} closed by side {side}"));
@@ -434,7 +434,7 @@ impl Network {
     pub fn finish_sending(&self, end: &End) {
         let mut state = self.state.borrow_mut();
         pipe_from(&mut state.connections, end).ended = true;
-        self.tell_peer(&mut state, end.0.id, end.0.side, Parcel::End);
+        self.notify_peer(&mut state, end.0.id, end.0.side, Parcel::End);
         self.executor.trace(format_args!("connection {} side {} has said all", end.0.id, end.0.side));
     }
 
@@ -446,7 +446,7 @@ impl Network {
             connection.pipes[1 - end.0.side].broken_for_receiver = true;
             connection.pipes.iter_mut().for_each(Pipe::wake);
         }
-        self.tell_peer(&mut state, end.0.id, end.0.side, Parcel::Reset);
+        self.notify_peer(&mut state, end.0.id, end.0.side, Parcel::Reset);
         self.executor.trace(format_args!("connection {} reset by side {}", end.0.id, end.0.side));
     }
 
@@ -524,7 +524,7 @@ impl Network {
             }
         }
         for (id, side) in unknown {
-            self.tell_peer(&mut state, id, side, Parcel::Reset);
+            self.notify_peer(&mut state, id, side, Parcel::Reset);
         }
     }
 }

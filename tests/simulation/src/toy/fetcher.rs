@@ -37,7 +37,7 @@ impl Toy {
             let log = replica.log().await;
             (log.end_offset(), log.last_epoch())
         };
-        let asks_about_epochs = self.settings.mistake != Mistake::TruncatesToHighWatermark;
+        let sends_last_epoch = self.settings.mistake != Mistake::TruncatesToHighWatermark;
         let request = FetchRequest {
             replica_state: fetch_request::ReplicaState {
                 replica_id: self.id().0,
@@ -52,7 +52,7 @@ impl Toy {
                     partition: replica.index.0,
                     current_leader_epoch: epoch,
                     fetch_offset,
-                    last_fetched_epoch: if asks_about_epochs { last_fetched_epoch } else { -1 },
+                    last_fetched_epoch: if sends_last_epoch { last_fetched_epoch } else { -1 },
                     log_start_offset: 0,
                     partition_max_bytes: 1024 * 1024,
                     ..Default::default()

@@ -218,7 +218,7 @@ impl Toy {
                 ..Default::default()
             };
             let response = match self.controller.get() {
-                Some(controller) => self.ask(controller, 2, &request).await,
+                Some(controller) => self.call(controller, 2, &request).await,
                 None => None,
             };
             if response.as_ref().is_some_and(|response| response.should_shut_down) {
@@ -251,7 +251,7 @@ impl Toy {
             previous_broker_epoch: BrokerEpoch(self.previous_epoch),
             ..Default::default()
         };
-        let response = self.ask(self.controller.get()?, 4, &request).await?;
+        let response = self.call(self.controller.get()?, 4, &request).await?;
         (response.error_code.is_none()).then_some(response.broker_epoch.0)
     }
 
@@ -276,12 +276,12 @@ impl Toy {
     }
 
     async fn alter_partition(&self, replica: &Replica) {
-        let (request, asked_for) = self.isr_change(replica);
+        let (request, requested_epochs) = self.isr_change(replica);
         let response = match self.controller.get() {
-            Some(controller) => self.ask(controller, 3, &request).await,
+            Some(controller) => self.call(controller, 3, &request).await,
             None => None,
         };
-        if self.is_to_ask_again(replica, asked_for, response.as_ref()) {
+        if self.should_retry(replica, requested_epochs, response.as_ref()) {
             return self.pause(RETRY_MS).await;
         }
         let end_offset = replica.log().await.end_offset();
@@ -289,10 +289,10 @@ impl Toy {
     }
 
     /// Takes the answer to a change of the ISR, or notes that none came.
-    fn is_to_ask_again(
+    fn should_retry(
         &self,
         replica: &Replica,
-        asked_for: (LeaderEpoch, PartitionEpoch),
+        requested_epochs: (LeaderEpoch, PartitionEpoch),
         response: Option<&AlterPartitionResponse>,
     ) -> bool {
         let part = response.and_then(|response| response.topics.first()?.partitions.first());
@@ -300,7 +300,8 @@ impl Toy {
         let error = if top.is_none() { part.map_or(ErrorCode::NONE, |part| part.error_code) } else { top };
         let mut role = replica.role.borrow_mut();
         // A record may have settled the change meanwhile, and the next one may be open.
-        if (role.partition.leader_epoch, role.partition.partition_epoch) != asked_for || role.proposed.is_none() {
+        if (role.partition.leader_epoch, role.partition.partition_epoch) != requested_epochs || role.proposed.is_none()
+        {
             return false;
         }
         let takes_back = self.settings.mistake == Mistake::TakesBackIsr;

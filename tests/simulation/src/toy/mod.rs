@@ -119,7 +119,7 @@ impl Toy {
     }
 
     /// Sends one request over a connection of its own.
-    async fn ask<R: Request>(&self, address: SocketAddr, version: i16, request: &R) -> Option<R::Response> {
+    async fn call<R: Request>(&self, address: SocketAddr, version: i16, request: &R) -> Option<R::Response> {
         let mut link = self.connect(address).await?;
         self.sys.executor().within(ANSWER_MS, link.call(version, request)).await?.ok()
     }

@@ -20,9 +20,9 @@ pub(super) struct Follower {
     pub(super) end_offset: i64,
     pub(super) broker_epoch: i64,
     caught_up_at: Monotonic,
-    asked_at: Monotonic,
+    last_fetch_at: Monotonic,
     /// Where the leader's log ended then.
-    end_when_asked: i64,
+    end_at_last_fetch: i64,
 }
 
 /// Who leads the partition, as this broker knows it.
@@ -195,11 +195,11 @@ impl Replica {
         let Some(follower) = role.followers.get_mut(&id) else { return };
         if offset >= end_offset {
             follower.caught_up_at = now;
-        } else if offset >= follower.end_when_asked {
-            follower.caught_up_at = follower.caught_up_at.max(follower.asked_at);
+        } else if offset >= follower.end_at_last_fetch {
+            follower.caught_up_at = follower.caught_up_at.max(follower.last_fetch_at);
         }
         (follower.end_offset, follower.broker_epoch) = (offset, broker_epoch);
-        (follower.asked_at, follower.end_when_asked) = (now, end_offset);
+        (follower.last_fetch_at, follower.end_at_last_fetch) = (now, end_offset);
         drop(role);
         self.advance(end_offset);
     }

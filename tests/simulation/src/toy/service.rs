@@ -15,7 +15,7 @@ use corelane_server::sys::Sys as _;
 use super::log::Order;
 use super::replica::Replica;
 use super::{Mistake, Toy};
-use crate::requests::{Asked, Served};
+use crate::requests::{ReceivedRequest, Served};
 
 impl Toy {
     pub(super) async fn listen(self: Rc<Self>) {
@@ -28,11 +28,11 @@ impl Toy {
     }
 
     async fn serve(self: Rc<Self>, mut connection: Served) {
-        while let Ok(Some(asked)) = connection.next().await {
+        while let Ok(Some(received)) = connection.next().await {
             if !self.is_registered() {
                 return;
             }
-            let Some(answer) = self.answer(&asked).await else { return };
+            let Some(answer) = self.answer(&received).await else { return };
             if connection.respond(answer).await.is_err() {
                 return;
             }
@@ -45,19 +45,19 @@ impl Toy {
         epoch >= 0 && self.applied.get() > epoch
     }
 
-    async fn answer(&self, asked: &Asked) -> Option<Bytes> {
-        Some(match asked.api {
-            ApiKey::Metadata => asked.answer(&self.metadata()),
+    async fn answer(&self, received: &ReceivedRequest) -> Option<Bytes> {
+        Some(match received.api {
+            ApiKey::Metadata => received.answer(&self.metadata()),
             ApiKey::InitProducerId => {
                 let producer_id = i64::try_from(self.sys.random() >> 1).ok()?;
-                asked.answer(&InitProducerIdResponse {
+                received.answer(&InitProducerIdResponse {
                     producer_id: ProducerId(producer_id),
                     producer_epoch: ProducerEpoch(0),
                     ..Default::default()
                 })
             }
-            ApiKey::Produce => asked.answer(&self.produce(&asked.decode().ok()?).await?),
-            ApiKey::Fetch => asked.answer(&self.serve_fetch(&asked.decode().ok()?).await?),
+            ApiKey::Produce => received.answer(&self.produce(&received.decode().ok()?).await?),
+            ApiKey::Fetch => received.answer(&self.serve_fetch(&received.decode().ok()?).await?),
             _ => return None,
         })
     }
@@ -101,13 +101,13 @@ impl Toy {
     /// Appends the batches of one partition; clients of the cases send no more.
     async fn produce(&self, request: &ProduceRequest) -> Option<ProduceResponse> {
         let topic = request.topic_data.first()?;
-        let asked = topic.partition_data.first()?;
-        let appended = match self.named(&topic.name, asked.index) {
-            Some(replica) => self.append(&replica, asked.records.clone()?, request.acks, request.timeout_ms).await,
+        let requested = topic.partition_data.first()?;
+        let appended = match self.named(&topic.name, requested.index) {
+            Some(replica) => self.append(&replica, requested.records.clone()?, request.acks, request.timeout_ms).await,
             None => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         };
         let part = produce_response::PartitionProduceResponse {
-            index: asked.index,
+            index: requested.index,
             error_code: appended.as_ref().err().copied().unwrap_or_default(),
             base_offset: Offset(appended.unwrap_or(-1)),
             ..Default::default()
@@ -163,14 +163,14 @@ impl Toy {
     /// Reads one partition; neither followers nor clients of the cases ask for more.
     async fn serve_fetch(&self, request: &FetchRequest) -> Option<FetchResponse> {
         let topic = request.topics.first()?;
-        let asked = topic.partitions.first()?;
-        let key = (topic.topic_id, PartitionIndex(asked.partition));
+        let requested = topic.partitions.first()?;
+        let key = (topic.topic_id, PartitionIndex(requested.partition));
         let by_id = self.replicas.borrow().get(&key).cloned();
-        let mut part = match by_id.or_else(|| self.named(&topic.topic, asked.partition)) {
-            Some(replica) => self.read(&replica, request, asked).await,
+        let mut part = match by_id.or_else(|| self.named(&topic.topic, requested.partition)) {
+            Some(replica) => self.read(&replica, request, requested).await,
             None => failed(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         };
-        part.partition_index = PartitionIndex(asked.partition);
+        part.partition_index = PartitionIndex(requested.partition);
         let response = fetch_response::FetchableTopicResponse {
             topic: topic.topic.clone(),
             topic_id: topic.topic_id,
@@ -183,14 +183,14 @@ impl Toy {
         &self,
         replica: &Replica,
         request: &FetchRequest,
-        asked: &fetch_request::FetchPartition,
+        requested: &fetch_request::FetchPartition,
     ) -> fetch_response::PartitionData {
         let follower = NodeId(request.replica_state.replica_id);
         let is_follower = follower.0 >= 0;
-        if let Err(code) = self.check_fetch(replica, request, asked) {
+        if let Err(code) = self.check_fetch(replica, request, requested) {
             return failed(code);
         }
-        if is_follower && let Some(answer) = self.note_follower(replica, request, asked).await {
+        if is_follower && let Some(answer) = self.note_follower(replica, request, requested).await {
             return answer;
         }
         let deadline = self.sys.now().plus_ms(u64::try_from(request.max_wait_ms).unwrap_or(0));
@@ -199,11 +199,12 @@ impl Toy {
         loop {
             let log = replica.log().await;
             let (end_offset, high_watermark) = (log.end_offset(), replica.high_watermark());
-            if asked.fetch_offset > end_offset {
+            if requested.fetch_offset > end_offset {
                 return failed(ErrorCode::OFFSET_OUT_OF_RANGE);
             }
             let below = if sees_all { end_offset } else { high_watermark };
-            let records = log.read(asked.fetch_offset, below, usize::try_from(asked.partition_max_bytes).unwrap_or(0));
+            let records =
+                log.read(requested.fetch_offset, below, usize::try_from(requested.partition_max_bytes).unwrap_or(0));
             drop(log);
             let is_over = self.sys.now() >= deadline || replica.epoch() != epoch;
             if !records.is_empty() || is_over {
@@ -232,24 +233,25 @@ impl Toy {
         &self,
         replica: &Replica,
         request: &FetchRequest,
-        asked: &fetch_request::FetchPartition,
+        requested: &fetch_request::FetchPartition,
     ) -> Option<fetch_response::PartitionData> {
         let (follower, epoch) = (NodeId(request.replica_state.replica_id), request.replica_state.replica_epoch);
         let log = replica.log().await;
         let end_offset = log.end_offset();
-        let (known, end) = log.end_of_epoch(asked.last_fetched_epoch);
-        if asked.last_fetched_epoch >= 0 && (known != asked.last_fetched_epoch || end < asked.fetch_offset) {
+        let (known, end) = log.end_of_epoch(requested.last_fetched_epoch);
+        if requested.last_fetched_epoch >= 0 && (known != requested.last_fetched_epoch || end < requested.fetch_offset)
+        {
             let diverging_epoch = fetch_response::EpochEndOffset { epoch: LeaderEpoch(known), end_offset: Offset(end) };
             return Some(fetch_response::PartitionData { diverging_epoch, ..failed(ErrorCode::NONE) });
         }
-        if asked.fetch_offset > end_offset {
+        if requested.fetch_offset > end_offset {
             let high_watermark = end_offset;
             return Some(fetch_response::PartitionData {
                 high_watermark: Offset(high_watermark),
                 ..failed(ErrorCode::OFFSET_OUT_OF_RANGE)
             });
         }
-        replica.note_progress(follower, (epoch, asked.fetch_offset), end_offset, self.sys.now());
+        replica.note_progress(follower, (epoch, requested.fetch_offset), end_offset, self.sys.now());
         if self.is_active(follower, epoch) {
             replica.propose_joining(follower, log.epoch_start());
             self.changes.announce();
@@ -261,14 +263,14 @@ impl Toy {
         &self,
         replica: &Replica,
         request: &FetchRequest,
-        asked: &fetch_request::FetchPartition,
+        requested: &fetch_request::FetchPartition,
     ) -> Result<(), ErrorCode> {
         let epoch = replica.epoch();
         let follower = request.replica_state.replica_id;
-        if asked.current_leader_epoch >= 0 && asked.current_leader_epoch < epoch {
+        if requested.current_leader_epoch >= 0 && requested.current_leader_epoch < epoch {
             return Err(ErrorCode::FENCED_LEADER_EPOCH);
         }
-        if asked.current_leader_epoch > epoch {
+        if requested.current_leader_epoch > epoch {
             return Err(ErrorCode::UNKNOWN_LEADER_EPOCH);
         }
         if follower >= 0 && !replica.leads() {

@@ -73,7 +73,7 @@ fn a_coordinator_loses_its_last_records_and_is_back_within_its_session() {
         let segment = cluster.path("__consumer_offsets-0/00000000000000000000.log");
         let (kept, kept_end) = (cluster.machine(0).file(&segment), cluster.stored(0, OFFSETS).len());
         for _ in 0..3 {
-            assert_eq!(cluster.ask(0, 2, &commit).await.topics[0].partitions[0].error_code, ErrorCode::NONE);
+            assert_eq!(cluster.call(0, 2, &commit).await.topics[0].partitions[0].error_code, ErrorCode::NONE);
         }
         let end = cluster.stored(1, OFFSETS).len();
         assert!(kept_end > 0 && end == kept_end + 3, "the group has written {kept_end} records, and then {end}");
@@ -100,11 +100,11 @@ async fn join_group(cluster: &Script) -> OffsetCommitRequest {
         protocols: vec![protocol],
         ..Default::default()
     };
-    let joined = cluster.ask(0, 2, &join).await;
+    let joined = cluster.call(0, 2, &join).await;
     assert_eq!(joined.error_code, ErrorCode::NONE);
     let (group_id, generation_id, member_id) = (join.group_id, joined.generation_id, joined.member_id);
     let sync = SyncGroupRequest { group_id, generation_id, member_id, ..Default::default() };
-    assert_eq!(cluster.ask(0, 1, &sync).await.error_code, ErrorCode::NONE);
+    assert_eq!(cluster.call(0, 1, &sync).await.error_code, ErrorCode::NONE);
     let topic = offset_commit_request::OffsetCommitRequestTopic {
         name: ORDERS.0.into(),
         partitions: vec![offset_commit_request::OffsetCommitRequestPartition::default()],

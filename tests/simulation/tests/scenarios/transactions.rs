@@ -75,7 +75,7 @@ fn an_abort_marker_overtakes_the_verification_of_an_offset_commit() {
             producer_epoch,
             group_id: "group".into(),
         };
-        assert_eq!(cluster.ask(1, 3, &add).await.error_code, ErrorCode::NONE);
+        assert_eq!(cluster.call(1, 3, &add).await.error_code, ErrorCode::NONE);
         let topic = txn_offset_commit_request::TxnOffsetCommitRequestTopic {
             name: ORDERS.0.into(),
             partitions: vec![txn_offset_commit_request::TxnOffsetCommitRequestPartition::default()],
@@ -101,7 +101,7 @@ fn an_abort_marker_overtakes_the_verification_of_an_offset_commit() {
             require_stable: true,
             ..Default::default()
         };
-        let fetched = &cluster.ask(0, 7, &fetch).await.topics[0].partitions[0];
+        let fetched = &cluster.call(0, 7, &fetch).await.topics[0].partitions[0];
         assert_eq!(
             (fetched.error_code, fetched.committed_offset),
             (ErrorCode::NONE, -1),
@@ -144,7 +144,7 @@ fn a_marker_that_waits_for_a_follower_delays_no_other_transaction() {
 async fn begin_at(cluster: &Script, broker: i32) -> Transaction {
     for name in ["a", "b"] {
         let request = FindCoordinatorRequest { key: name.into(), key_type: 1, ..Default::default() };
-        if cluster.ask(0, 3, &request).await.node_id.0 == broker + 1 {
+        if cluster.call(0, 3, &request).await.node_id.0 == broker + 1 {
             return cluster.begin(name, (TRANSACTION_TOPIC, broker)).await;
         }
     }

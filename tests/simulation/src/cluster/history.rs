@@ -50,7 +50,7 @@ struct Void {
 
 /// Everything that clients were told.
 #[derive(Default)]
-pub struct Told {
+pub struct History {
     topics: BTreeMap<&'static str, Durability>,
     records: BTreeMap<(Partition, i64), Bytes>,
     /// Highest offset below which consumers were shown records, or told that there are some.
@@ -71,7 +71,7 @@ pub struct Told {
     violations: Vec<String>,
 }
 
-impl Told {
+impl History {
     /// A topic was made.
     pub fn created(&mut self, name: &'static str, durability: Durability) {
         self.topics.insert(name, durability);
@@ -163,36 +163,29 @@ impl Told {
         partition: Partition,
         offset: i64,
         value: Bytes,
-        asked_at: Monotonic,
+        sent_at: Monotonic,
         image: &MetadataImage,
     ) {
         if !self.may_have_lost(partition) {
-            self.remember(partition, offset, value, asked_at, image);
+            self.remember(partition, offset, value, sent_at, image);
         }
     }
 
     /// A record was acknowledged, in answer to a request from some time.
-    pub fn told(
+    pub fn acknowledged_at(
         &mut self,
         partition: Partition,
         offset: i64,
         value: Bytes,
-        asked_at: Monotonic,
+        sent_at: Monotonic,
         image: &MetadataImage,
     ) {
         self.last_acknowledged.insert(partition, offset);
-        self.remember(partition, offset, value, asked_at, image);
+        self.remember(partition, offset, value, sent_at, image);
     }
 
-    fn remember(
-        &mut self,
-        partition: Partition,
-        offset: i64,
-        value: Bytes,
-        asked_at: Monotonic,
-        image: &MetadataImage,
-    ) {
-        if self.is_void(partition, asked_at, image) {
+    fn remember(&mut self, partition: Partition, offset: i64, value: Bytes, sent_at: Monotonic, image: &MetadataImage) {
+        if self.is_void(partition, sent_at, image) {
             return;
         }
         if let Some(before) = self.records.get(&(partition, offset)).filter(|before| **before != value) {
@@ -203,29 +196,23 @@ impl Told {
     }
 
     /// A producer was told that a batch is there, and not where.
-    pub fn acknowledged(&mut self, partition: Partition, values: &[Bytes], asked_at: Monotonic, image: &MetadataImage) {
-        if !self.is_void(partition, asked_at, image) {
+    pub fn acknowledged(&mut self, partition: Partition, values: &[Bytes], sent_at: Monotonic, image: &MetadataImage) {
+        if !self.is_void(partition, sent_at, image) {
             self.acknowledged.extend(values.iter().map(|value| (partition, value.clone())));
         }
     }
 
     /// A consumer was told of a high watermark.
-    pub fn saw_high_watermark(
-        &mut self,
-        partition: Partition,
-        offset: i64,
-        asked_at: Monotonic,
-        image: &MetadataImage,
-    ) {
-        if !self.may_have_lost(partition) && !self.is_void(partition, asked_at, image) {
+    pub fn saw_high_watermark(&mut self, partition: Partition, offset: i64, sent_at: Monotonic, image: &MetadataImage) {
+        if !self.may_have_lost(partition) && !self.is_void(partition, sent_at, image) {
             let seen = self.high_watermarks.entry(partition).or_insert(offset);
             *seen = offset.max(*seen);
         }
     }
 
-    fn is_void(&self, partition: Partition, asked_at: Monotonic, image: &MetadataImage) -> bool {
+    fn is_void(&self, partition: Partition, sent_at: Monotonic, image: &MetadataImage) -> bool {
         self.void.get(&partition).is_some_and(|void| {
-            asked_at <= void.at
+            sent_at <= void.at
                 || partition_of(image, partition).is_none_or(|now| now.leader_epoch.0 <= void.leader_epoch)
         })
     }
@@ -312,22 +299,22 @@ impl Told {
         violations: &mut Vec<String>,
     ) {
         let deleted = usize::try_from(self.deleted_below(partition)).unwrap_or(0);
-        let mut places = BTreeMap::new();
+        let mut offsets = BTreeMap::new();
         for (offset, value) in values.iter().enumerate().skip(deleted) {
             let Some(value) = value else { continue };
-            if let Some(before) = places.insert(value, offset) {
+            if let Some(before) = offsets.insert(value, offset) {
                 violations.push(format!("{partition:?}: {} is at offset {before} and again at {offset}", text(value)));
             }
         }
         for (of, value) in self.acknowledged.iter().filter(|_| deleted == 0 && cleanup == Cleanup::Delete) {
-            if *of == partition && !places.contains_key(value) {
+            if *of == partition && !offsets.contains_key(value) {
                 violations.push(format!("{partition:?}: {} was acknowledged and is gone", text(value)));
             }
         }
         let mut known = 0;
         for sent in self.sent.get(&partition).into_iter().flat_map(BTreeMap::values) {
             let found: Vec<(usize, &Bytes)> =
-                sent.iter().filter_map(|value| places.get(value).map(|place| (*place, value))).collect();
+                sent.iter().filter_map(|value| offsets.get(value).map(|position| (*position, value))).collect();
             known += found.len();
             for pair in found.windows(2) {
                 let [(earlier, first), (later, second)] = pair else { continue };
@@ -340,8 +327,8 @@ impl Told {
                 }
             }
         }
-        if known != places.len() {
-            violations.push(format!("{partition:?}: {} values were never sent", places.len() - known));
+        if known != offsets.len() {
+            violations.push(format!("{partition:?}: {} values were never sent", offsets.len() - known));
         }
     }
 }

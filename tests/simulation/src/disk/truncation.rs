@@ -4,7 +4,7 @@ use super::{Crash, Disk, Operation};
 
 /// A fault that follows the cut of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AfterCut {
+pub enum AfterTruncation {
     /// The process is killed before it syncs the cut.
     Kill,
     /// The next sync fails.
@@ -16,19 +16,19 @@ pub enum AfterCut {
 }
 
 impl Disk {
-    /// Lets [`after_cut`](Self::after_cut) happen if `operation` is a cut.
-    pub(super) fn strike_if_cut(&mut self, operation: &Operation) {
-        let Some(fault) = self.after_cut.filter(|_| self.cuts_synced_segment(operation)) else { return };
-        self.after_cut = None;
+    /// Lets [`after_truncation`](Self::after_truncation) happen if `operation` is a cut.
+    pub(super) fn strike_if_truncation(&mut self, operation: &Operation) {
+        let Some(fault) = self.after_truncation.filter(|_| self.truncates_synced_segment(operation)) else { return };
+        self.after_truncation = None;
         match fault {
-            AfterCut::Kill => self.crash_at(self.points, Crash::Kill),
-            AfterCut::FailSync => self.faults.failing_sync = Some(self.syncs),
-            AfterCut::FillDisk => self.faults.blocks_bytes = Some(0),
-            AfterCut::RefuseCheckpoints => self.faults.refuses_checkpoints = true,
+            AfterTruncation::Kill => self.crash_at(self.points, Crash::Kill),
+            AfterTruncation::FailSync => self.faults.failing_sync = Some(self.syncs),
+            AfterTruncation::FillDisk => self.faults.blocks_bytes = Some(0),
+            AfterTruncation::RefuseCheckpoints => self.faults.refuses_checkpoints = true,
         }
     }
 
-    fn cuts_synced_segment(&self, operation: &Operation) -> bool {
+    fn truncates_synced_segment(&self, operation: &Operation) -> bool {
         let Operation::Truncate(inode, len) = operation else { return false };
         let mut names = self.names.inodes().filter_map(|directory| self.names.list(directory).ok()).flatten();
         self.files.get(inode).is_some_and(|file| *len < file.durable().len())
