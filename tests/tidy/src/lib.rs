@@ -1,10 +1,13 @@
-//! The tree as the checks see it: its root, its files, what cargo says about its dependencies.
+//! Input for the tidy checks: the root of the workspace, its files, and its dependencies as cargo reports them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Folders that are made by builds and tests.
+/// The suffix of generated files; `perf/schema` lists them.
+pub const GENERATED: &str = "_generated.rs";
+
+/// Folders that builds and tests create.
 const MADE: &[&str] = &["target", ".git", ".work", ".venv", "__pycache__", ".pytest_cache", "node_modules"];
 
 /// The root of the workspace.
@@ -18,8 +21,8 @@ pub fn root() -> PathBuf {
     root
 }
 
-/// Every file below the root with one of these extensions, by its path from there, sorted, and its text. Files that are
-/// not UTF-8 are left out.
+/// The relative path and the text of every file with one of these extensions, sorted by path. Files that are not UTF-8
+/// are left out.
 ///
 /// # Panics
 /// The tree cannot be read, or has hardly anything in it.
@@ -48,7 +51,7 @@ pub fn files(extensions: &[&str]) -> Vec<(String, String)> {
     found
 }
 
-/// What `cargo tree` prints with these arguments, a line for each package; ordinary dependencies on Linux only.
+/// The output of `cargo tree` with these arguments: one line for each package, sorted.
 ///
 /// # Panics
 /// Cargo fails.
@@ -62,7 +65,7 @@ pub fn dependencies(arguments: &[&str]) -> Vec<String> {
         .expect("cargo can be run");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "cargo tree: {}", String::from_utf8_lossy(&output.stderr));
-    // What is printed a second time has a mark.
+    // Cargo marks repeated packages with "(*)".
     let packages = text.lines().map(|line| line.trim_end_matches(" (*)").to_owned());
     let mut lines: Vec<String> = packages.filter(|line| !line.is_empty()).collect();
     lines.sort();

@@ -1,11 +1,11 @@
-//! What is depended on: `core` on nothing that could do I/O, and everything under licences that were agreed to.
+//! Dependencies: `core` has none that could do I/O, and all have an allowed licence.
 
 use std::fs;
 
 use corelane_tidy::{dependencies, root};
 
-/// All that `core` may be built on, itself included. Whoever adds a line says in the commit why the crate does no I/O, reads
-/// no clock and starts no thread.
+/// The crates that `core` may depend on, itself included. A commit that adds one must say why it does no I/O, reads no
+/// clock and starts no thread.
 const CORE_MAY_USE: &[&str] = &[
     "adler2",
     "aes",
@@ -34,7 +34,7 @@ const CORE_MAY_USE: &[&str] = &[
     "inout",
     // With the next three, for serde_json.
     "itoa",
-    // The names of C's types, for lz4-sys; nobody else may lean on it, see below.
+    // The names of C's types, for lz4-sys; `dependencies_point_one_way` limits its users.
     "libc",
     "lz4",
     "lz4_flex",

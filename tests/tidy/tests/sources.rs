@@ -1,14 +1,11 @@
-//! The source files: how long they are, what they are called, what is not left behind in them.
+//! Source files: their length, their names, leftover markers, and the use of raw file descriptors.
 
-use corelane_tidy::files;
+use corelane_tidy::{GENERATED, files};
 
-/// Lines above which two things live in one file.
+/// A longer file has more than one job.
 const LINES_MAX: usize = 800;
 
-/// How files end that a program has written; `perf/schema` says which.
-const GENERATED: &str = "_generated.rs";
-
-/// Words that say that something is unfinished, or where it was made. In two halves, so that this file has none of them.
+/// Markers of unfinished work, and paths of a developer's machine. Each is split, so that this file passes the check.
 const LEFT_BEHIND: &[(&str, &str)] = &[
     ("todo", "!("),
     ("dbg", "!("),
@@ -24,7 +21,7 @@ const LEFT_BEHIND: &[(&str, &str)] = &[
 /// Names that say nothing about what is in a file.
 const EMPTY_NAMES: &[&str] = &["util", "utils", "helper", "helpers", "manager", "common", "misc"];
 
-/// Descriptors as such are for the implementations in `server::sys`; whoever else holds one goes past the door.
+/// Only the implementations in `server::sys` may use file descriptors. Any other use would bypass `Sys`.
 const DESCRIPTORS: &[&str] = &["std::os::fd", "std::os::unix", "RawFd", "OwnedFd", "BorrowedFd"];
 const DESCRIPTOR_HOMES: &[&str] =
     &["server/src/sys/glommio/", "server/src/sys/linux/", "server/src/sys/tests/", "server/src/sys/tokio/"];
