@@ -1,0 +1,7 @@
+//! Checks of the source tree that no lint makes. They share one binary, so that they are linked once.
+
+mod comments;
+mod dependencies;
+mod documents;
+mod layers;
+mod sources;
