@@ -1,4 +1,4 @@
-//! What conversations about the administration of a node share.
+//! Fixtures for the tests of the admin APIs.
 
 use corelane_core::protocol::messages::{DescribeConfigsRequest, describe_configs_request};
 use corelane_simulation::client::Link;

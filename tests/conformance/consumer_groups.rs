@@ -1,4 +1,4 @@
-//! What conversations about groups of the consumer protocol (KIP-848) share.
+//! Fixtures for the tests of groups of the consumer protocol (KIP-848).
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};

@@ -1,4 +1,4 @@
-//! What conversations about classic groups share.
+//! Fixtures for the tests of classic groups.
 
 use corelane_core::base::Uuid;
 use corelane_core::protocol::ErrorCode;
@@ -12,7 +12,7 @@ use corelane_simulation::client::Link;
 use crate::{Topic, text};
 
 pub(crate) const CONSUMER: &str = "consumer";
-/// What a member says of itself, and what the leader gives it: the broker passes both on.
+/// The member's metadata and assignment. The broker passes both on unchanged.
 pub(crate) const METADATA: &[u8] = b"subscription";
 pub(crate) const ASSIGNMENT: &[u8] = b"assignment";
 /// First version in which a member asks for its id before it joins.

@@ -8,7 +8,7 @@ use corelane_simulation::client::Link;
 
 use crate::{Topic, batch, create, fetch_one, produce_request, read_back};
 
-/// The same as a client of a version of Produce sends it.
+/// The test batch in the record format of a Produce version.
 fn sent(version: i16, value: &str) -> Bytes {
     let format = match version {
         0 | 1 => Format::V0,
@@ -38,7 +38,7 @@ pub(crate) async fn produce(version: i16, link: &mut Link) {
         assert_eq!(part.log_start_offset, Offset(if version >= 5 { 0 } else { -1 }));
         assert!(part.record_errors.is_empty() && part.error_message.is_none());
     }
-    // Without an answer: what is answered next is the next request.
+    // With acks=0 there is no response, so the next response belongs to the next request.
     link_without_answer(link, version, &topic).await;
     for fetch_version in 0..=18 {
         for (offset, value) in [(0, "all"), (3, "leader"), (6, "nobody")] {
@@ -49,7 +49,7 @@ pub(crate) async fn produce(version: i16, link: &mut Link) {
         }
     }
 
-    // Somewhere that does not exist, and something that is no batch.
+    // An unknown topic, and records that are not a batch.
     let nowhere = Topic { name: "nowhere".into(), id: Uuid([9; 16]) };
     let unknown = if version >= 13 { ErrorCode::UNKNOWN_TOPIC_ID } else { ErrorCode::UNKNOWN_TOPIC_OR_PARTITION };
     let mut damaged = sent(version, "damaged").to_vec();
@@ -68,7 +68,7 @@ pub(crate) async fn produce(version: i16, link: &mut Link) {
     }
 }
 
-/// Produces with acks=0, which nothing answers.
+/// Produces with acks=0, which gets no response.
 async fn link_without_answer(link: &mut Link, version: i16, topic: &Topic) {
     let request = produce_request(version, topic, 0, sent(version, "nobody"), 0);
     link.send_unanswered(version, &request).await.expect("is sent");

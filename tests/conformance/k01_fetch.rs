@@ -24,7 +24,8 @@ pub(crate) async fn fetch(version: i16, link: &mut Link) {
     }
     assert_eq!(part.preferred_read_replica, NodeId::NONE);
     assert_eq!(read_back(version, part.records), (3, vec!["second".to_owned(); 3]));
-    // The end is no error, and an offset in the middle brings the batch around it; messages are each by themselves.
+    // A fetch at the log end is no error. An offset inside a batch returns the whole batch, except in the old message
+    // formats.
     let part = fetch_one(link, version, &topic, 1, 6).await;
     assert_eq!((part.error_code, part.records.unwrap_or_default().len()), (ErrorCode::NONE, 0));
     let part = fetch_one(link, version, &topic, 1, 4).await;
@@ -57,7 +58,7 @@ pub(crate) async fn fetch(version: i16, link: &mut Link) {
     }
 }
 
-/// A session is opened, tells what is new only, and is closed.
+/// A fetch session is opened, returns only changes, and is closed.
 async fn fetch_session(version: i16, link: &mut Link, topic: &Topic) {
     let opening = FetchRequest { session_epoch: 0, ..fetch_request(version, topic, 1, 6) };
     let answer = link.call(version, &opening).await.expect("is answered");

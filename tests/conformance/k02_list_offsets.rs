@@ -56,7 +56,7 @@ fn list_offsets_request(topic: &str, partitions: &[i32], timestamp: i64) -> List
     }
 }
 
-/// Version 0: where segments begin that were last written to in time, and the end of the log.
+/// Version 0 returns the log end and the base offsets of the segments last modified before the timestamp.
 pub(crate) async fn list_segments(link: &mut Link) {
     let topic = create(link, "list-0".into(), 1).await;
     let wanted = |timestamp, max_num_offsets| {

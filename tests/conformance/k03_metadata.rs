@@ -25,7 +25,7 @@ pub(crate) async fn metadata(version: i16, link: &mut Link) {
     assert_eq!(answer.topics.len(), 1);
     check_topic(version, &answer.topics[0], &topic, broker.node_id.0);
 
-    // All topics; none; one that is made by asking for it; one that must not be.
+    // All topics, no topic, one that is auto-created, and one that must not be.
     let all = if version == 0 { Some(Vec::new()) } else { None };
     let answer = link.call(version, &MetadataRequest { topics: all, ..Default::default() }).await.expect("is answered");
     assert!(answer.topics.iter().any(|found| found.name.as_deref() == Some(&*topic.name)));

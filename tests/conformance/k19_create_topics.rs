@@ -10,7 +10,7 @@ use crate::wanted_topic;
 pub(crate) async fn create_topics(version: i16, link: &mut Link) {
     let name = format!("create-{version}");
     let request = |topic, validate_only| CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only };
-    // Only looked at, then made, then there.
+    // Validate only, then create, then create a duplicate.
     for (validate_only, code) in
         [(true, ErrorCode::NONE), (false, ErrorCode::NONE), (false, ErrorCode::TOPIC_ALREADY_EXISTS)]
     {

@@ -23,7 +23,7 @@ pub(crate) async fn delete_records(version: i16, link: &mut Link) {
     append(link, &topic, 0, "new").await;
     for (name, offset, low_watermark, code) in [
         (&*topic.name, 4, 4, ErrorCode::NONE),
-        // What is gone already is no mistake.
+        // Deleting records that are already gone is no error.
         (&*topic.name, 2, 4, ErrorCode::NONE),
         (&*topic.name, 7, -1, ErrorCode::OFFSET_OUT_OF_RANGE),
         (&*topic.name, -2, -1, ErrorCode::OFFSET_OUT_OF_RANGE),

@@ -9,7 +9,7 @@ use crate::{append, create, text};
 pub(crate) async fn offset_for_leader_epoch(version: i16, link: &mut Link) {
     let topic = create(link, format!("epoch-{version}"), 1).await;
     append(link, &topic, 0, "first").await;
-    // Version 0 does not tell the epoch, and 2 is the first that says which one the client believes in.
+    // Version 0 does not return the epoch. Version 2 adds the client's current leader epoch.
     let known = (ErrorCode::NONE, if version >= 1 { 0 } else { -1 }, 3);
     let believed = if version >= 2 { (ErrorCode::UNKNOWN_LEADER_EPOCH, -1, -1) } else { known };
     for (name, current_leader_epoch, leader_epoch, expected) in [

@@ -43,7 +43,7 @@ pub(crate) async fn add_partitions(version: i16, link: &mut Link) {
     assert_eq!(read_committed(link, &topic).await.high_watermark, Offset(2));
 }
 
-/// What the leader of a partition asks for a producer that writes there.
+/// Sends the requests with which a partition leader verifies or adds a partition for a producer.
 async fn call_as_leader(version: i16, link: &mut Link) {
     let topic = create(link, format!("claim-{version}"), 2).await;
     let producer = producer(link, format!("claim-{version}")).await;

@@ -18,7 +18,7 @@ pub(crate) async fn end_txn(version: i16, link: &mut Link) {
     assert_eq!(nothing.error_code, ErrorCode::INVALID_TXN_STATE);
     for (offset, committed) in [(0, true), (2, false)] {
         let sequence = if raises { 0 } else { i32::try_from(offset / 2).expect("is small") };
-        // The transaction before may still be being ended.
+        // The previous transaction may still be completing.
         loop {
             let written = if raises {
                 write(link, PRODUCE_ADDING, &producer, &topic, sequence).await

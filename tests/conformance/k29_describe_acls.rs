@@ -6,7 +6,7 @@ use corelane_simulation::client::Link;
 
 use crate::administration::{ANY, LITERAL};
 
-/// Nobody decides who may do what, so nothing of it is told or taken.
+/// The broker has no authorizer here, so it neither lists nor accepts ACLs.
 pub(crate) async fn describe_acls(version: i16, link: &mut Link) {
     let request = DescribeAclsRequest {
         resource_type_filter: ANY,

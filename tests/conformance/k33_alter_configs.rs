@@ -29,7 +29,7 @@ pub(crate) async fn alter_configs(version: i16, link: &mut Link) {
         assert_eq!((found.resource_type, &*found.resource_name), (TOPIC, resource));
         assert_eq!(setting(link, TOPIC, &topic.name, "flush.ms").await.map(|(_, source)| source), Some(5));
     }
-    // Everything that is not named gets its default, so also what the topic was made with.
+    // Every setting that is not named returns to its default, including those given at creation.
     let answer = link.call(version, &request(&topic.name, "flush.ms", Some("7"), false)).await.expect("is answered");
     assert_eq!(answer.responses[0].error_code, ErrorCode::NONE);
     assert_eq!(setting(link, TOPIC, &topic.name, "flush.ms").await, Some((Some("7".to_owned()), 1)));

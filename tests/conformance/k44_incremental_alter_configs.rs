@@ -38,7 +38,7 @@ pub(crate) async fn incremental_alter_configs(version: i16, link: &mut Link) {
     assert_eq!(alter(link, TOPIC, &name, APPEND, "flush.ms", Some("7")).await, ErrorCode::INVALID_CONFIG);
     assert_eq!(alter(link, TOPIC, &name, 9, "flush.ms", Some("7")).await, ErrorCode::INVALID_REQUEST);
 
-    // A broker's own setting acts on its topics, and is told as what it is.
+    // A broker's setting applies to its topics, and is reported with the broker as its source.
     let node = NODE.to_string();
     assert_eq!(alter(link, BROKER, "", SET, "log.segment.bytes", Some("2000000")).await, ErrorCode::NONE);
     assert_eq!(setting(link, TOPIC, &name, "segment.bytes").await, Some((Some("2000000".to_owned()), 3)));

@@ -13,7 +13,7 @@ pub(crate) async fn describe_producers(version: i16, link: &mut Link) {
     let request = DescribeProducersRequest { topics: vec![requested] };
     let answer = link.call(version, &request).await.expect("is answered");
     let [here, none] = answer.topics[0].partitions.as_slice() else { panic!("two partitions were asked for") };
-    // A batch without a producer id leaves nobody to tell of; tests/protocol has one with an id.
+    // A batch without a producer id leaves no producer state; tests/protocol covers a batch with an id.
     assert_eq!((here.partition_index, here.error_code, here.active_producers.len()), (0, ErrorCode::NONE, 0));
     assert_eq!(none.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
 }

@@ -9,7 +9,7 @@ use crate::consumer_groups::of_one;
 use crate::text;
 
 const SAME_SINCE_ALWAYS: i16 = 0;
-/// The bits of `describe` and others: what may be done with a group.
+/// Bits of the authorized operations of a group.
 const DESCRIBE: i32 = 1 << 8;
 
 async fn described(link: &mut Link, version: i16, group: &str) -> DescribedGroup {

@@ -1,5 +1,5 @@
-//! What ApiVersions advertises is true: every key in every version, asked with a valid request, answers in that version
-//! and means what Apache Kafka's answer means.
+//! Checks every API version that ApiVersions advertises: a valid request gets a response in that version, with the same
+//! meaning as Apache Kafka's.
 
 mod administration;
 mod consumer_groups;
@@ -84,11 +84,11 @@ use corelane_simulation::client::Link;
 
 /// About when the simulation's wall clock begins.
 const WALL_MS: i64 = 1_750_000_000_000;
-/// Kafka's way to say that operations were not asked for.
+/// Kafka's value for authorized operations that were not requested.
 const NO_OPERATIONS: i32 = i32::MIN;
-/// All that may be done with a topic: read, write, create, delete, alter, describe, and the same with its configs.
+/// All operations on a topic: read, write, create, delete, alter, describe, describe configs and alter configs.
 const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
-/// All that may be done with a cluster.
+/// All operations on a cluster.
 const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
 
 /// Asks the broker for everything that it advertises.
@@ -97,7 +97,7 @@ fn every_advertised_version_answers_as_it_should() {
     for shards in [1, 2] {
         with_broker(3, shards, |clients| async move {
             let advertised = advertised(&clients).await;
-            // These two are advertised where there is an admin plane: tests/monitoring asks them with real clients.
+            // These two need an admin plane. tests/monitoring covers them with real clients.
             let telemetry = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
             let covered = SERVED.iter().filter(|(key, _)| !telemetry.contains(key));
             let covered: BTreeMap<i16, (i16, i16)> =
@@ -121,7 +121,7 @@ async fn advertised(clients: &Clients) -> BTreeMap<i16, (i16, i16)> {
     answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect()
 }
 
-/// One conversation about one API in one version.
+/// Runs the test of one API in one version.
 async fn check_version(clients: &Clients, key: ApiKey, version: i16, mut link: Link) {
     let link = &mut link;
     match key {
@@ -210,7 +210,6 @@ fn text(text: &str) -> KafkaString {
     text.to_owned().into()
 }
 
-/// A topic, as it was made.
 struct Topic {
     name: String,
     id: Uuid,
@@ -261,7 +260,7 @@ fn produce_request(version: i16, topic: &Topic, index: i32, records: Bytes, acks
     }
 }
 
-/// Appends a batch in the newest version; its base offset.
+/// Appends a batch with the newest version, and returns its base offset.
 async fn append(link: &mut Link, topic: &Topic, index: i32, value: &str) -> i64 {
     let answer = link.call(13, &produce_request(13, topic, index, batch(value), -1)).await.expect("is answered");
     let part = &answer.responses[0].partition_responses[0];

@@ -1,4 +1,4 @@
-//! What conversations about logins and delegation tokens share.
+//! Fixtures for the tests of logins and delegation tokens.
 
 use corelane_core::protocol::ErrorCode;
 

@@ -1,7 +1,7 @@
-//! Conversations about transactions.
+//! Fixtures for the tests of transactions.
 //!
-//! Each plays the whole life of one, with the API in question in the version in question and the others in versions that
-//! go with it: what a client adds itself before Produce 12 and TxnOffsetCommit 5, the broker adds from then on.
+//! Each test runs a whole transaction, with the API under test in the given version and the others in matching
+//! versions. Before Produce 12 and TxnOffsetCommit 5 the client adds partitions; from then on the broker does.
 
 use bytes::Bytes;
 use corelane_core::base::{ProducerEpoch, ProducerId, Sequence, Timestamp};
@@ -55,7 +55,7 @@ pub(crate) async fn init(
         transaction_timeout_ms: timeout_ms,
         ..Default::default()
     };
-    // The coordinator was made just now, and reads its log.
+    // The coordinator was just created, and is still loading its log.
     loop {
         let answer = link.call(version, &request).await.expect("is answered");
         if answer.error_code != ErrorCode::COORDINATOR_LOAD_IN_PROGRESS {
@@ -134,7 +134,7 @@ pub(crate) async fn end(link: &mut Link, version: i16, producer: &Producer, comm
     link.call(version, &request).await.expect("is answered")
 }
 
-/// What a reader of committed data gets once nothing is open any more.
+/// Fetches with read_committed once no transaction is open.
 pub(crate) async fn read_committed(link: &mut Link, topic: &Topic) -> fetch_response::PartitionData {
     loop {
         let request = FetchRequest { isolation_level: 1, ..fetch_request(12, topic, 0, 0) };
@@ -214,7 +214,7 @@ pub(crate) async fn commit_offsets(link: &mut Link, name: String, (add_version, 
         let answer = link.call(add_version, &add(&producer)).await.expect("is answered");
         assert_eq!(answer.error_code, ErrorCode::NONE);
     }
-    // As clients do: now they have something for the coordinator of the group.
+    // Clients look up the group coordinator at this point.
     let request = FindCoordinatorRequest { coordinator_keys: vec![text(&name)], ..Default::default() };
     assert_eq!(link.call(6, &request).await.expect("is answered").coordinators[0].error_code, ErrorCode::NONE);
     loop {

@@ -1,4 +1,4 @@
-//! A client that makes a topic, lets it grow, deletes it and makes it anew under its name, again and again.
+//! A client that repeatedly creates a topic, adds partitions, deletes it and creates it again under the same name.
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
@@ -20,7 +20,6 @@ const BATCHES: usize = 2;
 /// Wait for records that must be there.
 const FETCH_WAIT_MS: i32 = 1;
 
-/// The client.
 pub(crate) struct Administrator {
     pub(crate) clients: Clients,
     pub(crate) random: Random,
@@ -30,7 +29,7 @@ pub(crate) struct Administrator {
 }
 
 impl Administrator {
-    /// So many lives of the topic; the last one is left.
+    /// Runs the planned number of topic lifetimes. The last topic is not deleted.
     pub(crate) async fn run(mut self, plan: &Plan) {
         for life in 1..=plan.changes {
             let durability = if self.random.chance(500) { Durability::Strict } else { Durability::Plain };
@@ -66,7 +65,7 @@ impl Administrator {
         producer.run(&Plan { batches: BATCHES, pause_ms_max: 0, ..plan.clone() }).await;
     }
 
-    /// Shows itself the beginning of the first partition, which must not be that of an earlier life.
+    /// Reads the start of the first partition, which must not hold records of an earlier topic of that name.
     async fn look(&mut self) {
         let mut session = self.clients.connect().await;
         let Ok(part) = fetch(&mut session.link, (NAME, 0), 0, FETCH_WAIT_MS).await else { return };
@@ -102,7 +101,7 @@ impl Administrator {
             let result = &response.results[0];
             match result.error_code {
                 code if code.is_none() => break,
-                // Done for the process before, which did not come to say so.
+                // The previous process did it, and crashed before it responded.
                 ErrorCode::INVALID_PARTITIONS => {
                     let Ok(topics) = describe(&mut session.link).await else { continue };
                     if topics.get(NAME).is_some_and(|(_, partitions)| *partitions == count) {
@@ -132,7 +131,7 @@ impl Administrator {
             let Ok(response) = session.link.call(DELETE_TOPICS_VERSION, &request).await else { continue };
             match response.responses[0].error_code {
                 code if code.is_none() => break,
-                // Done for the process before, which did not come to say so.
+                // The previous process did it, and crashed before it responded.
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => break,
                 code => {
                     if !self.may_try_again("delete", code).await {

@@ -1,7 +1,7 @@
 //! The broker of this project, as a process on a simulated machine.
 //!
-//! The server is generic over `Sys`, so it becomes machine code in the crate that first runs it on the simulation. Behind
-//! this function, which is not generic, that happens once and not in each test.
+//! The server is generic over `Sys`, so it is compiled in the crate that first runs it on the simulation. This function
+//! is not generic, so that happens once and not in each test.
 
 use std::future::Future;
 use std::pin::Pin;

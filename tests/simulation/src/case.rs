@@ -1,5 +1,5 @@
-//! One case: a plan of what clients do, a broker that crashes on the way and is started again, and the comparison of
-//! what it promised with what is left. A case is its values: the same ones give the same course, to the last byte.
+//! A single-node test case: clients run a plan, the broker crashes and restarts, and its promises are compared with the
+//! surviving data. Equal cases give identical runs.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -34,41 +34,39 @@ const RESTART_MS: u64 = 10;
 /// Violations that a report spells out.
 const VIOLATIONS_SHOWN_MAX: usize = 10;
 
-/// A crash, so many points of the disk after the machine was last started.
+/// A crash at a disk point, counted from the last start of the machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CrashAt {
     /// The point; see [`Disk`](crate::disk::Disk).
     pub point: u64,
-    /// Its kind.
     pub crash: Crash,
 }
 
-/// All that decides a course of events.
+/// All inputs of a run.
 #[derive(Debug, Clone)]
 pub struct Case {
-    /// Order, durations, what survives.
+    /// Determines scheduling, latencies, and the data that survives a crash.
     pub seed: u64,
     /// Shards of the node.
     pub shards: u16,
-    /// What clients do.
     pub plan: Plan,
     /// Settings of the broker, beside those that every case has.
     pub settings: Vec<(&'static str, &'static str)>,
-    /// Crashes, one for each process in turn; the one after the last is let be.
+    /// One crash for each successive process. The process after the last one runs undisturbed.
     pub crashes: Vec<CrashAt>,
-    /// What is done to the machine after the first clean stop, beside the broker.
+    /// Changes the machine's files after the first clean stop.
     pub tamper: Option<fn(&Machine)>,
-    /// Crashes after that, for each process in turn.
+    /// One crash for each successive process after that stop.
     pub last_crashes: Vec<CrashAt>,
-    /// What the disk does wrong until the first clean stop.
+    /// Disk faults, in effect until the first clean stop.
     pub faults: Faults,
-    /// The defect that is to be found.
+    /// A defect that the checks must find.
     pub planted: Planted,
-    /// Virtual time after which it is stuck.
+    /// Virtual time after which the run counts as stuck.
     pub limit_ms: u64,
 }
 
-/// How a case went.
+/// The result of one case.
 pub struct Report {
     /// Points that the disk passed until the clean stop, crashes included.
     pub points: u64,
@@ -76,11 +74,11 @@ pub struct Report {
     pub last_points: u64,
     /// Hash and number of the trace's lines.
     pub trace: (u64, u64),
-    /// Everything that was wrong; empty is good.
+    /// Empty if the case passed.
     pub violations: Vec<String>,
-    /// How many records were left.
+    /// Number of surviving records.
     pub records: usize,
-    /// How many of each topic.
+    /// The same by topic.
     pub records_of: BTreeMap<&'static str, usize>,
     /// How many processes there were up to the first clean stop.
     pub processes: u64,
@@ -118,7 +116,6 @@ impl fmt::Display for Report {
 }
 
 impl Case {
-    /// Runs it.
     #[must_use]
     pub fn run(&self) -> Report {
         let simulation = Simulation::new(self.seed);
@@ -154,14 +151,14 @@ impl Case {
     }
 }
 
-/// How many cases went.
+/// The combined result of several cases.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Records that were left, of all cases together.
     pub records: usize,
     /// Crashes that were reached.
     pub crashes: u64,
-    /// The cases with violations, in the order in which they were given, and what is to be said of each.
+    /// A description of each failed case, by its index.
     pub failures: BTreeMap<usize, String>,
 }
 
@@ -220,7 +217,7 @@ async fn course(broker: Broker, case: Case) -> Left {
         return Left::default();
     }
 
-    // Once more, undisturbed, to see what is left.
+    // Restart without faults, and read the surviving data.
     broker.machine.let_be();
     broker.machine.set_faults(Faults::default());
     broker.clients_done.lower();
@@ -231,7 +228,7 @@ async fn course(broker: Broker, case: Case) -> Left {
     let (clients, filled, finished) = (broker.clients.clone(), Rc::clone(&left), broker.clients_done.clone());
     executor.spawn_client("last reader", async move {
         let mut all = clients.read_all(transactions).await;
-        // A crash ends its connection; then it begins again.
+        // A crash breaks the reader's connection, so it starts over.
         while all.faults.iter().any(|fault| fault.contains(CONNECTION_BROKE)) {
             all = clients.read_all(transactions).await;
         }
@@ -250,9 +247,9 @@ struct Broker {
     shards: u16,
     settings: Vec<(&'static str, &'static str)>,
     disk_fails: bool,
-    /// The clients need it no longer: it is to stop.
+    /// Raised when the clients have finished, so that the node stops.
     clients_done: Signal,
-    /// It could not be started: there is no point in going on.
+    /// The node failed to start, which ends the run.
     failed: Rc<Cell<bool>>,
     stopped_at: Rc<Cell<u64>>,
     stopped_in: Rc<Cell<u64>>,
@@ -321,7 +318,7 @@ impl Broker {
                 let result = broker::run(sys, settings, stop, Signal::default()).await;
                 match result {
                     Err(error) if leads && broker.disk_fails => {
-                        // A disk that fails is a reason not to start or not to stop cleanly; it is mended then.
+                        // A failing disk excuses a failed start or stop. The disk is repaired then.
                         broker.machine.set_faults(Faults::default());
                         broker.note(format_args!("the node ended: {error}"));
                     }
@@ -344,7 +341,7 @@ impl Broker {
     }
 }
 
-/// What a node is started with: its data in `/data/corelane`, listening on one address.
+/// Settings of a node with its data in `/data/corelane` and one listener.
 ///
 /// # Panics
 /// If one of the settings is not Kafka's or ours.

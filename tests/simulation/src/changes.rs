@@ -1,4 +1,4 @@
-//! Waiting until something that others change is as one wants it.
+//! A condition variable for simulated tasks.
 
 use std::cell::RefCell;
 use std::future::poll_fn;
@@ -9,7 +9,7 @@ use corelane_core::base::Monotonic;
 
 use crate::executor::{Executor, Group};
 
-/// Wakes everybody who waits, at each change. A clone is the same.
+/// Wakes all waiters at each change. Clones share their state.
 #[derive(Clone)]
 pub struct Changes {
     executor: Executor,
@@ -17,18 +17,17 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// Nobody waits yet.
     #[must_use]
     pub fn new(executor: &Executor) -> Self {
         Self { executor: executor.clone(), waiting: Rc::default() }
     }
 
-    /// Something has changed.
+    /// Wakes all waiters.
     pub fn announce(&self) {
         self.waiting.take().into_iter().for_each(Waker::wake);
     }
 
-    /// Resolves with what `ready` returns once that is something, or with `None` at the deadline.
+    /// Resolves with the first `Some` that `ready` returns, or with `None` at the deadline.
     pub async fn wait<T>(&self, deadline: Option<Monotonic>, mut ready: impl FnMut() -> Option<T>) -> Option<T> {
         if let Some(deadline) = deadline {
             let changes = self.clone();

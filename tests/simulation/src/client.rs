@@ -1,4 +1,4 @@
-//! A client's connection, for tests: requests of any version out, answers in.
+//! A test client's connection, which sends requests of any version.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -10,12 +10,12 @@ use corelane_core::protocol::{ApiKey, Message, Request};
 
 use crate::network::{End, Network};
 
-/// Longest answer that is taken.
+/// Largest accepted response.
 const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Wait before a broker that is not there is tried again.
 const RETRY_MS: u64 = 3;
 
-/// The connection ended; what was not answered may or may not have been done.
+/// The connection ended. Unanswered requests may or may not have taken effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Lost;
 
@@ -100,7 +100,7 @@ impl Link {
     /// The connection is gone.
     ///
     /// # Panics
-    /// If what comes is not that answer: the broker is at fault.
+    /// If the next frame is not that response, which is a bug in the broker.
     pub async fn answer<R: Request>(&mut self) -> Result<R::Response, Lost> {
         let frame = self.frame().await?;
         let (correlation_id, api, version) = self.in_flight.pop_front().expect("something was asked");
@@ -139,7 +139,7 @@ impl Link {
         }
     }
 
-    /// Ends the connection without a word, as a client that dies.
+    /// Resets the connection, like a client that dies.
     pub fn reset(&self) {
         self.network.reset(&self.end);
     }

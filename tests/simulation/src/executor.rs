@@ -34,7 +34,6 @@ impl Group {
 
 /// Why a run ended without a result.
 pub struct Stuck {
-    /// What went wrong.
     pub reason: String,
     /// Names of the tasks that were still waiting.
     pub waiting: Vec<String>,
@@ -53,7 +52,7 @@ type TaskId = u64;
 struct Task {
     name: String,
     group: Group,
-    /// Taken out while it is polled.
+    /// `None` while it is being polled.
     future: Option<Pin<Box<dyn Future<Output = ()>>>>,
     waker: Waker,
 }
@@ -99,7 +98,7 @@ impl PartialOrd for Event {
 }
 
 impl Ord for Event {
-    /// The earliest is the greatest, as the heap wants it.
+    /// Reversed, because the heap pops the greatest.
     fn cmp(&self, other: &Self) -> Ordering {
         (other.due_ns, other.tie).cmp(&(self.due_ns, self.tie))
     }
@@ -118,7 +117,7 @@ struct Inner {
     tasks: RefCell<BTreeMap<TaskId, Task>>,
     ready: Arc<Ready>,
     events: RefCell<BinaryHeap<Event>>,
-    /// Groups that stand still, with the time at which they go on.
+    /// Paused groups, with the time at which they resume.
     paused: RefCell<BTreeMap<Group, u64>>,
     /// Tasks of these groups that could run.
     held_back: RefCell<Vec<TaskId>>,
@@ -151,7 +150,7 @@ impl Executor {
         Monotonic(self.0.now_ns.get())
     }
 
-    /// A group that nobody has yet.
+    /// Allocates a new group.
     #[must_use]
     pub fn group(&self) -> Group {
         let group = self.0.next_group.get();
@@ -237,7 +236,7 @@ impl Executor {
         self.sleep_until(Group::TEST, self.now().plus_ms(ms))
     }
 
-    /// What a future resolves with, or `None` if that takes longer than so many milliseconds.
+    /// The future's output, or `None` after a timeout of `ms`.
     pub async fn within<T>(&self, ms: u64, future: impl Future<Output = T>) -> Option<T> {
         let (mut future, mut late) = (Box::pin(future), Box::pin(self.sleep_ms(ms)));
         std::future::poll_fn(move |context| match future.as_mut().poll(context) {
@@ -247,12 +246,12 @@ impl Executor {
         .await
     }
 
-    /// Has `act` run after each poll and each event.
+    /// Registers `act` to run after each poll and each event.
     pub fn settle_with(&self, act: impl Fn() + 'static) {
         self.0.settle.borrow_mut().push(Rc::new(act));
     }
 
-    /// Has a group's tasks and events wait for a time, as if its thread got no CPU.
+    /// Pauses a group's tasks and events, as if its thread got no CPU.
     pub fn pause(&self, group: Group, ms: u64) {
         let until_ns = self.now().plus_ms(ms).0;
         self.0.paused.borrow_mut().insert(group, until_ns);
@@ -260,7 +259,7 @@ impl Executor {
         self.after(Group::TEST, ms * 1_000_000, move || executor.resume(until_ns));
     }
 
-    /// Lets the groups go on whose time has come.
+    /// Resumes the groups whose pause is over.
     fn resume(&self, now_ns: u64) {
         self.0.paused.borrow_mut().retain(|_, until_ns| *until_ns > now_ns);
         for id in self.0.held_back.take() {
@@ -269,7 +268,7 @@ impl Executor {
         }
     }
 
-    /// When a group goes on, if it stands still.
+    /// The end of a group's pause, if it is paused.
     fn paused_until_ns(&self, group: Group) -> Option<u64> {
         self.0.paused.borrow().get(&group).copied().filter(|until_ns| *until_ns > self.0.now_ns.get())
     }
@@ -279,14 +278,14 @@ impl Executor {
         self.retain(|other| other != group);
     }
 
-    /// Ends everything; the world would keep itself alive otherwise.
+    /// Drops all tasks and events, which would otherwise form reference cycles.
     pub fn clear(&self) {
         self.retain(|_| false);
         self.0.settle.borrow_mut().clear();
     }
 
     fn retain(&self, keep: impl Fn(Group) -> bool) {
-        // What is dropped may reach back into the executor, so nothing is borrowed while it is.
+        // Destructors may call back into the executor, so nothing is borrowed while they run.
         let tasks: Vec<Task> =
             self.0.tasks.borrow_mut().extract_if(.., |_, task| !keep(task.group)).map(|(_, t)| t).collect();
         let (kept, dropped): (Vec<Event>, Vec<Event>) =
@@ -364,7 +363,7 @@ impl Executor {
             self.0.held_back.borrow_mut().push(id);
             return;
         }
-        // Woken after its end is no fault.
+        // A task may be woken after it has finished.
         let Some((mut future, waker)) = self.0.tasks.borrow_mut().get_mut(&id).and_then(|task| {
             let future = task.future.take()?;
             Some((future, task.waker.clone()))
@@ -385,7 +384,7 @@ fn panic_text(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().map(ToString::to_string)).unwrap_or_default()
 }
 
-/// Where the result of an operation is laid for the one future that waits for it. A clone is the same slot.
+/// Passes the result of an operation to the one future that waits for it. Clones share the slot.
 pub struct Slot<T>(Rc<RefCell<SlotState<T>>>);
 
 struct SlotState<T> {
@@ -406,7 +405,7 @@ impl<T> Clone for Slot<T> {
 }
 
 impl<T> Slot<T> {
-    /// Lays the value down and wakes who waits.
+    /// Stores the value and wakes the waiter.
     pub fn fill(&self, value: T) {
         let mut state = self.0.borrow_mut();
         state.value = Some(value);
@@ -421,7 +420,6 @@ impl<T> Slot<T> {
         self.0.borrow_mut().value.take()
     }
 
-    /// As a future's poll.
     pub fn poll(&self, context: &mut Context<'_>) -> Poll<T> {
         let mut state = self.0.borrow_mut();
         match state.value.take() {

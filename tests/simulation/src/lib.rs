@@ -1,9 +1,9 @@
-//! The world outside the broker, imitated: one seed is one course of events, to the last byte.
+//! A deterministic simulation of the broker's environment: the same seed gives the same run, to the last byte.
 //!
-//! [`sys::SimulatedSys`] is the second implementation of [`corelane_server::sys::Sys`], on a [`machine::Machine`] with
-//! a [`disk`] that can lose power and a memory [`network`], under an [`executor`] with a virtual clock. So the broker's
-//! own flows run here, can be cut short at each disk operation, and what the clients were told can be compared with
-//! what is left. A failing seed is the bug report.
+//! [`sys::SimulatedSys`] implements [`corelane_server::sys::Sys`] on a [`machine::Machine`] with a [`disk`] that can
+//! lose power and an in-memory [`network`], under an [`executor`] with a virtual clock. So the broker's own code runs
+//! here and can be crashed at each disk operation. The responses that clients got are then compared with the surviving
+//! data. A failing seed is the bug report.
 //!
 //! [`cluster`] runs several brokers under a model of Kafka's [`controller`]s, and cuts the links between them.
 

@@ -40,7 +40,6 @@ impl Simulation {
         Self { executor, network, seed, machines: RefCell::default() }
     }
 
-    /// What decides its course.
     #[must_use]
     pub fn seed(&self) -> u64 {
         self.seed
@@ -66,7 +65,7 @@ impl Simulation {
             name: name.into(),
             address: IpAddr::V4(Ipv4Addr::new(10, 0, 0, number)),
         }));
-        // Weak: the executor would keep the machine and the machine the executor alive.
+        // A strong reference would form a cycle between the executor and the machine.
         let settled = Rc::downgrade(&machine.0);
         self.executor.settle_with(move || Machine::settle(&settled));
         self.machines.borrow_mut().push(machine.clone());
@@ -132,7 +131,7 @@ pub(crate) struct ProcessInner {
     pub(crate) mailboxes: RefCell<Mailboxes<Mail>>,
     /// Disk operations that are under way, which outlive the shard that asked for them.
     pub(crate) operations: Group,
-    /// One a shard.
+    /// One for each shard.
     groups: Vec<Group>,
     /// False from the instant of the crash on, while the task that met it may still be running.
     pub(crate) alive: Cell<bool>,
@@ -176,7 +175,7 @@ impl Machine {
         self.0.mail_count.get()
     }
 
-    /// Has some messages between its shards take longer than a round trip to a client.
+    /// Makes some messages between its shards take longer than a round trip to a client.
     pub fn stall_mail(&self) {
         self.0.stalls_mail.set(true);
     }
@@ -193,8 +192,7 @@ impl Machine {
         self.0.address
     }
 
-    /// Has its processes stand still for a time, as if they got no CPU. What they have asked of the disk and the network
-    /// goes on meanwhile.
+    /// Pauses its processes, as if they got no CPU. Their pending disk and network operations continue.
     pub fn pause(&self, ms: u64) {
         self.0.executor.trace(format_args!("{}: processes stand still for {ms} ms", self.0.name));
         for process in self.0.processes.borrow().iter() {
@@ -208,7 +206,7 @@ impl Machine {
         !self.0.processes.borrow().is_empty()
     }
 
-    /// Puts an empty disk in the place of the old one. No process may run.
+    /// Replaces the disk with an empty one. No process may be running.
     ///
     /// # Panics
     /// If one does.
@@ -220,28 +218,28 @@ impl Machine {
         self.0.modified.borrow_mut().clear();
     }
 
-    /// Has the machine crash when its disk reaches that point; see [`Disk`].
+    /// Schedules a crash at that point of the disk; see [`Disk`].
     pub fn crash_at(&self, point: u64, crash: Crash) {
         self.0.disk.borrow_mut().crash_at(point, crash);
     }
 
-    /// Has a fault strike as soon as the process has cut synced bytes off a segment.
+    /// Injects a fault as soon as the process has truncated synced bytes of a segment.
     pub fn after_truncation(&self, fault: AfterTruncation) {
         self.0.disk.borrow_mut().after_truncation = Some(fault);
     }
 
-    /// Whether [`after_truncation`](Self::after_truncation) still waits for a cut.
+    /// Whether [`after_truncation`](Self::after_truncation) still waits for a truncation.
     #[must_use]
     pub fn awaits_truncation(&self) -> bool {
         self.0.disk.borrow().after_truncation.is_some()
     }
 
-    /// Takes back what was asked of [`crash_at`](Self::crash_at) and was not reached.
+    /// Cancels a crash that [`crash_at`](Self::crash_at) scheduled and that was not reached.
     pub fn let_be(&self) {
         self.0.disk.borrow_mut().let_be();
     }
 
-    /// Has the machine crash now.
+    /// Crashes the machine now.
     pub fn crash(&self, crash: Crash) {
         self.0.disk.borrow_mut().crash_now(crash);
         self.0.processes.borrow().iter().for_each(|process| process.0.alive.set(false));
@@ -265,18 +263,18 @@ impl Machine {
         self.0.disk.borrow().failed_at()
     }
 
-    /// Sets what the disk does wrong from now on.
+    /// Sets the disk's faults from now on.
     pub fn set_faults(&self, faults: Faults) {
         self.0.disk.borrow_mut().faults = faults;
     }
 
-    /// Has the disk be full from now on, but for what is removed.
+    /// Makes the disk full. Removing files still frees space.
     pub fn fill_disk(&self) {
         let mut disk = self.0.disk.borrow_mut();
         disk.faults.blocks_bytes = Some(disk.taken_bytes());
     }
 
-    /// Gives the disk room again.
+    /// Undoes [`fill_disk`](Self::fill_disk).
     pub fn free_disk(&self) {
         self.0.disk.borrow_mut().faults.blocks_bytes = None;
     }
@@ -286,7 +284,7 @@ impl Machine {
         self.0.disk.borrow_mut().planted = planted;
     }
 
-    /// A number that differs from one boot of the machine to the next: what `/proc/sys/kernel/random/boot_id` is.
+    /// A number that changes with each boot, like `/proc/sys/kernel/random/boot_id`.
     #[must_use]
     pub fn boot(&self) -> u64 {
         self.0.boots.get()
@@ -304,7 +302,7 @@ impl Machine {
         self.0.disk.borrow().synced_contents(path.as_ref())
     }
 
-    /// Writes a file, or removes it if there are no contents, durably, as the machine's owner does beside the broker.
+    /// Durably writes a file, or removes it if there are no contents, bypassing the broker.
     ///
     /// # Panics
     /// If its directory is missing.
@@ -319,7 +317,7 @@ impl Machine {
         entries.into_iter().map(|entry| entry.name).collect()
     }
 
-    /// Makes a directory, durable, as the machine's owner does before the broker is ever started.
+    /// Durably creates a directory, as an operator does before the first start.
     ///
     /// # Panics
     /// If its parent is missing.
@@ -370,7 +368,7 @@ impl Process {
         u16::try_from(self.0.groups.len()).expect("was made from one")
     }
 
-    /// How it ended, once it has. One task may ask.
+    /// Waits for the end of the process. Only one task may call this.
     pub async fn ended(&self) -> Ended {
         self.0.ended.clone().wait().await
     }

@@ -12,12 +12,12 @@ use crate::random::Random;
 pub struct Mailboxes<M> {
     shards: usize,
     rings: Vec<Ring<M>>,
-    /// Who waits for mail, for each shard.
+    /// The waker of each shard that waits for a message.
     readers: Vec<Option<Waker>>,
 }
 
 struct Ring<M> {
-    /// Each with the time at which it is there.
+    /// Each with its delivery time.
     messages: VecDeque<(Monotonic, M)>,
     writers: Vec<Waker>,
 }
@@ -39,7 +39,7 @@ impl<M> Mailboxes<M> {
         &mut self.rings[usize::from(from.0) * self.shards + usize::from(to.0)]
     }
 
-    /// Puts a message into a ring, there from `due` on and not before those that are in it.
+    /// Enqueues a message. It is delivered from `due` on, and after the earlier ones.
     ///
     /// # Errors
     /// Gives it back if the ring is full.
@@ -68,7 +68,7 @@ impl<M> Mailboxes<M> {
         Poll::Pending
     }
 
-    /// Shards whose ring to this one has a message that is there.
+    /// Shards whose ring to this one has a message that is due.
     fn senders(&mut self, to: ShardId, now: Monotonic) -> impl Iterator<Item = ShardId> {
         let shards = u16::try_from(self.shards).expect("was made from one");
         (0..shards)
@@ -76,12 +76,12 @@ impl<M> Mailboxes<M> {
             .filter(move |from| self.ring(*from, to).messages.front().is_some_and(|(due, _)| *due <= now))
     }
 
-    /// Whether a message to a shard is there.
+    /// Whether a message to a shard is due.
     pub fn has_mail(&mut self, to: ShardId, now: Monotonic) -> bool {
         self.senders(to, now).next().is_some()
     }
 
-    /// Waits for the next message to a shard, from whichever ring the draw says.
+    /// Waits for the next message to a shard, from a randomly chosen ring.
     pub fn poll_mail(
         &mut self,
         to: ShardId,

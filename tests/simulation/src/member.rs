@@ -1,11 +1,11 @@
 //! Members of a group of the consumer protocol (KIP-848), which come, go and come back while the broker is killed.
 //!
-//! | told | survives a kill |
+//! | response | guarantee after a kill |
 //! | --- | --- |
-//! | an epoch and an assignment | the member is one, in that epoch or one behind it, and nobody else gets what it has |
-//! | a leave was answered | the member is none any more, or keeps its place, as it asked |
+//! | an epoch and an assignment | the member stays, in that epoch or a later one, and no other gets its partitions |
+//! | a leave was confirmed | the member is gone, or keeps its static membership if it requested that |
 //!
-//! Whatever happened: no partition is read by two at any time, and in the end each is read by one.
+//! In every run, no partition has two readers at any time, and in the end each has one.
 
 use corelane_core::base::Uuid;
 use std::cell::RefCell;
@@ -24,7 +24,7 @@ use crate::promises::Durability;
 use crate::random::Random;
 use crate::workload::{Clients, TopicPlan};
 
-/// What the group reads.
+/// The topic that the group reads.
 const TOPIC: &str = "shared";
 const PARTITIONS: i32 = 5;
 const GROUP: &str = "sharing";
@@ -32,13 +32,13 @@ const LEAVES: i32 = -1;
 const LEAVES_FOR_A_WHILE: i32 = -2;
 /// Longest pause between two heartbeats; a session is many of them.
 const PAUSE_MS_MAX: u64 = 1_500;
-/// How often a member is one.
+/// Number of times that a member joins.
 const LIVES: u64 = 3;
 const BEATS_MAX: u64 = 8;
-/// Heartbeats in which everybody is to have come to the end.
+/// Most heartbeats that the group may need to become stable.
 const SETTLING_BEATS_MAX: usize = 100;
 
-/// Who reads what, of all members.
+/// The partitions that the members currently read.
 #[derive(Default)]
 pub(crate) struct Readers {
     by_partition: BTreeMap<i32, usize>,
@@ -57,19 +57,19 @@ pub(crate) struct Member {
     pub(crate) readers: Rc<RefCell<Readers>>,
 }
 
-/// What it knows of itself while it is a member.
+/// A client's state during one membership.
 struct Life {
     id: String,
     instance: Option<KafkaString>,
     epoch: i32,
     reads: BTreeSet<i32>,
     topic_id: Uuid,
-    /// An answer was lost, or put off: it tells everything.
+    /// A response was lost or had a retriable error, so the next heartbeat carries all fields.
     is_full_heartbeat: bool,
 }
 
 impl Member {
-    /// Until everybody who stays has a part of the topic.
+    /// Runs until every remaining member has a part of the topic.
     pub(crate) async fn run(mut self) {
         let topic =
             TopicPlan { name: TOPIC, partitions: PARTITIONS, durability: Durability::Plain, configs: Vec::new() };
@@ -105,7 +105,7 @@ impl Member {
         self.clients.network.executor().sleep_ms(pause_ms).await;
     }
 
-    /// A connection on which the group's coordinator can be asked.
+    /// Connects to the group's coordinator.
     async fn connect(&self) -> Link {
         loop {
             let mut session = self.clients.connect().await;
@@ -117,7 +117,7 @@ impl Member {
         }
     }
 
-    /// Asks until it is answered with something else than «not now»; whether an answer was lost before.
+    /// Sends heartbeats until the response is not a retriable error. Also returns whether there was a retry.
     async fn call(
         &self,
         link: &mut Link,
@@ -163,7 +163,7 @@ impl Member {
         self.read(life, reads);
     }
 
-    /// It reads these from now on.
+    /// Sets the partitions that this member reads.
     fn read(&self, life: &mut Life, reads: BTreeSet<i32>) {
         let mut readers = self.readers.borrow_mut();
         for index in life.reads.difference(&reads) {
@@ -195,7 +195,7 @@ impl Member {
         }
     }
 
-    /// Goes on until all that stay read everything between them.
+    /// Sends heartbeats until the remaining members together read all partitions.
     async fn settle(mut self, link: &mut Link, mut life: Life) {
         self.readers.borrow_mut().staying += 1;
         for _ in 0..SETTLING_BEATS_MAX {

@@ -1,4 +1,4 @@
-//! The cases that are run: a short life to be cut at every point, and longer ones drawn from a seed.
+//! The test cases: short ones that are crashed at every point, and longer ones drawn from a seed.
 
 use crate::case::{Case, CrashAt};
 use crate::disk::{Crash, Faults, Planted};
@@ -21,8 +21,8 @@ const WIDE_PARTITIONS: i32 = 8;
 /// Segments of a long life hold one batch, two, or more than a producer has in flight.
 const LONG_SEGMENTS_MS: [&str; 3] = ["5", "15", "65"];
 
-/// As much happens to the metadata log as can: a snapshot every few changes, which lets go of several segments, as each has
-/// one change or two.
+/// Settings that keep the metadata log busy. Each segment holds one or two changes, and a snapshot every few changes
+/// deletes several segments.
 pub const RESTLESS_METADATA: [(&str, &str); 4] = [
     ("metadata.log.max.record.bytes.between.snapshots", "1000"),
     ("internal.metadata.log.segment.bytes", "300"),
@@ -38,7 +38,7 @@ fn strict() -> TopicPlan {
     TopicPlan { name: "strict", durability: Durability::Strict, ..plain() }
 }
 
-/// Its segments end so many milliseconds of record time after their beginning; the workload's batches are 10 apart.
+/// A topic whose segments roll after `segment_ms` of record time. The workload's batches are 10 ms apart.
 #[must_use]
 pub fn rolling(durability: Durability, segment_ms: &'static str) -> TopicPlan {
     let name = if durability == Durability::Strict { "rolling-strict" } else { "rolling" };
@@ -83,15 +83,15 @@ pub fn short_life(seed: u64) -> Case {
     }
 }
 
-/// The same with appends of strict topics into the page cache, and a sync after each; else they go past it.
+/// Makes strict topics append through the page cache and sync, instead of writing directly.
 #[must_use]
 pub fn through_the_cache(mut case: Case) -> Case {
     case.settings.push(("corelane.append.engine", "inline"));
     case
 }
 
-/// A short life of appends that go past the page cache into segments of one block, so that what is appended after a start
-/// nearly always finds its block there.
+/// A short case with direct writes into segments of one block, so that an append after a restart nearly always
+/// continues an existing block.
 #[must_use]
 pub fn life_in_blocks(seed: u64) -> Case {
     let mut case = short_life(seed);
@@ -122,8 +122,8 @@ pub fn wide_life(seed: u64) -> Case {
     case
 }
 
-/// A short life of compacted topics, each batch of which is a segment of its own: all that cleaning does is to put segments
-/// together, again and again.
+/// A short case with compacted topics and one segment for each batch. The cleaner only merges segments, again and
+/// again.
 #[must_use]
 pub fn compacted_life(seed: u64) -> Case {
     let mut case = short_life(seed);
@@ -152,7 +152,7 @@ pub fn transactional_life(seed: u64) -> Case {
     case.plan.topics.clear();
     case.plan.producers.clear();
     case.plan.transactions = 4;
-    // Few, because each is a folder that is made at the beginning.
+    // Few partitions, because each is a directory that is created at the start.
     case.settings = vec![("offsets.topic.num.partitions", "1"), ("transaction.state.log.num.partitions", "2")];
     case.limit_ms = TRANSACTIONS_LIMIT_MS;
     case
@@ -165,7 +165,7 @@ pub fn draw_shards(random: &mut Random) -> u16 {
     u16::try_from(1 + bits / 4 % most).expect("is small")
 }
 
-/// Transactions of either kind of client, with kills wherever they fall; all of it is drawn.
+/// Transactions of either kind of client, with kills at random points.
 #[must_use]
 pub fn long_transactional_life(seed: u64) -> Case {
     let mut random = Random::new(seed, "plan of transactions");
@@ -193,7 +193,7 @@ pub fn life_of_members(seed: u64) -> Case {
     case
 }
 
-/// More or fewer members, with kills wherever they fall; all of it is drawn.
+/// A random number of members, with kills at random points.
 #[must_use]
 pub fn long_life_of_members(seed: u64) -> Case {
     let mut random = Random::new(seed, "plan of members");

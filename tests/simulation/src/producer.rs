@@ -1,4 +1,4 @@
-//! A producer: makes its batches beforehand, keeps several in flight, and knows what to make of each answer.
+//! A producer that builds its batches beforehand, keeps several in flight, and checks each response.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ use crate::workload::{Clients, Plan, REJECTIONS_MAX, Way};
 const INIT_PRODUCER_ID_VERSION: i16 = 5;
 const PRODUCE_VERSION: i16 = 9;
 
-/// Bytes of a value that no other begins with.
+/// Length of the prefix that makes a value unique.
 const KEY_BYTES_MAX: usize = 20;
 /// Requests that a producer has in flight; an idempotent one may have no more (KIP-98).
 const PRODUCES_IN_FLIGHT_MAX: usize = 5;
@@ -102,7 +102,7 @@ impl Producer {
         }
     }
 
-    /// Sends each batch once. What came of it nobody tells; a broker that refuses one closes the connection.
+    /// Sends each batch once with acks=0. A broker that rejects one closes the connection.
     async fn send_without_answers(self, unsent: VecDeque<Batch>) {
         let mut unsent = unsent.into_iter().peekable();
         while unsent.peek().is_some() {
@@ -131,7 +131,7 @@ impl Producer {
                 Next::GoOn
             }
             ErrorCode::KAFKA_STORAGE_ERROR if self.disk_fails => Next::GiveUp,
-            // Its earlier batches may be gone with the power, where that was not excluded.
+            // Its earlier batches may be gone after a loss of power, unless the topic is strict.
             ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::UNKNOWN_PRODUCER_ID
                 if promises.may_have_lost(self.partition) || self.disk_fails =>
             {
@@ -187,9 +187,9 @@ impl Producer {
             sequence += i32::try_from(values.len()).expect("is small");
             let mut builder = BatchBuilder::new(options);
             for value in &values {
-                // Records of one batch come from one moment; those of the next from a later one.
+                // Records of one batch share a timestamp, and each batch is later than the one before.
                 let timestamp = Timestamp(1_750_000_000_000) + i64::try_from(number).expect("is small") * 10;
-                // No other record has it: whatever is cleaned, all are left.
+                // Keys are unique, so compaction keeps every record.
                 let key = is_compacted.then(|| value.slice(..KEY_BYTES_MAX.min(value.len())));
                 builder.append(timestamp, key.as_deref(), Some(value), &[]);
             }

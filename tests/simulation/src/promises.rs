@@ -1,6 +1,6 @@
-//! What the broker has told its clients, and whether what is left agrees with it.
+//! The broker's promises to its clients, and their comparison with the surviving data.
 //!
-//! | told | survives a kill | survives a loss of power |
+//! | promise | survives a kill | survives a loss of power |
 //! | --- | --- | --- |
 //! | a record of a plain topic is acknowledged, or was fetched | yes | not promised |
 //! | a record of a strict topic is acknowledged, or was fetched | yes | yes |
@@ -8,8 +8,8 @@
 //! | a topic was deleted | no topic with its id, and none of its records under its name, ever again | likewise |
 //! | a producer id was given out | never given out again | never given out again |
 //!
-//! Whatever is left: offsets have no gap and each has one record, every record is byte for byte one that a producer
-//! sent, and none is there twice, for each value is sent in one batch only and only idempotent producers repeat a batch.
+//! In every run, offsets have no gap and each has one record. Every record equals one that a producer sent. None is
+//! duplicated, because each value is sent in one batch only, and only idempotent producers repeat a batch.
 
 use corelane_core::base::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,16 +46,16 @@ pub enum Evidence {
 struct Topic {
     id: Uuid,
     partitions: i32,
-    /// What it was asked to grow to, which may have been done without an answer.
+    /// The highest requested partition count, which may have taken effect without a response.
     partitions_max: i32,
     durability: Durability,
 }
 
-/// What was told, by whom.
+/// The promises so far, and the process that made each.
 #[derive(Debug, Default)]
 pub struct Promises {
     topics: BTreeMap<&'static str, Topic>,
-    /// By partition and offset: the value, and the process that told it last.
+    /// By partition and offset: the value, and the last process that confirmed it.
     records: BTreeMap<(Partition, i64), (Bytes, Evidence, Incarnation)>,
     sent: BTreeMap<Partition, BTreeSet<Bytes>>,
     /// Ids of topics that were deleted, as the broker said.
@@ -66,7 +66,7 @@ pub struct Promises {
     incarnation: Incarnation,
     /// The last process that ended with a loss of power.
     power_lost: Option<Incarnation>,
-    /// Syncs may fail, and what they lost stays in the page cache until the power goes.
+    /// Syncs may fail. The pages that they lost stay in the page cache until a loss of power.
     syncs_fail: bool,
     violations: Vec<String>,
 }
@@ -86,7 +86,7 @@ impl Promises {
         self.incarnation += 1;
     }
 
-    /// Whether records of a partition that somebody was told of may have been lost so far.
+    /// Whether acknowledged or fetched records of a partition may have been lost so far.
     #[must_use]
     pub fn may_have_lost(&self, partition: Partition) -> bool {
         self.power_lost.is_some_and(|lost| !self.still_promised(partition, lost))
@@ -97,8 +97,8 @@ impl Promises {
         self.syncs_fail = true;
     }
 
-    /// Whether a plain partition may hold what nobody wrote: a start after a kill believes the page cache, as Kafka's does, and
-    /// where a sync has failed the device has something else. A strict one is written again, and never is.
+    /// Whether a plain partition may be corrupt. Recovery after a kill trusts the page cache, as Kafka's does, but
+    /// after a failed sync the device differs from it. A strict partition is rewritten, and is never corrupt.
     #[must_use]
     pub fn may_be_damaged(&self, partition: Partition) -> bool {
         self.syncs_fail && self.may_have_lost(partition)
@@ -126,7 +126,8 @@ impl Promises {
         }
     }
 
-    /// A topic is about to be deleted: nothing of it is promised any more, and nothing of it may come back in the next one.
+    /// A topic is about to be deleted. Its promises end, and none of its records may appear in a later topic of that
+    /// name.
     pub fn deleting(&mut self, name: &'static str) {
         if let Some(topic) = self.topics.remove(name) {
             self.doomed.insert(name, topic.id);
@@ -183,7 +184,7 @@ impl Promises {
                 text(&value)
             ));
         }
-        // What an old process told and a newer one confirmed is the newer one's promise.
+        // A record that a newer process confirmed counts as that process's promise.
         let latest = self.records.get(&(partition, offset)).map_or(by, |(_, _, since)| by.max(*since));
         self.records.insert((partition, offset), (value, evidence, latest));
     }
@@ -193,12 +194,12 @@ impl Promises {
         strict || self.power_lost.is_none_or(|lost| by > lost)
     }
 
-    /// Something else that must not be.
+    /// Records a violation that a client found.
     pub fn violation(&mut self, what: String) {
         self.violations.push(what);
     }
 
-    /// Everything that is wrong, given all that is left.
+    /// Returns all violations, given the surviving data.
     #[must_use]
     pub fn check(&self, left: &Left) -> Vec<String> {
         let mut violations = self.violations.clone();
@@ -247,14 +248,14 @@ impl Promises {
     }
 }
 
-/// What is there at the end, as a client reads it.
+/// The surviving data, as a client reads it at the end.
 #[derive(Debug, Default)]
 pub struct Left {
     /// Id and number of partitions by name.
     pub topics: BTreeMap<String, (Uuid, i32)>,
     /// The values of each partition, from offset 0 on.
     pub records: BTreeMap<Partition, Vec<Bytes>>,
-    /// What the reader found wrong while it read.
+    /// Violations that the reader found.
     pub faults: Vec<String>,
 }
 

@@ -1,7 +1,7 @@
 //! Pseudo-random draws out of a seed: the only source of chance in a simulation.
 
-/// A SplitMix64 generator. Each part of the world has one of its own, so that a draw more in one part does not shift
-/// those of all others.
+/// A SplitMix64 generator. Each part of the simulation has its own, so that an extra draw in one part does not shift
+/// the draws of the others.
 #[derive(Debug, Clone)]
 pub struct Random(u64);
 

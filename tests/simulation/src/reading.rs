@@ -1,4 +1,4 @@
-//! How clients read: the topics that there are, and a partition's records with every check that a reader can make.
+//! Reads topics and records as a client does, with every check that a reader can make.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ const LAST_FETCH_WAIT_MS: i32 = 1;
 /// Uncompressed bytes that a batch may open to.
 const OPENED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// How a fault begins that is only the end of the reader's connection.
+/// The prefix of a fault that only reports a broken connection.
 pub(crate) const CONNECTION_BROKE: &str = "the connection broke";
 
 /// Id and number of partitions of every topic.
@@ -34,7 +34,7 @@ pub async fn describe(link: &mut Link) -> Result<BTreeMap<String, (Uuid, i32)>, 
     Ok(topics.collect())
 }
 
-/// All values of a partition, and what was wrong, if something was.
+/// All values of a partition, and the first fault, if any.
 pub(crate) async fn read_partition(link: &mut Link, partition: Partition) -> (Vec<Bytes>, Option<String>) {
     let mut read = Vec::new();
     loop {
@@ -89,19 +89,19 @@ fn request(partition: Partition, offset: i64, wait_ms: i32) -> FetchRequest {
     }
 }
 
-/// The fetches of one partition over one connection, in a session (KIP-227): what has not changed is neither asked for
-/// again nor told again.
+/// A fetch session (KIP-227) for one partition on one connection. Requests and responses omit unchanged partitions.
 #[derive(Default)]
 pub(crate) struct FetchSession {
     id: i32,
     epoch: i32,
-    /// Where the session stands; `None` before it has begun.
+    /// The fetch offset in the session; `None` before it has begun.
     offset: Option<i64>,
     high_watermark: i64,
 }
 
 impl FetchSession {
-    /// The next fetch, and what is wrong with it if it keeps back what a fetch outside of the session was shown just before.
+    /// Fetches in the session. Also returns a fault if the response lacks data that a sessionless fetch returned just
+    /// before.
     pub(crate) async fn fetch(
         &mut self,
         link: &mut Link,
@@ -128,7 +128,7 @@ impl FetchSession {
         Ok((in_session, fault))
     }
 
-    /// A partition that is not mentioned is as it was, without records.
+    /// A partition that the response omits is unchanged, and has no records.
     async fn fetch_in_session(
         &mut self,
         link: &mut Link,

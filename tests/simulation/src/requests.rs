@@ -11,7 +11,7 @@ use corelane_server::sys::Sys as _;
 use crate::network::End;
 use crate::sys::SimulatedSys;
 
-/// Longest request that is taken.
+/// Largest accepted request.
 const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// A request that cannot be decoded.
@@ -27,7 +27,6 @@ pub enum MalformedRequest {
 
 /// A request of which the header is decoded.
 pub struct ReceivedRequest {
-    /// The API.
     pub api: ApiKey,
     /// Its version, which is also that of the answer.
     pub version: i16,
@@ -39,7 +38,7 @@ impl ReceivedRequest {
     /// Reads the header.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The header is malformed, or the API is unknown.
     pub fn parse(frame: Bytes) -> Result<Self, MalformedRequest> {
         let mut beginning = Reader::new(frame.clone());
         let (key, version) = (beginning.i16()?, beginning.i16()?);
@@ -52,7 +51,7 @@ impl ReceivedRequest {
     /// Reads the request.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The body is malformed.
     pub fn decode<R: Request>(&self) -> Result<R, MalformedRequest> {
         let mut body = self.body.clone();
         let malformed = |source| MalformedRequest::Body { api: R::NAME, version: self.version, source };
@@ -92,7 +91,7 @@ impl Served {
     /// The next request; `None` once the connection has ended.
     ///
     /// # Errors
-    /// What is wrong with its header.
+    /// Its header is malformed.
     ///
     /// # Panics
     /// If the client sends no frames.

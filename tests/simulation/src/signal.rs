@@ -1,10 +1,10 @@
-//! Something that happens once, and those who wait for it.
+//! An event that tasks can wait for.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-/// A clone is the same signal.
+/// Clones share their state.
 #[derive(Clone, Default)]
 pub struct Signal(Rc<Inner>);
 
@@ -15,24 +15,22 @@ struct Inner {
 }
 
 impl Signal {
-    /// It has happened.
     pub fn raise(&self) {
         self.0.raised.set(true);
         self.0.waiting.take().into_iter().for_each(Waker::wake);
     }
 
-    /// It has not happened after all; for the next round.
+    /// Resets the signal for the next round.
     pub fn lower(&self) {
         self.0.raised.set(false);
     }
 
-    /// Whether it has happened.
     #[must_use]
     pub fn is_raised(&self) -> bool {
         self.0.raised.get()
     }
 
-    /// Resolves once it has.
+    /// Resolves once the signal is raised.
     pub async fn wait(&self) {
         std::future::poll_fn(|context| {
             if self.is_raised() {

@@ -1,4 +1,4 @@
-//! The door to the simulated world: [`Sys`] on a machine of a [`Simulation`](crate::machine::Simulation).
+//! The implementation of [`Sys`] on a machine of a [`Simulation`](crate::machine::Simulation).
 //!
 //! Operations are begun at the first poll and go on if their future is dropped. From the instant of a crash on, no
 //! operation has any effect and none returns.
@@ -24,9 +24,10 @@ use crate::network::{End, Listener, Network};
 /// Wall-clock time of virtual time 0, in milliseconds since 1970.
 const WALL_START_MS: i64 = 1_750_000_000_000;
 
-/// Typical durations. The clock does not pass while code runs, so these alone make up time.
-/// What the simulated file system says that it holds.
+/// The capacity that the simulated file system reports.
 const DISK_BYTES: u64 = 1 << 40;
+
+// Typical durations. The clock stands still while code runs, so only these make time pass.
 const YIELD_NS: u64 = 500;
 const MAIL_NS: u64 = 5_000;
 const STALLED_MAIL_NS: u64 = 3_000_000;
@@ -41,7 +42,7 @@ const COLD_READS_PER_MILLE: u64 = 200;
 const STALLED_WRITES_PER_MILLE: u64 = 50;
 /// Messages out of a thousand that are late, on a machine that stalls its mail.
 const STALLED_MAIL_PER_MILLE: u64 = 200;
-/// Most that one send_file reads from the file at a time, as a kernel does, between which the file may change.
+/// Most bytes that `send_file` reads at a time. As with a kernel, the file may change between two pieces.
 const SEND_FILE_PIECE_BYTES: usize = 64 * 1024;
 
 /// The handle of one shard.
@@ -106,7 +107,7 @@ impl SimulatedSys {
         self.while_alive().await;
     }
 
-    /// Performs a change of the disk: at once, or off the shard in about that time.
+    /// Performs a disk operation: at once, or asynchronously in about `typical_ns`.
     async fn change(self, operation: Operation, typical_ns: Option<u64>) -> io::Result<Outcome> {
         self.while_alive().await;
         let machine = self.machine();
@@ -354,7 +355,7 @@ impl Sys for SimulatedSys {
             sys.while_alive().await;
             let network = sys.machine().network.clone();
             let mut position = position_of(position);
-            // From the page cache into the socket buffer, as that has room, and nowhere in between.
+            // Copy from the page cache straight into the socket buffer, as that has free space.
             let take = |most: usize| {
                 let read = sys.machine().disk.borrow_mut().try_read(inode, position, most.min(SEND_FILE_PIECE_BYTES));
                 let piece = sys.read_report(read)?;
@@ -468,7 +469,7 @@ impl Sys for SimulatedSys {
         _position: FilePosition,
         _len: u64,
     ) -> impl Future<Output = io::Result<()>> + 'static {
-        // What it writes may reach the device and may not: a loss of power draws that for every page anyway.
+        // Writeback guarantees nothing, and a loss of power already decides randomly for every page.
         let sys = self.clone();
         async move {
             sys.pause(HELPER_NS).await;

@@ -1,4 +1,4 @@
-//! What happened, in order: a running hash that two runs of one seed must share, and the last lines to read.
+//! The trace of a run: a running hash that two runs of one seed must share, and the last lines for reports.
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -1,13 +1,13 @@
-//! A client that does what exactly-once promises: in each transaction a record for each of two partitions, and how far it
-//! has come. After a crash it goes on from what was committed, as a successor that knows nothing else would.
+//! An exactly-once client. Each transaction writes a record to each of two partitions, and commits the client's
+//! progress as an offset. After a crash it resumes from the committed offset, as a new instance would.
 //!
-//! | told | survives a kill |
+//! | response | guarantee after a kill |
 //! | --- | --- |
 //! | a transaction was committed | its records are read in both partitions, its offset is the group's |
 //! | a transaction was aborted, or its end was never asked for | none of its records is read, its offset is not the group's |
 //! | an end was asked for and not answered | one or the other, in all three alike |
 //!
-//! Whatever happened: each number is read once in each partition, in order, and nothing stays open.
+//! In every run, each number is read once in each partition, in order, and no transaction stays open.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,6 @@ use crate::promises::Durability;
 use crate::random::Random;
 use crate::workload::{Clients, TopicPlan};
 
-/// What it writes to.
 const TOPIC: &str = "copied";
 const PARTITIONS: i32 = 2;
 /// Name of its group and of its transactions.
@@ -35,7 +34,7 @@ const NAME: &str = "copying";
 const GROUP_COORDINATOR: i8 = 0;
 const TRANSACTION_COORDINATOR: i8 = 1;
 const READ_COMMITTED: i8 = 1;
-/// How often it looks whether what is open has been ended.
+/// Most checks for open transactions to complete.
 const LOOKS_MAX: usize = 400;
 /// Share of the transactions that it aborts, in thousandths.
 const ABORTED_PER_MILLE: u64 = 300;
@@ -44,7 +43,7 @@ const ABORTED_PER_MILLE: u64 = 300;
 enum Broken {
     /// The connection is gone.
     Lost,
-    /// The broker has refused, and a successor is to see what has become of it.
+    /// The broker returned an error. The next instance finds out how the transaction ended.
     Refused,
 }
 
@@ -54,15 +53,14 @@ impl From<Lost> for Broken {
     }
 }
 
-/// The client.
 pub(crate) struct Transactor {
     pub(crate) clients: Clients,
     pub(crate) random: Random,
-    /// It leaves it to the broker to have partitions take part, and gets a new epoch with each end (KIP-890).
+    /// The broker adds partitions implicitly, and each EndTxn bumps the epoch (KIP-890).
     pub(crate) is_new: bool,
 }
 
-/// A producer of one life, with the next sequence number of each partition.
+/// One producer instance, with the next sequence number of each partition.
 struct Identity {
     id: i64,
     epoch: i16,
@@ -70,7 +68,7 @@ struct Identity {
 }
 
 impl Transactor {
-    /// So many transactions that are committed.
+    /// Runs until `transactions` transactions are committed.
     pub(crate) async fn run(mut self, transactions: i64) {
         let topic =
             TopicPlan { name: TOPIC, partitions: PARTITIONS, durability: Durability::Plain, configs: Vec::new() };
@@ -87,7 +85,7 @@ impl Transactor {
         }
     }
 
-    /// One life: who it is, how far it has come, and on from there.
+    /// One producer instance: gets its id, reads the committed offset, and continues from there.
     async fn live(&mut self, link: &mut Link, transactions: i64) -> Result<(), Broken> {
         for kind in [GROUP_COORDINATOR, TRANSACTION_COORDINATOR] {
             let coordinator_keys = vec![NAME.into()];
@@ -102,7 +100,7 @@ impl Transactor {
             self.transact(link, &mut identity, number, commits).await?;
             number += i64::from(commits);
         }
-        // The last one may still be being ended.
+        // The last transaction may still be completing.
         if self.committed(link).await? != transactions {
             self.violation("the group has not come as far as it was told");
         }
@@ -118,7 +116,7 @@ impl Transactor {
         loop {
             let answer = link.call(5, &request).await?;
             match answer.error_code {
-                // What the one before has left open is being aborted.
+                // The previous instance's open transaction is being aborted.
                 ErrorCode::CONCURRENT_TRANSACTIONS => self.clients.pause().await,
                 code => {
                     self.expect("InitProducerId", code)?;
@@ -129,7 +127,7 @@ impl Transactor {
         }
     }
 
-    /// How far it has come.
+    /// The group's committed offset.
     async fn committed(&self, link: &mut Link) -> Result<i64, Broken> {
         let requested = offset_fetch_request::OffsetFetchRequestTopics {
             name: TOPIC.into(),
@@ -188,7 +186,7 @@ impl Transactor {
         Ok(())
     }
 
-    /// Says what it will write to, as clients did before KIP-890.
+    /// Adds the partitions and the group to the transaction, as clients did before KIP-890.
     async fn announce(&self, link: &mut Link, identity: &Identity) -> Result<(), Broken> {
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: NAME.into(),
@@ -268,7 +266,7 @@ impl Transactor {
             .await
     }
 
-    /// Asks until the transaction before has ended.
+    /// Retries until the previous transaction has completed.
     async fn until_ended<R: corelane_core::protocol::Request>(
         &self,
         link: &mut Link,
@@ -286,7 +284,7 @@ impl Transactor {
         }
     }
 
-    /// Goes on after success; after what only a start explains, a successor goes on.
+    /// Checks an error code. After an error that a restart explains, a new instance takes over.
     fn expect(&self, what: &str, code: ErrorCode) -> Result<(), Broken> {
         match code {
             code if code.is_none() => Ok(()),
@@ -307,7 +305,7 @@ impl Transactor {
     }
 }
 
-/// What is wrong with what readers of committed data are shown, once nothing is open any more.
+/// Checks the records that read_committed consumers see once no transaction is open.
 pub(crate) async fn check(clients: &Clients, link: &mut Link, transactions: i64) -> Result<Option<String>, Lost> {
     for index in 0..PARTITIONS {
         let mut looks = 0;
@@ -329,7 +327,7 @@ pub(crate) async fn check(clients: &Clients, link: &mut Link, transactions: i64)
     Ok(None)
 }
 
-/// All that is committed in a partition, as a client picks it out; or what is not as it should be yet.
+/// The committed values of a partition, filtered as a client does; or the reason why they are not final yet.
 async fn read_committed(link: &mut Link, index: i32) -> Result<Result<Vec<String>, String>, Lost> {
     let mut values = Vec::new();
     let mut offset = 0;

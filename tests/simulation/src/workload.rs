@@ -1,7 +1,7 @@
-//! What the clients do: make topics, produce in each way, read all the while, and at the end read everything once more.
+//! The clients' workload: create topics, produce in each way, read meanwhile, and read everything again at the end.
 //!
-//! Each tells [`Promises`] what the broker told it. They outlive the broker: when their connection is gone they come
-//! back, and idempotent producers repeat what was not answered.
+//! Each client records the broker's responses in [`Promises`]. Clients outlive the broker: they reconnect, and
+//! idempotent producers resend unanswered batches.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -24,19 +24,16 @@ use crate::transactor::{self, Transactor};
 
 const CREATE_TOPICS_VERSION: i16 = 7;
 
-/// Refusals after which a client gives up, where the disk fails on purpose.
+/// Errors after which a client gives up, if the disk fails on purpose.
 pub(crate) const REJECTIONS_MAX: u32 = 20;
-/// Wait after an answer that says «not now».
+/// Backoff after a retriable error.
 const RETRY_MS: u64 = 5;
 
 /// A topic that is made at the beginning.
 #[derive(Debug, Clone)]
 pub struct TopicPlan {
-    /// Its name.
     pub name: &'static str,
-    /// Its number of partitions.
     pub partitions: i32,
-    /// What it promises.
     pub durability: Durability,
     /// Further settings.
     pub configs: Vec<(&'static str, &'static str)>,
@@ -53,20 +50,19 @@ impl TopicPlan {
 /// How a producer produces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// acks=1; what was not answered is given up.
+    /// acks=1, without retries.
     Leader,
-    /// acks=all; what was not answered is given up.
+    /// acks=all, without retries.
     All,
-    /// acks=all with sequence numbers; what was not answered is repeated.
+    /// acks=all with sequence numbers and retries.
     Idempotent,
     /// acks=0; nothing is answered.
     Unanswered,
 }
 
-/// What the clients do in all.
+/// The workload of all clients.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    /// Topics.
     pub topics: Vec<TopicPlan>,
     /// One producer each.
     pub producers: Vec<(Partition, Way)>,
@@ -86,7 +82,7 @@ pub struct Plan {
     pub changes: usize,
     /// How many transactions are committed meanwhile, each of two records and an offset; some more are aborted.
     pub transactions: i64,
-    /// Whether these leave it to the broker to have partitions take part (KIP-890).
+    /// Whether the broker adds partitions to these transactions implicitly (KIP-890).
     pub transactions_are_new: bool,
     /// How many members a group of the consumer protocol has, which come and go meanwhile.
     pub members: usize,
@@ -94,14 +90,12 @@ pub struct Plan {
     pub disk_fails: bool,
 }
 
-/// What all clients share.
+/// State that all clients share.
 #[derive(Clone)]
 pub struct Clients {
-    /// The network.
     pub network: Network,
     /// Where the broker listens.
     pub address: SocketAddr,
-    /// What they are told.
     pub promises: Rc<RefCell<Promises>>,
 }
 
@@ -208,7 +202,7 @@ impl Clients {
         finished.wait().await;
     }
 
-    /// Makes a topic about which nothing is promised here; false if that did not come about.
+    /// Creates a topic that [`Promises`] does not track; false on failure.
     pub(crate) async fn create_unpromised(&self, plan: &TopicPlan) -> bool {
         loop {
             let mut session = self.connect().await;
@@ -226,7 +220,7 @@ impl Clients {
         }
     }
 
-    /// Makes a topic; false if that did not come about.
+    /// Creates a topic; false on failure.
     pub(crate) async fn create(&self, plan: &TopicPlan, disk_fails: bool) -> bool {
         let flush = (plan.durability == Durability::Strict).then_some(("flush.messages", "1"));
         let request = create_request(plan, flush.into_iter());
@@ -240,7 +234,7 @@ impl Clients {
                     self.promises.borrow_mut().created(plan.name, topic.topic_id, plan.partitions, plan.durability);
                     return true;
                 }
-                // Made by the process before, which did not come to say so.
+                // The previous process created it, and crashed before it responded.
                 ErrorCode::TOPIC_ALREADY_EXISTS => {
                     let Ok(topics) = describe(&mut session.link).await else { continue };
                     let Some((id, partitions)) = topics.get(plan.name).copied() else {
@@ -267,7 +261,7 @@ impl Clients {
         }
     }
 
-    /// Reads a partition from its beginning on while producers run, and remembers all that it is shown.
+    /// Reads a partition from its start while producers run, and notes every record in [`Promises`].
     async fn read_along(&self, partition: Partition, plan: &Plan, finished: &Signal) {
         let mut offset = 0;
         while !finished.is_raised() {
@@ -302,7 +296,7 @@ impl Clients {
                             Err(fault) => promises.violation(format!("{partition:?} from {offset}: {fault}")),
                         }
                     }
-                    // Only where records could be lost; if they could not, the comparison at the end says so.
+                    // Allowed only if records could be lost; the final comparison checks that.
                     ErrorCode::OFFSET_OUT_OF_RANGE => offset = 0,
                     _ => self.pause().await,
                 }
@@ -310,7 +304,7 @@ impl Clients {
         }
     }
 
-    /// Everything that is there; `transactions` is how many were committed.
+    /// Reads all surviving data. `transactions` is the number of committed transactions.
     pub async fn read_all(&self, transactions: i64) -> Left {
         let mut left = Left::default();
         let mut session = self.connect().await;

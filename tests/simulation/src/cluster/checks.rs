@@ -1,4 +1,4 @@
-//! Looks at the disks of all brokers: at any time for what must never be, and in the end for what must be reached.
+//! Checks of the brokers' disks: invariants at any time, and convergence at the end.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::random::Random;
 
 /// Time for everything to be in sync once all faults are over.
 const RECOVERY_MS: u64 = 5 * 60_000;
-/// Between two looks at the replicas.
+/// Interval between two checks of the replicas.
 const LOOK_MS: u64 = 500;
 
 /// The value at each offset of each partition.
@@ -54,7 +54,7 @@ impl Cluster {
         left
     }
 
-    /// What consumers cannot read, though every replica has it.
+    /// Describes records that every replica has, but consumers cannot read.
     async fn hidden(&self, left: &Left, give_up: Monotonic) -> Option<String> {
         let mut random = Random::new(0, "last reader");
         for (partition, values) in left {
@@ -73,7 +73,7 @@ impl Cluster {
         None
     }
 
-    /// What is not yet as it must be in the end.
+    /// Describes the first condition of the final state that does not hold yet.
     fn missing(&self) -> Option<String> {
         if self.clients.running.get() > 0 {
             return Some(format!("{} producers have no answer", self.clients.running.get()));
@@ -95,8 +95,8 @@ impl Cluster {
         })
     }
 
-    /// Checks that each leader epoch has had one leader so far, that no device holds a batch which its replica has replaced,
-    /// that no recovery point is ahead of its device, and that no partition was put aside.
+    /// Checks that each leader epoch has had one leader so far, that no device holds a batch which its replica has
+    /// replaced, that no recovery point is ahead of its device, and that no partition was set aside as stray.
     pub(super) fn compare_logs(&self) {
         let image = self.clients.controller.image();
         for (partition, _) in partitions(&image) {

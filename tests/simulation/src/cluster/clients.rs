@@ -1,4 +1,4 @@
-//! Clients of a cluster: each finds the leader of its partition, and another one when that does not answer.
+//! Clients of a cluster. Each finds the leader of its partition, and looks again when that does not respond.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -33,13 +33,13 @@ pub(super) const PRODUCE_VERSION: i16 = 9;
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 const CREATE_TOPICS_VERSION: i16 = 7;
 
-/// Wait for an answer before the client turns to somebody else.
+/// Request timeout, after which the client tries another broker.
 pub(super) const ANSWER_MS: u64 = 12_000;
-/// What a produce request allows the broker.
+/// `timeout_ms` of produce requests.
 const PRODUCE_TIMEOUT_MS: i32 = 10_000;
-/// Wait after an answer that says «not now».
+/// Backoff after a retriable error.
 pub(super) const RETRY_MS: u64 = 100;
-/// Batches of an idempotent producer that are not answered.
+/// Most unanswered batches of an idempotent producer.
 const IN_FLIGHT_MAX: usize = 5;
 const RECORDS_MAX: u64 = 4;
 const VALUE_BYTES_MAX: u64 = 600;
@@ -49,14 +49,14 @@ const FETCH_WAIT_MS: i32 = 500;
 /// Fetches out of a thousand that go to any replica instead of the leader (KIP-392).
 const FETCHES_FROM_ANY_PER_MILLE: u64 = 200;
 
-/// What all clients share.
+/// State that all clients share.
 #[derive(Clone)]
 pub(super) struct Clients {
     pub(super) network: Network,
     pub(super) brokers: Vec<SocketAddr>,
     pub(super) controller: Controller,
     pub(super) history: Rc<RefCell<History>>,
-    /// Producers begin nothing new.
+    /// Raised when producers must stop starting new batches.
     pub(super) finish: Signal,
     /// Producers that have not finished.
     pub(super) running: Rc<Cell<usize>>,
@@ -74,11 +74,11 @@ struct Batch {
 }
 
 enum Answer {
-    /// Where the first record is; −1 if the broker does not say.
+    /// The base offset; −1 if the broker does not report it.
     Written(i64),
-    /// Perhaps later, or from somebody else.
+    /// A retriable error.
     NotNow,
-    /// What the producer has sent before is not known.
+    /// The broker has lost the producer's state, or the error is not retriable.
     Forgotten(ErrorCode),
 }
 
@@ -91,7 +91,6 @@ impl Clients {
         self.executor().now()
     }
 
-    /// Something is wrong.
     pub(super) fn violation(&self, what: String) {
         self.history.borrow_mut().violation(what);
     }
@@ -116,7 +115,7 @@ impl Clients {
         Some(Link::over(&self.network, self.network.connect(self.brokers[broker]).ok()?))
     }
 
-    /// Asks a broker once, over a new connection; `None` if there is no answer in time.
+    /// Sends one request over a new connection; `None` on a timeout.
     pub(super) async fn call<R: Request>(&self, broker: usize, version: i16, request: &R) -> Option<R::Response> {
         self.executor().within(ANSWER_MS, self.connect(broker)?.call(version, request)).await?.ok()
     }
@@ -131,7 +130,7 @@ impl Clients {
         self.call(self.leader(partition)?, version, request).await
     }
 
-    /// Reviews what is promised at every change of the metadata. Never returns.
+    /// Calls [`History::review`] at every change of the metadata. Never returns.
     pub(super) async fn review(self) {
         let review = |image: &MetadataImage| {
             self.history.borrow_mut().review(self.now(), image);
@@ -140,8 +139,8 @@ impl Clients {
         self.controller.until(review).await;
     }
 
-    /// A connection to the leader of a partition, or to one of its replicas, and the leader epoch by which it was chosen;
-    /// `None` if it is not found at the moment.
+    /// Connects to the leader of a partition, or to any of its replicas. Also returns the leader epoch of the metadata
+    /// used; `None` if no broker is found at the moment.
     async fn find(&self, random: &mut Random, (topic, index): Partition, any: bool) -> Option<(Link, LeaderEpoch)> {
         let mut link =
             Link::over(&self.network, self.network.connect(self.brokers[random.index(self.brokers.len())]).ok()?);
@@ -162,7 +161,7 @@ impl Clients {
         Some((Link::over(&self.network, self.network.connect(address).ok()?), partition.leader_epoch))
     }
 
-    /// Makes a topic with so many replicas of each partition, of which two have to be in sync.
+    /// Creates a topic with `replicas` replicas of each partition and `min.insync.replicas=2`.
     pub(super) async fn create(&self, random: &mut Random, plan: &TopicPlan, replicas: i16) {
         let flush = (plan.durability == Durability::Strict).then_some(("flush.messages", "1"));
         let configs = plan.configs.iter().copied().chain(flush).chain([("min.insync.replicas", "2")]);
@@ -194,7 +193,7 @@ impl Clients {
         self.create_at(topic, || self.controller.active_address()).await;
     }
 
-    /// Asks for a topic until it exists.
+    /// Retries CreateTopics until the topic exists.
     async fn create_at(&self, topic: create_topics_request::CreatableTopic, mut address: impl FnMut() -> SocketAddr) {
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
         loop {
@@ -210,7 +209,7 @@ impl Clients {
         }
     }
 
-    /// Any broker passes the request on; the toy does not, so its clients ask the controller.
+    /// A real broker forwards the request. The toy does not, so its clients send it to the controller.
     fn creates_topics_at(&self, random: &mut Random) -> SocketAddr {
         let controllers = self.controller.addresses();
         let all = self.brokers.iter().chain(&controllers).copied().collect::<Vec<_>>();
@@ -231,7 +230,7 @@ impl Clients {
         self.running.set(self.running.get() - 1);
     }
 
-    /// Everything that one producer id sends. An error if the cluster has forgotten the producer.
+    /// Produces with one producer id. Fails if the cluster has forgotten the producer.
     async fn produce_as(
         &self,
         random: &mut Random,
@@ -243,7 +242,7 @@ impl Clients {
         let mut unanswered: VecDeque<(Batch, Monotonic)> = VecDeque::new();
         let (mut sequence, mut is_known, mut newest_epoch) = (0, false, LeaderEpoch::NONE);
         'connections: loop {
-            // In the order in which they were sent first.
+            // Resend in the original order.
             unanswered.drain(..).rev().for_each(|(batch, _)| unsent.push_front(batch));
             if unsent.is_empty() && self.finish.is_raised() {
                 return Ok(());
@@ -287,7 +286,7 @@ impl Clients {
                         self.note_written(partition, &batch.values, offset, sent_at);
                         is_known = true;
                     }
-                    // A deposed leader lacks what its successors took. Real clients do not even ask it (KIP-320).
+                    // A deposed leader lacks the batches that its successors accepted. Real clients avoid it (KIP-320).
                     Answer::Forgotten(code) if epoch == newest_epoch => {
                         let mut history = self.history.borrow_mut();
                         if !history.may_have_lost(partition) {
@@ -304,7 +303,7 @@ impl Clients {
         }
     }
 
-    /// A batch was acknowledged with acks=all, in answer to a request from some time.
+    /// Records a batch that was acknowledged with acks=all. Its request was sent at `sent_at`.
     pub(super) fn note_written(&self, partition: Partition, values: &[Bytes], base_offset: i64, sent_at: Monotonic) {
         self.executor().trace(format_args!("{partition:?}: acknowledged {} records at {base_offset}", values.len()));
         let image = self.controller.image();
@@ -363,7 +362,7 @@ impl Clients {
         Batch { bytes: self.encode(partition, &values, options), values }
     }
 
-    /// A new value with so many bytes of padding, and a batch that holds only it. It has no order among the others.
+    /// A new value with the given padding, and a batch that holds only it. Its order is not checked.
     pub(super) fn single_record(
         &self,
         partition: Partition,
@@ -388,14 +387,14 @@ impl Clients {
         builder.build().expect("is small").bytes().clone()
     }
 
-    /// The high watermark of a partition, as its leader tells consumers that wait at an offset.
+    /// The high watermark that the leader reports to a consumer that fetches at `offset`.
     pub(super) async fn high_watermark(&self, random: &mut Random, partition: Partition, offset: i64) -> Option<i64> {
         let (mut link, _) = self.find(random, partition, false).await?;
         let part = self.executor().within(ANSWER_MS, fetch(&mut link, partition, offset, 1)).await?.ok()?;
         (part.error_code.is_none()).then_some(part.high_watermark.0)
     }
 
-    /// Reads a partition from its beginning on, and remembers all that it is shown.
+    /// Reads a partition from its start, and adds every record to the history.
     pub(super) async fn consume(self, mut random: Random, partition: Partition) {
         let mut offset = 0;
         while !self.finish.is_raised() {
@@ -406,7 +405,8 @@ impl Clients {
                     let fetched = fetch(&mut link, partition, offset, FETCH_WAIT_MS);
                     let Some(Ok(part)) = self.executor().within(ANSWER_MS, fetched).await else { break };
                     if !part.error_code.is_none() {
-                        // After a loss the partition may be shorter. Otherwise the records are deleted, or the replica lags.
+                        // After a loss the partition may be shorter. Otherwise the records are deleted, or the replica
+                        // lags.
                         if part.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
                             let history = self.history.borrow();
                             offset = history.deleted_below(partition).max(if history.may_have_lost(partition) {
@@ -430,7 +430,7 @@ impl Clients {
         }
     }
 
-    /// Remembers the answer to a fetch from an offset. Returns the next offset, or what is wrong with the answer.
+    /// Adds a fetch response to the history, and returns the next offset.
     fn note_shown(
         &self,
         partition: Partition,

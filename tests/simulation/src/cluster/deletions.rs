@@ -24,7 +24,7 @@ const TO_ANY_PER_MILLE: u64 = 300;
 const KEPT_RECORDS_MAX: i64 = 40;
 
 impl Clients {
-    /// Deletes records of a partition now and then, until it is to finish.
+    /// Deletes records of a partition now and then, until `finish` is raised.
     pub(super) async fn keep_deleting(self, mut random: Random, partition: Partition) {
         loop {
             self.executor().sleep_ms(random.below(PAUSE_MS_MAX)).await;
@@ -42,7 +42,7 @@ impl Clients {
         }
     }
 
-    /// Asks a broker to delete the records below an offset. If it says that it has, the leader must not have them any more.
+    /// Sends DeleteRecords to a broker. After a success, checks that the leader no longer has the records.
     pub(super) async fn delete_records(&self, broker: usize, partition: Partition, before: i64) -> Option<ErrorCode> {
         let requested = delete_records_request::DeleteRecordsPartition { partition_index: partition.1, offset: before };
         let topic =

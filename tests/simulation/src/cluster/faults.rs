@@ -1,4 +1,4 @@
-//! What happens to the cluster while its clients work.
+//! Faults that strike the cluster while its clients work.
 
 use std::net::IpAddr;
 
@@ -9,132 +9,82 @@ use crate::controller::Conduct;
 use crate::disk::{AfterTruncation, Crash, Faults};
 use crate::random::Random;
 
-/// Something that happens. Brokers and controllers are named by their place, from 0.
+/// A fault or an administrative event. Brokers and controllers are identified by their index, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A process is killed, and started after a time.
     Kill {
-        /// Which broker.
         broker: usize,
         /// Time until it is started.
         down_ms: u64,
     },
-    /// A fault strikes a broker between the next cut of one of its logs and the sync of that cut.
-    AfterTruncation {
-        /// Which broker.
-        broker: usize,
-        /// The fault.
-        fault: AfterTruncation,
-    },
+    /// A fault strikes a broker between the next truncation of one of its logs and the sync of that truncation.
+    AfterTruncation { broker: usize, fault: AfterTruncation },
     /// The disk of a broker works again.
-    MendDisk {
-        /// Which broker.
-        broker: usize,
-    },
+    MendDisk { broker: usize },
     /// A machine loses power.
     LosePower {
-        /// Which broker.
         broker: usize,
         /// Time until it is back.
         down_ms: u64,
     },
     /// A machine is replaced by one with an empty disk.
     LoseDisk {
-        /// Which broker.
         broker: usize,
         /// Time until it is back.
         down_ms: u64,
     },
     /// A broker is stopped cleanly, and started after a time.
     Restart {
-        /// Which broker.
         broker: usize,
         /// Time from its end to the next start.
         down_ms: u64,
     },
     /// The same, and topics are created during the last steps of its start.
     RestartAmongNewTopics {
-        /// Which broker.
         broker: usize,
         /// Time from its end to the next start.
         down_ms: u64,
     },
     /// A second process with the id of a broker runs on another machine. The controllers do not register it.
     SecondProcess {
-        /// Which broker.
         broker: usize,
-        /// For how long; it would give up after a minute.
+        /// The process would give up after a minute.
         ms: u64,
     },
     /// The answers of transaction coordinators to other brokers are late for a time, and their markers are not.
-    DelayVerifications {
-        /// How late.
-        delay_ms: u64,
-        /// For how long.
-        ms: u64,
-    },
+    DelayVerifications { delay_ms: u64, ms: u64 },
     /// A process gets no CPU for a time.
-    Pause {
-        /// Which broker.
-        broker: usize,
-        /// For how long.
-        ms: u64,
-    },
+    Pause { broker: usize, ms: u64 },
     /// The disk of a broker is full for a time.
-    FillDisk {
-        /// Which broker.
-        broker: usize,
-        /// For how long.
-        ms: u64,
-    },
-    /// Two brokers do not hear each other for a time.
+    FillDisk { broker: usize, ms: u64 },
+    /// The link between two brokers is cut for a time.
     Cut {
-        /// The two.
         brokers: (usize, usize),
-        /// Only what the first sends is lost.
+        /// Only traffic from the first to the second is blocked.
         one_way: bool,
-        /// For how long.
         ms: u64,
     },
-    /// A broker hears none of the others for a time, but the controllers.
-    CutFromBrokers {
-        /// Which broker.
-        broker: usize,
-        /// For how long.
-        ms: u64,
-    },
-    /// A broker does not reach the controllers for a time, but the other brokers.
-    CutFromControllers {
-        /// Which broker.
-        broker: usize,
-        /// For how long.
-        ms: u64,
-    },
+    /// A broker is cut off from the other brokers for a time, but still reaches the controllers.
+    CutFromBrokers { broker: usize, ms: u64 },
+    /// A broker is cut off from the controllers for a time, but still reaches the other brokers.
+    CutFromControllers { broker: usize, ms: u64 },
     /// The network between two brokers is slow for a time.
-    Delay {
-        /// The two.
-        brokers: (usize, usize),
-        /// How slow.
-        delay_ms: u64,
-        /// For how long.
-        ms: u64,
-    },
+    Delay { brokers: (usize, usize), delay_ms: u64, ms: u64 },
     /// Another controller leads, or the same one in another epoch.
     ChangeController {
-        /// Which one.
         controller: usize,
         /// Records that were not committed are lost.
         forgets: bool,
     },
     /// The controllers answer and commit late, and lose answers, for a time.
     TroubleControllers {
-        /// How they behave.
+        /// Longest delay of a response.
         answer_ms_max: u64,
-        /// Out of a thousand.
+        /// Lost responses out of a thousand.
         lost_answers_per_mille: u64,
-        /// How late records are committed.
+        /// Longest delay of a commit.
         commit_ms_max: u64,
-        /// For how long.
         ms: u64,
     },
     /// The controllers make a snapshot, and forget the log before it.
@@ -166,7 +116,7 @@ impl Cluster {
         self.later(ms, move || others.iter().for_each(|other| network.heal(address, *other)));
     }
 
-    /// Has a fault happen. What cannot happen now, as to a broker that is down, does not.
+    /// Injects a fault. One that is impossible now, such as killing a stopped broker, is skipped.
     pub(super) fn strike(&self, fault: Fault) {
         self.executor().trace(format_args!("fault: {fault:?}"));
         match fault {

@@ -1,9 +1,9 @@
-//! What the cluster has told its clients, and whether what is left agrees with it.
+//! The history of the responses that clients got, and its comparison with the surviving data.
 //!
-//! A record that was acknowledged with acks=all, or shown to a consumer, stays where it is. The one exception is a
-//! partition of which no replica is left that has everything: all that were in sync or eligible have stopped without
-//! warning since, and one of them has lost what it had (a plain topic with the power, a strict one with the disk). Kafka
-//! cannot tell a kill from a loss of power, so both count as a stop.
+//! A record that was acknowledged with acks=all, or returned to a consumer, keeps its offset. The one exception is a
+//! partition without a complete replica: all that were in sync or eligible have crashed since, and one of them has lost
+//! data (by a loss of power for a plain topic, or of the disk for a strict one). Kafka cannot tell a kill from a loss
+//! of power, so both count as a crash.
 //!
 //! A record may also go once a client has asked to delete it, or once a compacted topic has a later one with its key.
 
@@ -17,67 +17,65 @@ use super::logs::{Cleanup, key_of};
 use super::transactions::TRANSACTION_TOPIC;
 use crate::promises::{Durability, Partition};
 
-/// What a broker has lost by a stop.
+/// The data that a broker lost in a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loss {
     /// Nothing: its process was killed.
     Nothing,
-    /// What was not synced.
+    /// Unsynced data.
     PageCache,
     /// Everything.
     Disk,
 }
 
-/// What a producer knows about the end of a transaction.
+/// A producer's knowledge of how its transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It has not asked for a commit.
+    /// No commit was requested.
     Aborted,
-    /// It has asked for a commit, and was not told that it succeeded.
+    /// A commit was requested, but not confirmed.
     InDoubt,
-    /// It was told so.
+    /// The commit was confirmed.
     Committed,
 }
 
-/// What is not promised of a partition any more.
+/// The guarantees of a partition that a permitted loss has voided.
 #[derive(Clone, Copy, Debug)]
 struct Void {
-    /// What was asked for up to then.
+    /// Requests sent up to this time are void.
     at: Monotonic,
-    /// What was told by leaders of this epoch and earlier ones.
+    /// Responses from leaders of this epoch and earlier ones are void.
     leader_epoch: i32,
 }
 
-/// Everything that clients were told.
+/// Everything that clients have sent and observed.
 #[derive(Default)]
 pub struct History {
     topics: BTreeMap<&'static str, Durability>,
     records: BTreeMap<(Partition, i64), Bytes>,
-    /// Highest offset below which consumers were shown records, or told that there are some.
+    /// The highest high watermark that consumers have seen.
     high_watermarks: BTreeMap<Partition, i64>,
     /// In the order in which each producer has sent them.
     sent: BTreeMap<Partition, BTreeMap<String, Vec<Bytes>>>,
-    /// Without a known offset.
+    /// Acknowledged values whose offset is unknown.
     acknowledged: BTreeSet<(Partition, Bytes)>,
     /// Offset of the last record that was acknowledged.
     last_acknowledged: BTreeMap<Partition, i64>,
     /// Highest offset below which a client has asked to delete the records.
     deleted_below: BTreeMap<Partition, i64>,
-    /// Of each record that was sent in a transaction.
+    /// The expected outcome of each transactional record.
     outcomes: BTreeMap<(Partition, Bytes), Outcome>,
     void: BTreeMap<Partition, Void>,
-    /// Brokers that stopped without warning, in which registration, and what was lost.
+    /// Crashed brokers, with their broker epoch and their loss.
     stopped: BTreeMap<NodeId, (BrokerEpoch, Loss)>,
     violations: Vec<String>,
 }
 
 impl History {
-    /// A topic was made.
     pub fn created(&mut self, name: &'static str, durability: Durability) {
         self.topics.insert(name, durability);
     }
 
-    /// Something is wrong.
     pub fn violation(&mut self, what: String) {
         if !self.violations.contains(&what) {
             self.violations.push(what);
@@ -117,12 +115,12 @@ impl History {
         self.last_acknowledged.get(&partition).copied().unwrap_or(0)
     }
 
-    /// A producer knows this much about the transaction of a record.
+    /// Sets the expected outcome of the transaction of a record.
     pub fn expect(&mut self, partition: Partition, value: Bytes, outcome: Outcome) {
         self.outcomes.insert((partition, value), outcome);
     }
 
-    /// Number of the records whose producer was told that they are committed.
+    /// Number of records whose commit was confirmed.
     #[must_use]
     pub fn committed(&self) -> usize {
         self.outcomes.values().filter(|outcome| **outcome == Outcome::Committed).count()
@@ -134,7 +132,8 @@ impl History {
         !self.void.keys().any(|lost| *lost == partition || lost.0 == TRANSACTION_TOPIC)
     }
 
-    /// Checks how the transactions of a partition have ended, given whether each record is committed; `None` if it is open.
+    /// Checks the outcomes of a partition's transactions. `found` says whether each record is committed; `None` if its
+    /// transaction is open.
     pub fn check_transactions(&mut self, partition: Partition, found: &BTreeMap<Bytes, Option<bool>>) {
         if !self.keeps_transactions(partition) {
             return;
@@ -156,8 +155,8 @@ impl History {
         of_partition.entry(producer.to_owned()).or_default().extend(values.iter().cloned());
     }
 
-    /// A consumer was shown a record. Once a partition may have lost some, a replica that does not know it yet may show
-    /// them still, so nothing follows from that.
+    /// Notes a record that a consumer received. It is ignored once the partition may have lost records, because a
+    /// replica that does not know of the loss may still return them.
     pub fn shown(
         &mut self,
         partition: Partition,
@@ -171,7 +170,7 @@ impl History {
         }
     }
 
-    /// A record was acknowledged, in answer to a request from some time.
+    /// Notes a record that was acknowledged with its offset. Its request was sent at `sent_at`.
     pub fn acknowledged_at(
         &mut self,
         partition: Partition,
@@ -195,14 +194,13 @@ impl History {
         self.records.insert((partition, offset), value);
     }
 
-    /// A producer was told that a batch is there, and not where.
+    /// Notes a batch that was acknowledged without its offset.
     pub fn acknowledged(&mut self, partition: Partition, values: &[Bytes], sent_at: Monotonic, image: &MetadataImage) {
         if !self.is_void(partition, sent_at, image) {
             self.acknowledged.extend(values.iter().map(|value| (partition, value.clone())));
         }
     }
 
-    /// A consumer was told of a high watermark.
     pub fn saw_high_watermark(&mut self, partition: Partition, offset: i64, sent_at: Monotonic, image: &MetadataImage) {
         if !self.may_have_lost(partition) && !self.is_void(partition, sent_at, image) {
             let seen = self.high_watermarks.entry(partition).or_insert(offset);
@@ -223,7 +221,7 @@ impl History {
         self.void.contains_key(&partition)
     }
 
-    /// A broker has stopped without warning.
+    /// Notes a broker's crash.
     pub fn stopped(&mut self, broker: NodeId, loss: Loss, now: Monotonic, image: &MetadataImage) {
         let Some(epoch) = image.broker(broker).map(|registration| registration.broker_epoch) else { return };
         let known = self.stopped.get(&broker).filter(|(known, _)| *known == epoch).map(|(_, loss)| *loss);
@@ -231,8 +229,8 @@ impl History {
         self.review(now, image);
     }
 
-    /// Looks which partitions may lose records now. That also changes with the metadata: the last whole replica can leave
-    /// the ISR while the controllers still count on replicas that are dead.
+    /// Determines which partitions may lose records now. That also changes with the metadata: the last complete replica
+    /// can leave the ISR while the controllers still count on replicas that are dead.
     pub fn review(&mut self, now: Monotonic, image: &MetadataImage) {
         for partition in self.partitions(image) {
             let Some(now_is) = partition_of(image, partition).filter(|is| self.may_lose(partition, is, image)) else {
@@ -256,8 +254,8 @@ impl History {
         holders().all(|id| loss_of(id).is_some()) && holders().any(|id| loss_of(id) >= Some(harmful))
     }
 
-    /// Everything that is wrong, given the values that each partition has from offset 0 on; `None` where there is none, as
-    /// for a record of the broker.
+    /// Returns all violations. `left` has the values of each partition from offset 0 on, with `None` for gaps and
+    /// control records.
     #[must_use]
     pub fn check(&self, left: &BTreeMap<Partition, Vec<Option<Bytes>>>, image: &MetadataImage) -> Vec<String> {
         let mut violations = self.violations.clone();
@@ -290,7 +288,7 @@ impl History {
         violations
     }
 
-    /// That every value was sent, none is there twice, and those of each producer are in its order.
+    /// Checks that every value was sent, none is duplicated, and each producer's values are in order.
     fn check_values(
         &self,
         partition: Partition,

@@ -48,7 +48,7 @@ pub(super) fn read(machine: &Machine, partition: Partition) -> ReplicaLog {
     read_by(machine, partition, |path| machine.file(path))
 }
 
-/// Where the device still holds a batch that the replica has replaced. A loss of power could bring it back.
+/// Finds a batch on the device that the replica has replaced. A loss of power could bring it back.
 pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
     read_by(machine, partition, |path| machine.synced_file(path)).iter().find_map(|(offset, (old, _))| {
         let (new, _) = log.get(offset).filter(|(new, _)| new != old)?;
@@ -56,7 +56,7 @@ pub(super) fn stale_on_device(machine: &Machine, partition: Partition, log: &Rep
     })
 }
 
-/// Where the device lacks a batch below the recovery point. A start after a loss of power would not check that batch.
+/// Finds a batch below the recovery point that the device lacks. Recovery after a loss of power would not check it.
 pub(super) fn recovery_point_ahead(machine: &Machine, partition: Partition, log: &ReplicaLog) -> Option<String> {
     let text = machine.synced_file(format!("{DIRECTORY}/recovery-point-offset-checkpoint"))?;
     let points = OffsetCheckpoint::parse(std::str::from_utf8(&text).ok()?).ok()?;
@@ -75,7 +75,7 @@ fn read_by(machine: &Machine, (topic, index): Partition, file: impl Fn(String) -
     log
 }
 
-/// The batches of a segment or of an answer. Behind the last one may be blocks without data, or half a batch.
+/// Parses a segment or a fetch response. Empty blocks or a partial batch may follow the last batch.
 pub(super) fn parse(bytes: Bytes) -> ReplicaLog {
     let batches = Batches::new(bytes).map_while(Result::ok).take_while(|batch| batch.is_crc_valid());
     let entry =
@@ -83,7 +83,7 @@ pub(super) fn parse(bytes: Bytes) -> ReplicaLog {
     batches.map(entry).collect()
 }
 
-/// Where two logs contradict each other.
+/// Describes a contradiction between two logs.
 pub(super) fn contradiction(one: &ReplicaLog, other: &ReplicaLog, cleanup: Cleanup) -> Option<String> {
     one.iter().find_map(|(offset, (epoch, bytes))| {
         let (_, other_bytes) = other.get(offset).filter(|(other_epoch, _)| other_epoch == epoch)?;
@@ -96,7 +96,7 @@ pub(super) fn contradiction(one: &ReplicaLog, other: &ReplicaLog, cleanup: Clean
     })
 }
 
-/// Where two logs differ, from an offset on.
+/// Describes a difference between two logs, from an offset on.
 pub(super) fn difference(one: &ReplicaLog, other: &ReplicaLog, from: i64, cleanup: Cleanup) -> Option<String> {
     if cleanup == Cleanup::Compact {
         let (one, other) = (last_of_each_key(one, from), last_of_each_key(other, from));
@@ -115,7 +115,7 @@ pub(super) fn difference(one: &ReplicaLog, other: &ReplicaLog, from: i64, cleanu
     Some(format!("at offset {offset} one has {}, the other {}", epoch(one), epoch(other)))
 }
 
-/// The key that clients give a record of a compacted topic. It follows from the value, so that checks can tell it too.
+/// The key of a record in a compacted topic. It is derived from the value, so that checks can compute it too.
 pub(super) fn key_of(value: &[u8]) -> u64 {
     let digits = value.iter().skip_while(|byte| **byte != b'#').skip(1).take_while(|byte| byte.is_ascii_digit());
     digits.fold(0, |number, digit| number * 10 + u64::from(digit - b'0')) % KEYS
@@ -161,7 +161,7 @@ pub(super) fn values(log: &ReplicaLog) -> Vec<Option<Bytes>> {
     (0..end(log)).map(|offset| found.remove(&offset)).collect()
 }
 
-/// Where a batch stands behind the marker of its own transaction. Clients of clusters take a new epoch for each transaction.
+/// Finds a batch that follows the marker of its own transaction. Cluster clients use a new epoch for each transaction.
 pub(super) fn batch_behind_its_marker(log: &ReplicaLog) -> Option<String> {
     let mut markers = BTreeMap::new();
     for (offset, (_, bytes)) in log {
@@ -177,7 +177,8 @@ pub(super) fn batch_behind_its_marker(log: &ReplicaLog) -> Option<String> {
     None
 }
 
-/// The value of each transactional record, and whether the next marker of its producer commits it; `None` without a marker.
+/// The value of each transactional record, and whether the next marker of its producer commits it; `None` without a
+/// marker.
 pub(super) fn transactions(log: &ReplicaLog) -> BTreeMap<Bytes, Option<bool>> {
     let (mut next_markers, mut found) = (BTreeMap::new(), BTreeMap::new());
     for (_, bytes) in log.values().rev() {

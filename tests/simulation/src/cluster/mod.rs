@@ -1,5 +1,5 @@
-//! Cluster cases: brokers that replicate under a model of Kafka's controllers, clients that do not give up, and a plan of
-//! faults. In the end everything is healed, and what is left must agree with what was told.
+//! Cluster cases: brokers that replicate under a model of Kafka's controllers, clients that retry, and a plan of
+//! faults. In the end all faults are healed, and the surviving data must agree with the responses that clients got.
 //!
 //! | after each run | |
 //! | --- | --- |
@@ -13,7 +13,7 @@
 //! | a batch that a follower has replaced is gone from its device too | `logs` |
 //! | every replica is in sync again within minutes, and no broker has put one aside as stray | `checks` |
 //! | a process that is not registered has not acted as a broker | `starts` |
-//! | no broker has asked the controller for what it must not | `controller` |
+//! | no broker has sent the controller a request that breaks the protocol | `controller` |
 
 mod checks;
 mod clients;
@@ -65,12 +65,11 @@ const ALIKE_SHOWN_MAX: usize = 2;
 /// Violations that a report spells out.
 const VIOLATIONS_SHOWN_MAX: usize = 20;
 
-/// All that decides a course of events.
+/// All inputs of a run.
 #[derive(Clone, Debug)]
 pub struct ClusterCase {
-    /// Order, durations, what survives.
+    /// Determines scheduling, latencies, and the data that survives a crash.
     pub seed: u64,
-    /// What runs on the brokers.
     pub software: Software,
     /// Brokers, each of which has a replica of every partition.
     pub brokers: usize,
@@ -86,15 +85,14 @@ pub struct ClusterCase {
     pub has_transactions: bool,
     /// Further settings of the brokers.
     pub settings: Vec<(&'static str, &'static str)>,
-    /// What goes wrong.
     pub faults: Vec<Planned>,
     /// Time from the last fault until everything is healed.
     pub rest_ms: u64,
 }
 
-/// How a case went.
+/// The result of one case.
 pub struct Report {
-    /// Everything that was wrong; empty is good.
+    /// Empty if the case passed.
     pub violations: Vec<String>,
     /// Records that were acknowledged.
     pub acknowledged: usize,
@@ -125,7 +123,7 @@ impl fmt::Display for Report {
 }
 
 impl ClusterCase {
-    /// Three brokers with a plain topic and a strict one, and nothing that goes wrong.
+    /// Three brokers with a plain topic and a strict one, and no faults.
     #[must_use]
     pub fn quiet(seed: u64, software: Software) -> Self {
         let plain = TopicPlan { name: "plain", partitions: 3, durability: Durability::Plain, configs: Vec::new() };
@@ -201,7 +199,6 @@ impl ClusterCase {
         case
     }
 
-    /// Runs it.
     #[must_use]
     pub fn run(&self) -> Report {
         self.run_script(async |_| {})
@@ -243,12 +240,12 @@ impl ClusterCase {
     }
 }
 
-/// The node id of the broker at a place.
+/// The node id of the broker with this index.
 fn node_id(broker: usize) -> NodeId {
     NodeId(i32::try_from(broker + 1).expect("brokers are few"))
 }
 
-/// The place of the broker with a node id.
+/// The index of the broker with this node id.
 fn broker_of(id: NodeId) -> usize {
     usize::try_from(id.0 - 1).expect("ids of brokers begin at 1")
 }
@@ -360,7 +357,7 @@ impl Cluster {
     }
 }
 
-/// How many cases went.
+/// The combined result of several cases.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Records that were acknowledged, of all cases together.
@@ -371,7 +368,7 @@ pub struct Outcome {
     pub deletions: usize,
     /// Partitions that may have lost records by the rules.
     pub may_have_lost: usize,
-    /// The seeds with violations, and what is to be said of each.
+    /// A description of each failed case, by its seed.
     pub failures: BTreeMap<u64, String>,
 }
 

@@ -1,4 +1,4 @@
-//! The brokers of a cluster: each on its machine, and started again after every end.
+//! The brokers of a cluster. Each has its own machine, and is restarted whenever it exits.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -26,7 +26,7 @@ pub(super) const DIRECTORY: &str = "/data/corelane";
 /// Least time from an end with an error to the next start.
 const AFTER_FAILURE_MS: u64 = 1000;
 
-/// What runs on the brokers.
+/// The broker implementation under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Software {
     /// The broker of this project.
@@ -49,7 +49,7 @@ struct Inner {
     controller: Controller,
     history: Rc<RefCell<History>>,
     random: RefCell<Random>,
-    /// Has the running process stop.
+    /// Raised to stop the running process.
     stop: RefCell<Signal>,
     /// No process is started while this is not raised.
     may_start: Signal,
@@ -61,11 +61,11 @@ struct Inner {
     ready: RefCell<Signal>,
     /// The process has ended with an error.
     has_failed: Cell<bool>,
-    /// It runs, and nobody has asked it to stop.
+    /// The process runs, and no stop was requested.
     runs: Cell<bool>,
 }
 
-/// What all brokers of a cluster have in common.
+/// Configuration and state that all brokers of a cluster share.
 pub(super) struct Common {
     pub(super) seed: u64,
     pub(super) cluster_id: String,
@@ -111,7 +111,7 @@ impl Node {
         SocketAddr::new(self.0.machine.address(), PORT)
     }
 
-    /// Writes what `kafka-storage format` writes for a broker.
+    /// Formats the directory, like `kafka-storage format`.
     fn format(&self) {
         let bits = |random: &mut Random| u128::from(random.bits()) << 64 | u128::from(random.bits());
         let directory_id = Some(Uuid::from_random(bits(&mut self.0.random.borrow_mut())));
@@ -121,7 +121,7 @@ impl Node {
         self.0.machine.put(format!("{DIRECTORY}/meta.properties"), Some(meta.to_text().into()));
     }
 
-    /// Starts the broker, and again after every end.
+    /// Starts the broker, and restarts it whenever it exits.
     pub(super) async fn run(self) {
         loop {
             self.0.may_start.wait().await;
@@ -146,7 +146,7 @@ impl Node {
             };
             if let Some(loss) = loss {
                 let (controller, now) = (&self.0.controller, self.0.machine.0.executor.now());
-                // A start that is refused may leave the mark of the last clean stop, which is still true.
+                // A failed start may leave the marker of the last clean stop, which is still valid.
                 if !has_failed || self.0.ready.borrow().is_raised() {
                     controller.note_unclean_stop(self.0.id);
                 }
@@ -196,8 +196,8 @@ impl Node {
         })
     }
 
-    /// The process has ended with an error. A disk without any free space is the only excuse: the broker can neither start
-    /// nor stop cleanly on it. It is started again, as by a service manager.
+    /// Handles a process that exited with an error. The only excuse is a completely full disk, on which the broker can
+    /// neither start nor stop cleanly. It is restarted, as by a service manager.
     fn failed(&self, error: &str) {
         if error.contains(&io::ErrorKind::StorageFull.to_string()) {
             self.0.has_failed.set(true);
@@ -231,7 +231,7 @@ impl Node {
         self.0.machine.crash(crash);
     }
 
-    /// Takes the machine away with its disk, and puts an empty one in its place after a time.
+    /// Crashes the machine, and restarts it with an empty disk after `down_ms`.
     pub(super) fn lose_disk(&self, down_ms: u64) {
         self.0.gets_empty_disk.set(true);
         self.crash(Crash::PowerLoss, down_ms);

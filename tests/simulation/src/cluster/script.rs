@@ -1,7 +1,7 @@
-//! Steps for a test that leads a cluster into one situation, which faults at drawn times hardly ever bring about.
+//! Steps for tests that lead a cluster into a situation which random faults hardly ever produce.
 //!
-//! Brokers are named by their place, from 0. A step that cannot be done panics, and the report of the run says so. After
-//! the script, the run ends with the same checks as any other.
+//! Brokers are identified by their index, from 0. An impossible step panics, and the report of the run says so. After
+//! the script, the run ends with the usual checks.
 
 use bytes::Bytes;
 use corelane_core::protocol::{ApiKey, ErrorCode, Request};
@@ -20,7 +20,7 @@ use crate::promises::{Durability, Partition};
 
 /// Longest wait for a condition.
 const UNTIL_MS_MAX: u64 = 40_000;
-/// Between two looks at a condition.
+/// Interval between two checks of a condition.
 const LOOK_MS: u64 = 20;
 /// Time that a leader may wait for its followers.
 const PRODUCE_TIMEOUT_MS: i32 = 2000;
@@ -29,7 +29,6 @@ const PRODUCE_TIMEOUT_MS: i32 = 2000;
 pub struct Script(pub(super) Cluster);
 
 impl Script {
-    /// Tasks and time.
     #[must_use]
     pub fn executor(&self) -> &Executor {
         self.0.executor()
@@ -57,7 +56,7 @@ impl Script {
         self.0.clients.history.borrow_mut().created(name, Durability::Plain);
     }
 
-    /// Has a replica that is in sync lead, and waits until the brokers know.
+    /// Elects an in-sync replica, and waits until the brokers know.
     pub async fn elect(&self, partition: Partition, broker: usize) {
         assert!(self.in_sync(partition).contains(&broker), "broker {} is not in sync", node_id(broker));
         self.0.clients.controller.appoint_leader(partition, node_id(broker));
@@ -79,7 +78,7 @@ impl Script {
         brokers
     }
 
-    /// Has a fault happen.
+    /// Injects a fault.
     pub fn strike(&self, fault: Fault) {
         self.0.strike(fault);
     }
@@ -118,7 +117,8 @@ impl Script {
         self.until("the broker starts", || node.runs() && node.is_ready()).await;
     }
 
-    /// Restarts a broker while topics are created. True if it made a directory for one of them before it served clients.
+    /// Restarts a broker while topics are created. True if it made a directory for one of them before it served
+    /// clients.
     pub async fn restart_among_new_topics(&self, broker: usize) -> bool {
         self.0.restart_among_new_topics(broker, 0).await
     }
@@ -173,7 +173,7 @@ impl Script {
         part.error_code
     }
 
-    /// Has so many records of about that size acknowledged with acks=all, one in each batch.
+    /// Produces `records` records of about `bytes` bytes with acks=all, one in each batch.
     pub async fn fill(&self, partition: Partition, records: usize, bytes: usize) {
         for _ in 0..records {
             let code = self.produce(partition, -1, bytes).await;
@@ -196,7 +196,7 @@ impl Script {
         self.0.clients.begin(name, coordinator).await
     }
 
-    /// Notes that something is wrong, and goes on, so that the report shows the consequences too.
+    /// Records a violation and continues, so that the report shows its consequences too.
     pub fn violation(&self, what: String) {
         self.0.clients.violation(what);
     }

@@ -1,4 +1,4 @@
-//! Two kinds of start that ordinary restarts do not bring: one among new topics, and one with the id of a running broker.
+//! Two special starts of a broker: while topics are created, and with the id of a running broker.
 
 use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::ApiKey;
@@ -13,13 +13,13 @@ const HEARTBEAT_DELAY_MS: u64 = 12;
 const NEW_TOPICS: usize = 8;
 /// Time between two of them: less than a broker needs to create the logs.
 const NEW_TOPIC_INTERVAL_MS: u64 = 2;
-/// What a process may ask the controllers for before it is registered.
+/// The APIs that a process may call on the controllers before it is registered.
 const ALLOWED_UNREGISTERED: [ApiKey; 4] =
     [ApiKey::ApiVersions, ApiKey::Fetch, ApiKey::FetchSnapshot, ApiKey::BrokerRegistration];
 
 impl Cluster {
-    /// Restarts a broker, and creates topics during the last steps of its start. True if the broker made a directory for one
-    /// of them before it served clients.
+    /// Restarts a broker, and creates topics during the last steps of its start. True if the broker made a directory
+    /// for one of them before it served clients.
     pub(super) async fn restart_among_new_topics(&self, broker: usize, down_ms: u64) -> bool {
         let (node, controller, network) = (&self.nodes[broker], &self.clients.controller, &self.clients.network);
         let registration = |image: &MetadataImage| image.broker(node_id(broker)).map(|is| (is.broker_epoch, is.fenced));
@@ -56,7 +56,7 @@ impl Cluster {
         }
     }
 
-    /// Number of the registrations that second processes have asked for. The controllers have refused all of them.
+    /// Number of registration attempts by second processes. The controllers have rejected all of them.
     pub(super) fn refused_registrations(&self) -> u64 {
         let requests = self.clients.network.requests_from(self.spare.address()).into_iter();
         requests.filter(|(_, api, _)| *api == ApiKey::BrokerRegistration).map(|(_, _, count)| count).sum()

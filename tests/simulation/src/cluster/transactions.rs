@@ -1,5 +1,5 @@
-//! Transactions of a producer that adds its partitions itself, as before KIP-890. The leader of a partition then has to ask
-//! the coordinator before it takes the first batch, and a marker can arrive while it waits for the answer.
+//! Transactions of a producer that adds its partitions itself, as before KIP-890. The partition leader then verifies
+//! the first batch with the coordinator, and a marker can arrive while it waits for the response.
 //!
 //! Each transaction has an epoch of its own. Within one epoch, this protocol cannot tell a late request from the next
 //! transaction.
@@ -33,16 +33,14 @@ const GIVEN_UP_PER_MILLE: u64 = 400;
 /// Longest time from such a batch to the abort.
 const PATIENCE_MS_MAX: u64 = 20;
 
-/// One transaction. Each step is asked once, and gives `None` if there is no answer.
+/// One transaction. Each step sends one request, and returns `None` if there is no response.
 pub struct Transaction {
     clients: Clients,
     /// The transactional id.
     pub name: &'static str,
     /// The partition of the coordinator.
     coordinator: Partition,
-    /// Id of the producer.
     pub producer_id: i64,
-    /// Epoch of the producer.
     pub producer_epoch: i16,
     values: Vec<(Partition, Bytes)>,
 }
@@ -54,7 +52,7 @@ pub struct SentBatch {
 }
 
 impl Clients {
-    /// Gets a new epoch for a transactional id, and tries until it has one. The transaction before has ended then.
+    /// Gets a new epoch for a transactional id, with retries. The previous transaction has ended by then.
     pub(super) async fn begin(&self, name: &'static str, coordinator: Partition) -> Transaction {
         let request = InitProducerIdRequest {
             transactional_id: Some(name.into()),
@@ -72,7 +70,7 @@ impl Clients {
         }
     }
 
-    /// Commits and aborts transactions of one batch each, until it is to finish.
+    /// Commits and aborts transactions of one batch each, until `finish` is raised.
     pub(super) async fn keep_transacting(self, mut random: Random, name: &'static str, partitions: Vec<Partition>) {
         loop {
             let mut transaction = self.begin(name, (TRANSACTION_TOPIC, 0)).await;
@@ -99,7 +97,7 @@ impl Clients {
 }
 
 impl Transaction {
-    /// Tells the coordinator that a partition takes part.
+    /// Sends AddPartitionsToTxn.
     pub async fn add(&self, (topic, index): Partition) -> Option<ErrorCode> {
         let topic =
             add_partitions_to_txn_request::AddPartitionsToTxnTopic { name: topic.into(), partitions: vec![index] };

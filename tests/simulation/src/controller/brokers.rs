@@ -13,10 +13,10 @@ use super::state::{Session, State};
 /// `broker.session.timeout.ms`.
 pub const SESSION_MS: u64 = 9000;
 
-/// Ids below this mean something else than a directory (KIP-858).
+/// Directory ids below this are reserved (KIP-858).
 const RESERVED_DIRECTORIES: u128 = 100;
 
-/// What a heartbeat makes of a broker.
+/// The state of a broker after a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     Fenced,
@@ -86,7 +86,7 @@ impl State {
         Ok(())
     }
 
-    /// Every feature that is in use has to be offered, at the level at which it is.
+    /// The broker must support every finalized feature at its current level.
     fn check_features(&self, offered: &[broker_registration_request::Feature]) -> Result<(), ErrorCode> {
         let kraft_version = ("kraft.version".to_owned(), 1);
         let in_use = self.image.features.iter().chain([(&kraft_version.0, &kraft_version.1)]);
@@ -100,7 +100,7 @@ impl State {
         Ok(())
     }
 
-    /// Acts on a heartbeat, and says what the broker is now.
+    /// Handles a heartbeat, and returns the broker's new state.
     pub(super) fn heartbeat(
         &mut self,
         request: &BrokerHeartbeatRequest,

@@ -1,7 +1,6 @@
-//! Fetch and FetchSnapshot of the metadata log, as brokers ask for it.
+//! Fetch and FetchSnapshot of the metadata log.
 //!
-//! Records are shown before they are committed. A broker that takes part in nothing else finds the leader by these
-//! answers alone.
+//! Records are returned before they are committed. An observer finds the leader by these responses alone.
 
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, Uuid};
 use corelane_core::protocol::ErrorCode;
@@ -24,7 +23,7 @@ pub(super) enum Fetched {
 }
 
 impl State {
-    /// What a Fetch to one of the controllers gets now.
+    /// The response that a controller would give to a Fetch now.
     pub(super) fn fetch(&self, controller: usize, version: i16, request: &FetchRequest) -> Fetched {
         let fail = |code: ErrorCode| Fetched::Now(FetchResponse { error_code: code, ..Default::default() });
         if request.cluster_id.as_ref().is_some_and(|id| id.as_str() != self.cluster_id) {
@@ -109,7 +108,7 @@ impl State {
         }
     }
 
-    /// Notes what no observer of the metadata log may send.
+    /// Records a fault if the request is not valid for an observer of the metadata log.
     pub(super) fn check_follower(&mut self, request: &FetchRequest) {
         let state = &request.replica_state;
         if state.replica_epoch != -1 {

@@ -1,9 +1,9 @@
-//! The metadata log: batches in order, the newest snapshot, and where a follower stands in them.
+//! The metadata log: its batches, the newest snapshot, and the validation of a follower's position.
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::record::Batch;
 
-/// A batch by its place.
+/// A batch with its offsets and epoch.
 struct Stored {
     base_offset: i64,
     end_offset: i64,
@@ -19,20 +19,19 @@ pub(super) struct Snapshot {
     pub(super) bytes: Bytes,
 }
 
-/// The log.
 #[derive(Default)]
 pub(super) struct Log {
     batches: Vec<Stored>,
-    /// The log begins where this ends.
+    /// The log starts at the end offset of this snapshot.
     pub(super) snapshot: Option<Snapshot>,
 }
 
-/// Where a follower stands that has everything below an offset, the last of it from some epoch.
+/// The result of validating a follower's fetch offset and last fetched epoch.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     /// Its log agrees with this one.
     Agrees,
-    /// Its log has something else; this one has the epoch nearest to the follower's last, and ends it there.
+    /// Its log has diverged. The fields give this log's nearest epoch and the end of that epoch.
     Diverges { epoch: i32, end_offset: i64 },
     /// It needs the snapshot first.
     NeedsSnapshot,
@@ -63,7 +62,7 @@ impl Log {
         self.batches.retain(|batch| batch.end_offset <= end_offset);
     }
 
-    /// Has the log begin where a snapshot ends.
+    /// Moves the log start to the end of a snapshot.
     pub(super) fn begin_at(&mut self, snapshot: Snapshot) {
         self.batches.retain(|batch| batch.base_offset >= snapshot.end_offset);
         self.snapshot = Some(snapshot);

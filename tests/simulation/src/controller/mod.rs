@@ -1,8 +1,8 @@
-//! A model of Kafka's controllers: machines that speak its protocol, decide as it does, and can be told to misbehave.
+//! A model of Kafka's controllers. It speaks their protocol, decides as they do, and can inject faults.
 //!
 //! Brokers find the active controller, follow the metadata log, register, send heartbeats and change ISRs, all as with
-//! Apache Kafka 4.3. The controllers are not what is tested, so their state survives everything. What a broker asks for
-//! against the protocol's rules is noted in [`Controller::faults`].
+//! Apache Kafka 4.3. The controllers are not under test, so their state survives every fault. Requests that break the
+//! protocol's rules are recorded in [`Controller::faults`].
 //!
 //! | file | job |
 //! | --- | --- |
@@ -52,7 +52,7 @@ const PORT: u16 = 9093;
 /// `metadata.max.idle.interval.ms`.
 const IDLE_MS: u64 = 500;
 
-/// What the controllers serve, with the versions of Kafka 4.3.
+/// The APIs that the controllers serve, with the versions of Kafka 4.3.
 const SERVED: [(ApiKey, i16, i16); 12] = [
     (ApiKey::Fetch, 4, 18),
     (ApiKey::ApiVersions, 0, 4),
@@ -77,7 +77,7 @@ enum BadRequest {
     Unsupported(ApiKey),
 }
 
-/// How well the controllers work.
+/// Delays and losses that the controllers inject.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Conduct {
     /// Longest wait before an answer is sent.
@@ -88,7 +88,7 @@ pub struct Conduct {
     pub commit_ms_max: u64,
 }
 
-/// The controllers of a cluster. A clone is the same ones.
+/// The controllers of a cluster. Clones share their state.
 #[derive(Clone)]
 pub struct Controller(Rc<Inner>);
 
@@ -151,12 +151,12 @@ impl Controller {
         &self.0.machines
     }
 
-    /// Sets how well they work from now on.
+    /// Sets their delays and losses from now on.
     pub fn behave(&self, conduct: Conduct) {
         self.0.conduct.set(conduct);
     }
 
-    /// Has one of them lead in a new epoch. If it `forgets`, it lacked what was not committed.
+    /// Makes one of them the leader of a new epoch. If it `forgets`, uncommitted records are lost.
     pub fn change_leader(&self, index: usize, forgets: bool) {
         self.0.executor.trace(format_args!("controller {index} leads, and forgets what was not committed: {forgets}"));
         self.0.state.borrow_mut().lead(index, forgets, self.0.executor.now());
@@ -169,7 +169,7 @@ impl Controller {
         self.0.state.borrow_mut().take_snapshot(self.0.executor.now());
     }
 
-    /// Has the first replica of each partition lead where it can.
+    /// Elects the preferred replica of each partition where possible.
     pub fn prefer_first_replicas(&self) {
         let mut state = self.0.state.borrow_mut();
         let records = state.prefer_first();
@@ -179,7 +179,7 @@ impl Controller {
         self.0.changes.announce();
     }
 
-    /// Has a broker lead a partition, as a reassignment and a preferred election together do.
+    /// Makes a broker the leader of a partition, like a reassignment followed by a preferred election.
     ///
     /// # Panics
     /// If there is no such topic.
@@ -195,8 +195,8 @@ impl Controller {
         self.0.changes.announce();
     }
 
-    /// Refuses every registration from a machine as a duplicate. Kafka would accept it once the session of the broker with
-    /// that id has ended, which is the same as a broker that has lost its disk.
+    /// Rejects every registration from a machine as a duplicate. Kafka would accept it once the session of the broker
+    /// with that id has ended, which is the same as a broker that has lost its disk.
     pub fn refuse_registrations_from(&self, machine: IpAddr) {
         self.0.state.borrow_mut().refused_host = Some(machine.to_string());
     }
@@ -214,8 +214,8 @@ impl Controller {
         self.0.state.borrow().committed.clone()
     }
 
-    /// Tells the model that a broker's process has ended without a clean stop, so that it notices if the next one claims
-    /// the opposite.
+    /// Notes that a broker's process ended without a clean stop, so that the model notices if the next one reports a
+    /// clean stop.
     pub fn note_unclean_stop(&self, broker: NodeId) {
         let mut state = self.0.state.borrow_mut();
         let epoch = state.image.broker(broker).map(|broker| broker.broker_epoch);
@@ -224,7 +224,7 @@ impl Controller {
         }
     }
 
-    /// What brokers have asked for against the rules.
+    /// The protocol violations of brokers so far.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
         let mut faults = self.0.state.borrow().faults.clone();
@@ -233,7 +233,7 @@ impl Controller {
         faults
     }
 
-    /// Resolves once the committed image is as the test wants it.
+    /// Resolves once the committed image satisfies `is_so`.
     pub async fn until(&self, mut is_so: impl FnMut(&MetadataImage) -> bool) {
         self.wait(None, |state| is_so(&state.committed).then_some(())).await;
     }
@@ -249,7 +249,7 @@ impl Controller {
         }
     }
 
-    /// What the active controller does by itself.
+    /// The periodic work of the active controller.
     async fn do_duties(self, sys: SimulatedSys, index: usize) {
         loop {
             sys.sleep_until(sys.now().plus_ms(IDLE_MS)).await;
@@ -292,7 +292,7 @@ impl Controller {
 
     /// The answer to a request; `None` if the connection ends instead.
     async fn answer(&self, received: &ReceivedRequest, index: usize) -> Result<Option<Bytes>, BadRequest> {
-        /// Decides, waits for the commit, and says 41 if another controller leads before that.
+        /// Decides and waits for the commit. Responds with NOT_CONTROLLER if the leader changes before that.
         macro_rules! decide {
             ($response:ident, $decide:expr) => {{
                 let not_active = || $response { error_code: ErrorCode::NOT_CONTROLLER, ..Default::default() };
@@ -364,8 +364,8 @@ impl Controller {
         Ok(Some(answer))
     }
 
-    /// Has the active controller decide. Resolves once everything that it knows by then is committed; `None` if this one
-    /// is not active, or no longer.
+    /// Runs a decision on the active controller. Resolves once its log up to that point is committed; `None` if this
+    /// controller is not active, or no longer.
     async fn decide<R: Request, M: Message>(
         &self,
         received: &ReceivedRequest,
@@ -412,7 +412,7 @@ impl Controller {
         self.0.changes.wait(deadline, || ready(&self.0.state.borrow())).await
     }
 
-    /// Has everything that is in the log now be committed in a while.
+    /// Schedules the commit of everything that is in the log now.
     fn commit_soon(&self) {
         let (end_offset, epoch, high_watermark) = {
             let state = self.0.state.borrow();

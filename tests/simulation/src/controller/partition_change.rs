@@ -1,7 +1,7 @@
-//! How Kafka's controller changes a partition: who is in sync, who is eligible, who leads.
+//! How Kafka's controller changes a partition's ISR, eligible replicas and leader.
 //!
-//! Every cause of a change goes through [`Change::record`]: a broker that comes, goes or stops, a leader that changes the
-//! ISR, an election that somebody asks for.
+//! Every change goes through [`Change::record`]: a broker that joins, leaves or stops, an ISR change by the leader, and
+//! a requested election.
 
 use corelane_core::base::{NodeId, PartitionIndex, TopicId};
 use corelane_core::metadata::Partition;
@@ -12,7 +12,7 @@ const NOBODY: NodeId = NodeId(-1);
 /// The leader was elected although it may lack records, and has not confirmed yet that it leads.
 const RECOVERING: i8 = 1;
 
-/// What the cluster says about the brokers and the topic.
+/// The state of the brokers and the topic's settings, as far as a change depends on them.
 pub(super) struct Rules<'a> {
     /// Whether a broker may lead: it is neither fenced nor stopping.
     pub(super) may_lead: &'a dyn Fn(NodeId) -> bool,
@@ -24,7 +24,7 @@ pub(super) struct Rules<'a> {
     pub(super) allows_unclean: bool,
 }
 
-/// A change that is asked for.
+/// A requested change.
 pub(super) struct Change {
     /// Replicas in sync from now on.
     pub(super) isr: Vec<NodeId>,
@@ -32,7 +32,7 @@ pub(super) struct Change {
     pub(super) stopped_uncleanly: Option<NodeId>,
     /// The first replica leads if it can.
     pub(super) prefers_first: bool,
-    /// What the leader says about its recovery.
+    /// The recovery state that the leader reports.
     pub(super) recovery_state: Option<i8>,
 }
 
@@ -93,8 +93,8 @@ impl Change {
         (change != unchanged).then_some(change)
     }
 
-    /// Replicas outside the ISR that have everything below the high watermark, as that stands still from the moment on
-    /// at which the ISR is too small.
+    /// Replicas outside the ISR that have everything below the high watermark, which stands still while the ISR is too
+    /// small.
     fn eligible(&self, before: &Partition, rules: &Rules<'_>) -> Vec<NodeId> {
         if !rules.tracks_eligible || self.isr.len() >= rules.min_in_sync.min(before.replicas.len()) {
             return Vec::new();
@@ -123,7 +123,7 @@ impl Change {
     }
 }
 
-/// Whom to remember as the last leader: the one before, when the ISR becomes empty; nobody, once there is a leader again.
+/// The last known leader: set when the ISR becomes empty, and cleared once there is a leader again.
 fn last_known(before: &Partition, isr: Option<&[NodeId]>, leader: Option<NodeId>) -> Option<Vec<NodeId>> {
     match before.leader {
         Some(last) if isr.is_some_and(<[_]>::is_empty) && before.last_known_elr != [last] => Some(vec![last]),

@@ -1,4 +1,4 @@
-//! What becomes of partitions when brokers come and go, and when their leaders or an administrator ask for it.
+//! Partition changes caused by brokers that join or leave, by leaders, and by administrators.
 
 use corelane_core::base::{BrokerEpoch, NodeId, PartitionIndex, TopicId, Uuid};
 use corelane_core::metadata::{MetadataRecord, Partition, Topic, apply};
@@ -25,7 +25,7 @@ impl State {
 
     /// Changes partitions as `change` says; those for which it returns `None` stay as they are.
     ///
-    /// `may_lead` names the brokers that may lead once the records count.
+    /// `may_lead` says which brokers may lead once the records are applied.
     fn change_partitions(
         &self,
         may_lead: &dyn Fn(NodeId) -> bool,
@@ -50,7 +50,7 @@ impl State {
         }
     }
 
-    /// A broker takes part no more. If it may have lost records, nobody takes it for somebody who has them.
+    /// Removes a broker from ISRs and leaderships. After an unclean stop it is no longer eligible either.
     pub(super) fn after_stop(&self, id: NodeId, is_clean: bool) -> Vec<MetadataRecord> {
         let stopped_uncleanly = (!is_clean).then_some(id);
         self.change_partitions(&|other| other != id && self.is_active(other), |partition| {
@@ -61,14 +61,14 @@ impl State {
         })
     }
 
-    /// A broker takes part again, and may lead partitions that nobody leads.
+    /// Elects an unfenced broker for partitions without a leader.
     pub(super) fn after_unfencing(&self, id: NodeId) -> Vec<MetadataRecord> {
         self.change_partitions(&|other| other == id || self.is_active(other), |partition| {
             partition.leader.is_none().then(|| Change::election(partition))
         })
     }
 
-    /// Has the first replica of each partition lead where it can.
+    /// Elects the preferred replica of each partition where possible.
     pub(super) fn prefer_first(&self) -> Vec<MetadataRecord> {
         self.change_partitions(&|id| self.is_active(id), |partition| {
             let leads = partition.leader.is_some() && partition.leader == partition.replicas.first().copied();
@@ -104,7 +104,7 @@ impl State {
         })
     }
 
-    /// Changes ISRs as their leader asks. Each partition is judged by itself.
+    /// Handles AlterPartition. Each partition is validated separately.
     pub(super) fn alter_partitions(
         &mut self,
         request: &AlterPartitionRequest,

@@ -1,7 +1,7 @@
-//! What the controllers know together: the metadata log, the images of its committed part and of all of it, and the
+//! The shared state of the controllers: the metadata log, the images of its committed part and of all of it, and the
 //! sessions of the brokers.
 //!
-//! It is in memory and survives every fault, as the controllers are not what is tested here.
+//! It is in memory and survives every fault, as the controllers are not under test.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ const FEATURES: [(&str, i16); 6] = [
     ("transaction.version", 2),
 ];
 
-/// A broker, as the controller keeps an eye on it.
+/// The heartbeat state of a broker.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Session {
     pub(super) last_contact: Monotonic,
@@ -44,7 +44,6 @@ pub(super) struct Session {
     pub(super) shutdown_offset: i64,
 }
 
-/// What the controllers know.
 pub(super) struct State {
     pub(super) cluster_id: String,
     /// Where each controller listens.
@@ -67,7 +66,7 @@ pub(super) struct State {
     pub(super) unclean_epochs: BTreeMap<NodeId, BrokerEpoch>,
     /// A host whose registrations are refused as duplicates, even after the session of the broker has ended.
     pub(super) refused_host: Option<String>,
-    /// What brokers did that no broker may do.
+    /// The protocol violations of brokers.
     pub(super) faults: Vec<String>,
     pub(super) random: Random,
 }
@@ -117,8 +116,8 @@ impl State {
         self.addresses.iter().enumerate().map(voter).collect()
     }
 
-    /// Begins the next epoch under a controller. What was not committed is lost if `forgets`, as when the new leader did
-    /// not have it.
+    /// Begins the next epoch under a controller. If `forgets`, uncommitted records are lost, as when the new leader did
+    /// not have them.
     pub(super) fn lead(&mut self, active: usize, forgets: bool, now: Monotonic) {
         if forgets {
             self.log.truncate(self.high_watermark.max(0));
@@ -193,12 +192,12 @@ impl State {
         }
     }
 
-    /// Appends a record that says nothing, so that the offset moves.
+    /// Appends a no-op record, so that the offset advances.
     pub(super) fn tick(&mut self, now: Monotonic) -> i64 {
         self.append(vec![NoOpRecord::default().into()], now)
     }
 
-    /// Makes a snapshot of what is committed, and has the log begin behind it.
+    /// Takes a snapshot of the committed image, and moves the log start to its end.
     pub(super) fn take_snapshot(&mut self, now: Monotonic) {
         let position = self.committed.position;
         if position.end_offset.0 == self.log.start_offset() {
@@ -209,7 +208,7 @@ impl State {
         self.log.begin_at(Snapshot { end_offset, epoch, bytes: batches.concat().into() });
     }
 
-    /// Whether a broker takes part: it may lead, and be in sync.
+    /// Whether a broker may lead and be in an ISR.
     pub(super) fn is_active(&self, id: NodeId) -> bool {
         self.image.broker(id).is_some_and(|broker| !broker.fenced && !broker.in_controlled_shutdown)
     }
@@ -235,7 +234,7 @@ fn all_brokers() -> ConfigResource {
     ConfigResource { kind: ConfigResourceKind::BROKER, name: String::new() }
 }
 
-/// What Kafka begins a cluster with. A broker must not act on it before the transaction has ended.
+/// Kafka's bootstrap records. A broker must not apply them before their transaction has ended.
 fn first_records() -> Vec<MetadataRecord> {
     let mut records = vec![BeginTransactionRecord { name: Some("Bootstrap records".into()) }.into()];
     records.extend(FEATURES.iter().map(|(name, level)| MetadataRecord::feature_level(name, *level)));

@@ -1,4 +1,4 @@
-//! What administrators ask for: topics, elections, and blocks of producer ids for brokers.
+//! Creation and deletion of topics, requested elections, and blocks of producer ids for brokers.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use super::state::State;
 
 /// Producer ids of a block, as Kafka has it.
 const PRODUCER_IDS: i32 = 1000;
-/// ElectLeaders asks for the first replica to lead.
+/// The election type of a preferred election.
 const PREFERRED: i8 = 0;
 
 impl State {
@@ -121,7 +121,7 @@ impl State {
     }
 }
 
-/// Settings of topics are not what is tested.
+/// Topic settings are not under test.
 fn accept(_configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! One file: what the page cache shows, what the device holds, and the writes between the two.
+//! One file: its contents in the page cache and on the device, and the writes between the two.
 //!
 //! A loss of power leaves each page at some state that it went through since it was last synced, because the kernel
 //! writes pages back when it likes and in any order; the page that was on its way is torn between two of them at
@@ -8,9 +8,9 @@ use bytes::Bytes;
 
 use crate::random::Random;
 
-/// What the kernel writes back at once.
+/// The kernel's unit of writeback.
 const PAGE_BYTES: usize = 4096;
-/// What the device writes at once.
+/// The device's unit of atomic writes.
 const SECTOR_BYTES: usize = 512;
 
 /// A change of a file that no sync has covered yet.
@@ -20,7 +20,7 @@ enum Unsynced {
     Length(usize),
 }
 
-/// How much of what was not synced a loss of power takes.
+/// How much unsynced data a loss of power destroys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
     /// All of it.
@@ -42,19 +42,19 @@ pub struct File {
 }
 
 impl File {
-    /// What a reader sees.
+    /// The contents that a reader sees.
     #[must_use]
     pub fn cached(&self) -> &[u8] {
         &self.cached
     }
 
-    /// What would be left if power were lost and nothing had been written back on its own.
+    /// The contents after a loss of power without any background writeback.
     #[must_use]
     pub fn durable(&self) -> &[u8] {
         &self.durable
     }
 
-    /// The number below which all changes so far are.
+    /// The number that the next change gets.
     #[must_use]
     pub fn changes(&self) -> u64 {
         self.changes
@@ -67,8 +67,8 @@ impl File {
         }
     }
 
-    /// Writes past the page cache: on the device when it is done, as is the length. What waited in the page cache for the
-    /// same pages has gone there before.
+    /// A direct write: the bytes and the length are durable on completion. Dirty cached data of the same pages is
+    /// written first.
     pub fn write_through(&mut self, position: usize, bytes: &Bytes) {
         let end = position + bytes.len();
         let pages: Vec<usize> = (position..end).step_by(PAGE_BYTES).collect();
@@ -84,7 +84,7 @@ impl File {
         write.apply(&mut self.durable);
     }
 
-    /// Such a write is cut short: any of its sectors are on the device.
+    /// An interrupted direct write: a random subset of its sectors reaches the device.
     pub fn tear_through(&mut self, position: usize, bytes: &Bytes, random: &mut Random) {
         for start in (0..bytes.len()).step_by(SECTOR_BYTES) {
             if random.chance(500) {
@@ -123,7 +123,7 @@ impl File {
         self.unsynced = rest;
     }
 
-    /// Power is lost and back: the file is what the device holds.
+    /// Simulates a loss of power: only the contents on the device remain.
     pub fn lose_power(&mut self, loss: Loss, random: &mut Random) {
         self.durable = self.after_power_loss(loss, random);
         self.unsynced.clear();

@@ -1,7 +1,7 @@
-//! The disk of one machine: what its operations do, the faults they meet, and the two ways in which they are cut short.
+//! The disk of one machine: its operations, their faults, and the two kinds of crash that interrupt them.
 //!
-//! An operation begins and, some time later, completes; both are *points* at which the machine can be told to crash.
-//! At a crash each operation between its two points is done, not done or, for a write, half done: drawn.
+//! An operation begins and, some time later, completes; both are *points* at which a test can crash the machine. At a
+//! crash, each operation in progress is randomly done, not done or, for a write, half done.
 
 pub mod file;
 pub mod names;
@@ -22,12 +22,12 @@ use file::{File, Loss};
 use names::{Inode, Names};
 pub use truncation::AfterTruncation;
 
-/// How a machine's process ends before its time.
+/// The kind of a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Crash {
     /// The process is killed; the page cache stays.
     Kill,
-    /// The machine loses power; what the device holds stays.
+    /// The machine loses power; only the data on the device stays.
     PowerLoss,
 }
 
@@ -37,16 +37,16 @@ pub enum Planted {
     /// No defect.
     #[default]
     Nothing,
-    /// Syncs report success and do nothing: whoever waits for one acknowledges early.
+    /// Syncs report success and do nothing, so the broker acknowledges too early.
     SyncDoesNothing,
-    /// Writes stay in the process and die with it: whoever waits for one acknowledges early.
+    /// Writes stay in the process and die with it, so the broker acknowledges too early.
     WriteStaysInProcess,
 }
 
-/// What the disk does wrong.
+/// The faults that the disk injects.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Faults {
-    /// Bytes of all files together at which the disk is full. Room that is reserved does not count.
+    /// Total size of all files at which the disk is full. Preallocated space does not count.
     pub capacity_bytes: Option<u64>,
     /// Bytes of all blocks of the disk. Those that are reserved count, and files take whole ones.
     pub blocks_bytes: Option<u64>,
@@ -60,9 +60,9 @@ pub struct Faults {
     pub failing_sync: Option<u64>,
     /// The one sync of a directory, counted from 0, that fails with EIO; its names are as uncertain as before.
     pub failing_directory_sync: Option<u64>,
-    /// The first read, counted from 0, that fails with EIO,
+    /// The first read, counted from 0, that fails with EIO.
     pub failing_read: Option<u64>,
-    /// and how many fail from there on.
+    /// Number of reads that fail from `failing_read` on.
     pub failing_reads: u64,
     /// The checkpoint files of the data directory cannot be replaced, with EIO.
     pub refuses_checkpoints: bool,
@@ -95,12 +95,11 @@ pub enum Operation {
     SyncDirectory(PathBuf),
 }
 
-/// What a completed operation yields.
+/// The result of a completed operation.
 #[derive(Debug, Clone)]
 pub enum Outcome {
-    /// Nothing but that it is done.
     Done,
-    /// A file, and what keeps it locked.
+    /// A file, and the guard of its lock.
     Opened(Inode, Option<Arc<()>>),
 }
 
@@ -110,19 +109,18 @@ pub type OperationId = u64;
 #[derive(Debug)]
 struct Begun {
     operation: Operation,
-    /// What a sync covers: the changes before it began.
+    /// A sync covers the changes below this number: those made before it began.
     below: u64,
     /// Its number among the writes or the syncs.
     number: u64,
 }
 
-/// A disk.
 #[derive(Debug)]
 pub struct Disk {
     files: BTreeMap<Inode, File>,
     names: Names,
     locks: BTreeMap<Inode, Weak<()>>,
-    /// Up to where files have blocks beyond their length.
+    /// The end of each file's preallocated space.
     reserved: BTreeMap<Inode, usize>,
 
     in_flight: BTreeMap<OperationId, Begun>,
@@ -137,14 +135,12 @@ pub struct Disk {
     /// Begins and completions so far.
     points: u64,
     crash_at: Option<(u64, Crash)>,
-    /// Happens as soon as the process has cut synced bytes off a segment.
+    /// Strikes as soon as the process has truncated synced bytes of a segment.
     pub after_truncation: Option<AfterTruncation>,
     /// Set at the point of a crash; until the crash is carried out the disk does nothing more.
     dead: Option<Crash>,
 
-    /// What it does wrong from now on.
     pub faults: Faults,
-    /// The defect that it plays.
     pub planted: Planted,
     random: Random,
 }
@@ -193,17 +189,16 @@ impl Disk {
         self.failed_at
     }
 
-    /// Has the machine crash when it reaches that point.
+    /// Schedules a crash at that point.
     pub fn crash_at(&mut self, point: u64, crash: Crash) {
         self.crash_at = Some((point, crash));
     }
 
-    /// Takes back what was asked of [`crash_at`](Self::crash_at) and was not reached.
+    /// Cancels a crash that [`crash_at`](Self::crash_at) scheduled and that was not reached.
     pub fn let_be(&mut self) {
         self.crash_at = None;
     }
 
-    /// Has the machine crash now.
     pub fn crash_now(&mut self, crash: Crash) {
         self.dead = Some(crash);
     }
@@ -283,7 +278,7 @@ impl Disk {
                     file.tear_through(position, &bytes, &mut self.random);
                 }
                 (_, operation) => {
-                    // A failure that nobody is left to hear of.
+                    // The process is dead, so nothing can observe a failure.
                     let _unheard = self.perform(&Begun { operation, ..begun });
                 }
             }
@@ -486,7 +481,7 @@ impl Disk {
         Bytes::copy_from_slice(&rest[..len.min(rest.len())])
     }
 
-    /// What a directory holds.
+    /// The entries of a directory.
     ///
     /// # Errors
     /// `NotFound`, `NotADirectory`.
@@ -533,7 +528,7 @@ impl Disk {
         Ok(())
     }
 
-    /// A whole file as the running system sees it, for tests that look beside the broker.
+    /// A whole file as the running system sees it, for tests that inspect the disk.
     #[must_use]
     pub fn contents(&self, path: &Path) -> Option<Bytes> {
         let inode = self.names.find(path).ok()?;

@@ -1,8 +1,8 @@
 //! Directories: which names the running system sees, and which of them a loss of power leaves.
 //!
-//! A name that was made, renamed or removed is certain to be so after a loss of power only once its directory was
-//! synced. Before that, what is left is either a prefix of all such changes (a file system with one journal, as
-//! ext4 and XFS have it) or of those of each directory by itself (the least that POSIX promises): drawn each time.
+//! A name that was created, renamed or removed is durable only once its directory was synced. Before that, a loss of
+//! power randomly leaves either a prefix of all such changes (a file system with one journal, like ext4 and XFS) or a
+//! prefix for each directory (the least that POSIX promises).
 //! A rename is never seen half done.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,9 +22,7 @@ type Entries = BTreeMap<String, Inode>;
 /// A name in a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Name {
-    /// The directory.
     pub directory: Inode,
-    /// The name in it.
     pub name: String,
 }
 
@@ -75,7 +73,7 @@ impl Names {
         Ok(inode)
     }
 
-    /// A path's directory, which must exist, and its last name, which need not.
+    /// Splits a path into its directory, which must exist, and its last component, which need not.
     ///
     /// # Errors
     /// Those of [`find`](Self::find), or `InvalidInput` for the root.
@@ -91,7 +89,7 @@ impl Names {
         Ok(Name { directory, name: name.into() })
     }
 
-    /// What a name stands for.
+    /// The inode of a name.
     #[must_use]
     pub fn get(&self, name: &Name) -> Option<Inode> {
         self.cached.get(&name.directory)?.get(&name.name).copied()
@@ -151,17 +149,17 @@ impl Names {
         self.changes += 1;
     }
 
-    /// The number below which all changes so far are.
+    /// The number that the next change gets.
     #[must_use]
     pub fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// Makes a directory's changes below a number durable, with whatever must come with them.
+    /// Makes a directory's changes below a number durable, with the changes that they depend on.
     pub fn sync(&mut self, directory: Inode, below: u64) {
         let last = self.unsynced.iter().rposition(|(number, change)| *number < below && change.is_in(directory));
         let Some(last) = last else { return };
-        // A rename out of or into another directory is only there whole, so that one's earlier changes come too.
+        // A rename between directories is atomic, so the other directory's earlier changes become durable too.
         let mut directories = BTreeSet::from([directory]);
         loop {
             let before = directories.len();
@@ -185,7 +183,7 @@ impl Names {
         self.unsynced = rest;
     }
 
-    /// Power is lost and back: names are those that the device holds and a drawn part of the rest.
+    /// Simulates a loss of power: the durable names remain, and a random part of the others.
     pub fn lose_power(&mut self, random: &mut Random) {
         let journal = random.chance(500);
         let kept = random.index(self.unsynced.len() + 1);

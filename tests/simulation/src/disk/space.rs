@@ -1,4 +1,4 @@
-//! How much room there is: files take whole blocks, and may have reserved some behind their end.
+//! Disk space: files take whole blocks, and may have preallocated some past their end.
 
 use std::io;
 
@@ -14,7 +14,7 @@ impl Disk {
         self.names.inodes().map(|inode| self.blocks_end(inode) as u64).sum()
     }
 
-    /// Bytes of the blocks that are left; `None` if there is no end of them.
+    /// Bytes of the free blocks; `None` without a limit.
     #[must_use]
     pub fn free_bytes(&self) -> Option<u64> {
         self.faults.blocks_bytes.map(|all| all.saturating_sub(self.taken_bytes()))
@@ -39,7 +39,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Where a file that is to reach `end` must end for want of room; `None` if it has enough.
+    /// The length at which a file that grows to `end` runs out of space; `None` if it fits.
     pub(super) fn fits(&self, inode: Inode, end: usize) -> Option<usize> {
         let free = usize::try_from(self.free_bytes()?).unwrap_or(usize::MAX);
         let blocks_end = self.blocks_end(inode);

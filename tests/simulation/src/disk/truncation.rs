@@ -1,11 +1,11 @@
-//! Faults that strike in the middle of a truncation, which faults at drawn times hardly ever do.
+//! Faults that strike in the middle of a truncation, which random faults hardly ever do.
 
 use super::{Crash, Disk, Operation};
 
-/// A fault that follows the cut of a segment.
+/// A fault that follows the truncation of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AfterTruncation {
-    /// The process is killed before it syncs the cut.
+    /// The process is killed before it syncs the truncation.
     Kill,
     /// The next sync fails.
     FailSync,
@@ -16,7 +16,7 @@ pub enum AfterTruncation {
 }
 
 impl Disk {
-    /// Lets [`after_truncation`](Self::after_truncation) happen if `operation` is a cut.
+    /// Injects [`after_truncation`](Self::after_truncation) if `operation` truncates synced bytes of a segment.
     pub(super) fn strike_if_truncation(&mut self, operation: &Operation) {
         let Some(fault) = self.after_truncation.filter(|_| self.truncates_synced_segment(operation)) else { return };
         self.after_truncation = None;

@@ -1,7 +1,7 @@
 //! One connection: two pipes, and what each side knows of the other.
 //!
-//! That a side has ended the connection reaches its peer behind everything that was sent before. Between machines it
-//! takes time like any other piece, and waits while the link is cut.
+//! The end of a connection reaches the peer after everything that was sent before. Between machines it takes time like
+//! any data, and waits while the link is cut.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -11,11 +11,11 @@ use bytes::{Bytes, BytesMut};
 
 use super::links::Direction;
 
-/// What travels through a pipe.
+/// The unit that travels through a pipe.
 pub(super) enum Parcel {
     /// Bytes of the stream.
     Piece(Bytes),
-    /// The sender has said all, and still listens.
+    /// The sender has shut down writing, and still reads.
     End,
     /// The sender has ended both directions.
     Close,
@@ -43,7 +43,7 @@ pub(super) struct Pipe {
     pub(super) last_arrival_ns: u64,
     pub(super) receiver: Option<Waker>,
     pub(super) sender: Option<Waker>,
-    /// An operation was begun and has not completed, whether or not anybody still waits for it.
+    /// An operation is in progress, even if its future was dropped.
     pub(super) receiving: bool,
     pub(super) sending: bool,
 }
@@ -90,7 +90,7 @@ impl Connection {
         false
     }
 
-    /// Has the peer of a side know what that side has done to the connection.
+    /// Applies a side's shutdown, close or reset to its peer.
     pub(super) fn learn(&mut self, side: usize, parcel: &Parcel) {
         match parcel {
             Parcel::Piece(_) => {}
@@ -105,14 +105,14 @@ impl Connection {
         self.pipes[1 - side].broken_for_sender = true;
         self.pipes.iter_mut().for_each(Pipe::wake);
         if self.pipes.iter().all(|pipe| pipe.broken_for_receiver) {
-            // Nobody is left to receive: what lies here must not look like memory of the broker.
+            // No receiver is left. Free the buffers, so that they do not count as the broker's memory.
             for pipe in &mut self.pipes {
                 (pipe.travelling, pipe.arrived) = (VecDeque::new(), BytesMut::new());
             }
         }
     }
 
-    /// A side's machine has lost power: what it held is gone, and what has not reached the wire is never sent again.
+    /// A side's machine has lost power. Its buffers are gone, and nothing is retransmitted.
     pub(super) fn forget(&mut self, side: usize) {
         self.forgotten[side] = true;
         let sent = &mut self.pipes[side];

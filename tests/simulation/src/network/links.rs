@@ -1,6 +1,6 @@
 //! The links between machines: what is cut, what is slow, and which machines have no power.
 //!
-//! A client of the test has no machine. Its connections know no faults, as it stands for clients everywhere.
+//! A test client has no machine. Its connections have no faults, as it stands for clients everywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

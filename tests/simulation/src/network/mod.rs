@@ -1,11 +1,11 @@
-//! A network in memory: connections that deliver late, in pieces, and sometimes end without a word.
+//! An in-memory network. Connections deliver late and in pieces, and sometimes end silently.
 //!
 //! A connection is two pipes. A pipe holds what its sender's kernel took and the receiver has not taken; its bound is
 //! the two socket buffers together. Bytes arrive in the order they were sent, each piece some time after it was.
 //!
 //! Machines have addresses, and the link between two of them can be cut, in one direction or both, delayed and healed.
-//! What is under way over a cut link arrives when it is healed. A machine that loses power says nothing to its peers:
-//! they learn of it when they send something after it is back.
+//! Data in flight over a cut link arrives when the link is healed. A machine that loses power does not notify its
+//! peers: they find out when they send something after it is back.
 
 mod connection;
 mod links;
@@ -29,7 +29,7 @@ use connection::{Connection, Parcel, Pipe};
 use links::Links;
 use requests::Requests;
 
-/// What both socket buffers of one direction hold together.
+/// Combined size of both socket buffers of one direction.
 const PIPE_BYTES_MAX: usize = 256 * 1024;
 /// Time a piece is on its way.
 const TRAVEL_NS: u64 = 20_000;
@@ -130,7 +130,7 @@ impl Network {
         &self.executor
     }
 
-    /// Acts on what was dropped since.
+    /// Closes the sockets that were dropped since the last call.
     fn settle(&self) {
         let dropped = std::mem::take(&mut *self.dropped_listeners.lock().expect("no panic while it is held"));
         for address in dropped {
@@ -316,8 +316,8 @@ impl Network {
         .await
     }
 
-    /// Sends so many bytes, which `take` hands out piece by piece, each when the pipe has room for it: until then they
-    /// stay where they are. It is told the most that may come, and must give at least a byte.
+    /// Sends bytes that `take` supplies piece by piece, whenever the pipe has free space. `take` gets the largest
+    /// allowed size, and must return at least one byte.
     ///
     /// # Errors
     /// `BrokenPipe`, if either side has ended the connection; those of `take`.
@@ -371,13 +371,13 @@ impl Network {
         sent
     }
 
-    /// Has a parcel arrive after a time, and not before those that are under way.
+    /// Schedules the arrival of a parcel, after those that are in flight.
     fn put_on_the_way(&self, pipe: &mut Pipe, parcel: Parcel, travel_ns: u64, (id, side): (Id, usize)) {
         pipe.travelling.push_back(parcel);
         let now_ns = self.executor.now().0;
         pipe.last_arrival_ns = (now_ns + travel_ns).max(pipe.last_arrival_ns);
         let network = self.clone();
-        // The kernel delivers what it took even if the sender dies, so the event is nobody's.
+        // The kernel delivers accepted data even if the sender dies, so the event belongs to no process.
         self.executor.after(Group::TEST, pipe.last_arrival_ns - now_ns, move || network.arrive(id, side));
     }
 
@@ -385,7 +385,7 @@ impl Network {
         let mut state = self.state.borrow_mut();
         let State { connections, links, .. } = &mut *state;
         let Some(connection) = connections.get_mut(&id) else { return };
-        // Nothing overtakes what has to wait.
+        // Parcels stay in order behind those that are held up.
         if connection.pipes[side].late > 0 || !links.let_pass(connection.direction(side)) {
             connection.pipes[side].late += 1;
         } else if connection.deliver(side) {
@@ -393,7 +393,7 @@ impl Network {
         }
     }
 
-    /// Has the peer of a side learn what that side has done to the connection.
+    /// Notifies the peer of a side's shutdown, close or reset.
     fn notify_peer(&self, state: &mut State, id: Id, side: usize, parcel: Parcel) {
         let State { connections, links, random, .. } = state;
         let Some(connection) = connections.get_mut(&id) else { return };
@@ -430,7 +430,7 @@ impl Network {
         }
     }
 
-    /// Ends the direction from this end alone, as a client that has said all and still listens.
+    /// Shuts down writing at this end, which can still read.
     pub fn finish_sending(&self, end: &End) {
         let mut state = self.state.borrow_mut();
         pipe_from(&mut state.connections, end).ended = true;
@@ -456,13 +456,13 @@ impl Network {
         self.cut_one_way(other, one);
     }
 
-    /// Has nothing that `from` sends reach `to`.
+    /// Blocks all traffic from `from` to `to`.
     pub fn cut_one_way(&self, from: IpAddr, to: IpAddr) {
         self.executor.trace(format_args!("link from {from} to {to} is cut"));
         self.state.borrow_mut().links.cut((from, to));
     }
 
-    /// Has everything between two machines take so much longer.
+    /// Adds a delay to all traffic between two machines.
     pub fn delay(&self, one: IpAddr, other: IpAddr, delay_ms: u64) {
         self.executor.trace(format_args!("link between {one} and {other} is delayed by {delay_ms} ms"));
         for direction in [(one, other), (other, one)] {
@@ -470,7 +470,7 @@ impl Network {
         }
     }
 
-    /// Ends all faults between two machines. What was under way arrives.
+    /// Ends all faults between two machines. Data in flight arrives.
     pub fn heal(&self, one: IpAddr, other: IpAddr) {
         self.executor.trace(format_args!("link between {one} and {other} is healed"));
         for direction in [(one, other), (other, one)] {
@@ -479,7 +479,7 @@ impl Network {
         self.deliver_late();
     }
 
-    /// Ends the faults of all links. What was under way arrives.
+    /// Ends the faults of all links. Data in flight arrives.
     pub fn heal_all(&self) {
         self.executor.trace(format_args!("all links are healed"));
         self.state.borrow_mut().links.heal_all();
@@ -487,7 +487,7 @@ impl Network {
         self.deliver_late();
     }
 
-    /// A machine goes off without a word to anybody.
+    /// Switches a machine off without notifying its peers.
     pub(crate) fn lose_power(&self, machine: IpAddr) {
         let mut state = self.state.borrow_mut();
         state.links.set_power(machine, false);
@@ -501,7 +501,7 @@ impl Network {
         }
     }
 
-    /// A machine is on again. What its peers have sent to it meanwhile, and send now, is answered with a reset.
+    /// Switches a machine on again. It answers data of its old connections with a reset.
     pub(crate) fn restore_power(&self, machine: IpAddr) {
         self.state.borrow_mut().links.set_power(machine, true);
         self.deliver_late();

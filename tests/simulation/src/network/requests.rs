@@ -1,7 +1,7 @@
 //! The requests that machines send to each other: which ones there were, and whose answers are late.
 //!
-//! A late answer holds up its own connection only, as a lost packet does. So it can be overtaken by whatever travels over
-//! another connection between the same two machines, which a slow link never allows.
+//! A late response holds up only its own connection, as a lost packet does. So traffic on another connection between
+//! the same two machines can overtake it, which a slow link never allows.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

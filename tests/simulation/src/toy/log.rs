@@ -21,14 +21,14 @@ struct Stored {
     bytes: Bytes,
 }
 
-/// What a producer has written last: first and last sequence number, and the end offset.
+/// A producer's last batches: first and last sequence number, and end offset.
 type Known = VecDeque<(i32, i32, i64)>;
 
 /// How a batch of an idempotent producer relates to those before it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Order {
     Next,
-    /// It is there, and ends at this offset.
+    /// A duplicate of the batch that ends at this offset.
     Repeated(i64),
     Wrong,
 }
@@ -45,7 +45,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Opens a log, or begins it, and cuts off what a crash has torn.
+    /// Opens or creates a log, and truncates a torn tail.
     pub(super) async fn open(sys: &SimulatedSys, directory: PathBuf, mistake: Mistake) -> io::Result<Self> {
         sys.create_directory(directory.clone()).await?;
         let file = sys.open(directory.join("00000000000000000000.log"), OpenMode::Create).await?;
@@ -179,7 +179,7 @@ impl Log {
         self.sys.sync_data(&self.file).await
     }
 
-    /// The largest known epoch that is not above one, and where it ends.
+    /// The largest known epoch up to `epoch`, and its end offset.
     pub(super) fn end_of_epoch(&self, epoch: i32) -> (i32, i64) {
         let next = self.epochs.iter().position(|(known, _)| *known > epoch).unwrap_or(self.epochs.len());
         let end = self.epochs.get(next).map_or(self.end_offset(), |(_, start)| *start);
@@ -191,7 +191,7 @@ impl Log {
         self.epochs.last().map_or(0, |(_, start)| *start)
     }
 
-    /// Whole batches from an offset on that end below another, of about so many bytes.
+    /// Whole batches from `offset` on that end below `below`, up to about `bytes_max`.
     pub(super) fn read(&self, offset: i64, below: i64, bytes_max: usize) -> Bytes {
         let mut read = BytesMut::new();
         for batch in self.batches.iter().filter(|batch| batch.end_offset > offset && batch.end_offset <= below) {

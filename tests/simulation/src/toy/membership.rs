@@ -26,7 +26,7 @@ const IMPATIENT_HEARTBEAT_MS: u64 = 50;
 const RETRY_MS: u64 = 50;
 const ISR_CHECK_MS: u64 = 1000;
 
-/// What every broker of a cluster of Kafka 4.3 has to offer.
+/// The features that every broker of a Kafka 4.3 cluster must support.
 const FEATURES: [(&str, i16, i16); 7] = [
     ("eligible.leader.replicas.version", 0, 1),
     ("group.version", 0, 1),
@@ -255,7 +255,7 @@ impl Toy {
         (response.error_code.is_none()).then_some(response.broker_epoch.0)
     }
 
-    /// Has the controller decide on ISRs, one at a time.
+    /// Sends ISR changes to the controller, one at a time.
     pub(super) async fn alter_partitions(self: Rc<Self>) {
         let mut next_check = self.sys.now();
         loop {
@@ -288,7 +288,7 @@ impl Toy {
         replica.advance(end_offset);
     }
 
-    /// Takes the answer to a change of the ISR, or notes that none came.
+    /// Handles the response to an ISR change, or its absence.
     fn should_retry(
         &self,
         replica: &Replica,
@@ -313,7 +313,7 @@ impl Toy {
             }
             (ErrorCode::INELIGIBLE_REPLICA, _) => role.proposed = None,
             (ErrorCode::INVALID_UPDATE_VERSION | ErrorCode::NETWORK_EXCEPTION, _) if takes_back => role.proposed = None,
-            // Whether it was committed is open; the next record says so.
+            // The change may or may not be committed; the next record will show.
             (
                 ErrorCode::INVALID_UPDATE_VERSION
                 | ErrorCode::FENCED_LEADER_EPOCH

@@ -3,12 +3,11 @@
 /// A mistake that the checks must find.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mistake {
-    /// None.
     #[default]
     None,
     /// The high watermark follows a smaller ISR before the controller has agreed to it.
     HighWatermarkOfProposedIsr,
-    /// A follower has what was sent to it, not what it asks behind.
+    /// The leader takes a follower's progress from the data sent to it, not from its next fetch offset.
     CountsWhatWasSent,
     /// After a crash the broker says that it had stopped cleanly.
     ClaimsCleanStop,
@@ -18,24 +17,24 @@ pub enum Mistake {
     IgnoresBrokerEpochs,
     /// The high watermark moves while the ISR is smaller than `min.insync.replicas`.
     HighWatermarkBelowMinIsr,
-    /// A new follower cuts its log at its high watermark and asks about no epochs.
+    /// A new follower truncates its log to its high watermark, and ignores leader epochs.
     TruncatesToHighWatermark,
     /// Truncating a log leaves the entries of its epochs.
     KeepsTruncatedEpochs,
-    /// Truncating a log leaves what is known of its producers.
+    /// Truncating a log leaves its producer state.
     KeepsTruncatedProducers,
     /// A follower stamps batches with the epoch in which it fetches them.
     StampsFetchedBatches,
-    /// After an answer that leaves it open, the leader takes the ISR to be as before.
+    /// After an ambiguous response, the leader assumes that the ISR is unchanged.
     TakesBackIsr,
-    /// An ISR change that another controller has to decide is not asked for again.
+    /// An ISR change is not retried at a new controller.
     ForgetsIsrChange,
     /// A new epoch of the same leader does not reach the fetcher.
     KeepsFetcherEpoch,
-    /// Heartbeats tell how far the metadata log was fetched.
+    /// Heartbeats report the fetched metadata offset instead of the applied one.
     ReportsFetchedOffset,
-    /// A snapshot adds to the image that there was.
+    /// A snapshot is added to the existing image instead of replacing it.
     AddsSnapshot,
-    /// Followers get what consumers get.
+    /// Followers can fetch only up to the high watermark, like consumers.
     LimitsFollowersToHighWatermark,
 }

@@ -1,7 +1,7 @@
 //! A toy broker that replicates partitions as Kafka's brokers do, in as few lines as that takes.
 //!
-//! It shows that the model of the controller works, and that the checks of cluster cases accuse no honest broker. Told to
-//! make one of the costly [mistakes](Mistake), it shows that they find it.
+//! It shows that the model of the controller works, and that the checks of cluster cases pass a correct broker. When
+//! configured to make one of the [mistakes](Mistake), it shows that they find it.
 //!
 //! | file | job |
 //! | --- | --- |
@@ -38,11 +38,10 @@ use crate::sys::SimulatedSys;
 pub use mistakes::Mistake;
 use replica::{Identity, Replica};
 
-/// Wait for a connection, and for an answer, before somebody else is asked.
+/// Timeouts for a connection and for a response, after which another node is tried.
 const CONNECT_MS: u64 = 500;
 const ANSWER_MS: u64 = 2000;
 
-/// What a toy is started with.
 #[derive(Clone, Debug)]
 pub struct ToySettings {
     /// Its data directory, which is formatted.
@@ -140,7 +139,7 @@ impl Toy {
         Some(SocketAddr::new(endpoint.host.parse().ok()?, endpoint.port))
     }
 
-    /// Has an image count: leaders first, then followers.
+    /// Applies an image: leaders first, then followers.
     async fn apply(self: &Rc<Self>, image: MetadataImage) {
         *self.image.borrow_mut() = image.clone();
         for leads in [true, false] {
@@ -192,7 +191,7 @@ impl Toy {
         self.replicas.borrow().values().cloned().collect()
     }
 
-    /// Leaves behind that everything is on the device.
+    /// Writes the marker of a clean stop.
     async fn note_clean_stop(&self, broker_epoch: i64) {
         for replica in self.replicas() {
             replica.log().await.sync().await.expect("the disk works");

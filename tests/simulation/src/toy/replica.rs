@@ -1,4 +1,4 @@
-//! One partition on the toy: its log, who leads it, and on the leader what the followers have.
+//! One partition on the toy: its log, its leader and, on the leader, the progress of the followers.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::changes::Changes;
 /// `replica.lag.time.max.ms`.
 const LAG_MS_MAX: u64 = 30_000;
 
-/// What the leader knows of a follower.
+/// The leader's view of a follower.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Follower {
     pub(super) end_offset: i64,
@@ -25,14 +25,14 @@ pub(super) struct Follower {
     end_at_last_fetch: i64,
 }
 
-/// Who leads the partition, as this broker knows it.
+/// The leadership of the partition, as this broker knows it.
 #[derive(Default)]
 pub(super) struct Role {
     pub(super) partition: Partition,
     pub(super) high_watermark: i64,
     /// The ISR that the controller has been asked for.
     pub(super) proposed: Option<Vec<NodeId>>,
-    /// It is to be sent, and not only waited for.
+    /// The proposal has not been sent yet.
     pub(super) is_unsent: bool,
     pub(super) followers: BTreeMap<NodeId, Follower>,
 }
@@ -53,7 +53,7 @@ pub(super) struct Replica {
     pub(super) role: RefCell<Role>,
 }
 
-/// The log, as long as nobody else may use it.
+/// Exclusive access to the log.
 pub(super) struct HeldLog<'a> {
     replica: &'a Replica,
     log: Option<Box<Log>>,
@@ -80,7 +80,7 @@ impl Drop for HeldLog<'_> {
     }
 }
 
-/// Who it is, for a new replica.
+/// The values that a new replica is created with.
 pub(super) struct Identity {
     pub(super) topic_id: TopicId,
     pub(super) index: PartitionIndex,
@@ -135,7 +135,7 @@ impl Replica {
         role.partition.isr.len() >= self.min_in_sync.min(role.partition.replicas.len())
     }
 
-    /// Takes over what the metadata says.
+    /// Applies the partition's metadata.
     pub(super) async fn follow_metadata(&self, partition: &Partition, now: Monotonic) -> std::io::Result<()> {
         let mut log = self.log().await;
         let before = self.role.borrow().partition.clone();
@@ -204,7 +204,7 @@ impl Replica {
         self.advance(end_offset);
     }
 
-    /// Has a follower join the ISR if it has all that it needs.
+    /// Proposes to add a follower to the ISR if it has caught up.
     pub(super) fn propose_joining(&self, id: NodeId, epoch_start: i64) {
         let mut role = self.role.borrow_mut();
         let Some(follower) = role.followers.get(&id) else { return };
@@ -218,7 +218,7 @@ impl Replica {
         }
     }
 
-    /// Has followers leave the ISR that have not been at the end for too long.
+    /// Proposes to remove followers from the ISR that have lagged for too long.
     pub(super) fn propose_leaving(&self, end_offset: i64, now: Monotonic) {
         let mut role = self.role.borrow_mut();
         let lags = |id: &NodeId| {

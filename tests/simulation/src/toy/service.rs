@@ -1,4 +1,4 @@
-//! What the toy answers: producers, consumers and followers.
+//! The toy's handlers for requests of producers, consumers and followers.
 
 use std::rc::Rc;
 
@@ -39,7 +39,7 @@ impl Toy {
         }
     }
 
-    /// Whether it knows the cluster as it was when it registered. Before that, it may believe that it leads as long ago.
+    /// Whether it has applied the metadata up to its registration. Before that, it may still act as a former leader.
     fn is_registered(&self) -> bool {
         let epoch = self.broker_epoch.get();
         epoch >= 0 && self.applied.get() > epoch
@@ -228,7 +228,7 @@ impl Toy {
         }
     }
 
-    /// Notes how far a follower is, or answers it if its log is another one.
+    /// Records a follower's progress, or returns a response if its log has diverged.
     async fn note_follower(
         &self,
         replica: &Replica,
@@ -284,7 +284,7 @@ impl Toy {
         Ok(())
     }
 
-    /// Whether a broker may be in sync, in this life.
+    /// Whether a broker with this broker epoch may be in an ISR.
     fn is_active(&self, id: NodeId, epoch: i64) -> bool {
         let ignores_epochs = self.settings.mistake == Mistake::IgnoresBrokerEpochs;
         self.image.borrow().broker(id).is_some_and(|broker| {
