@@ -55,13 +55,13 @@ impl<M> Mailboxes<M> {
     }
 
     /// How many more messages a ring takes.
-    pub fn capacity(&mut self, from: ShardId, to: ShardId) -> usize {
+    pub fn free_slots(&mut self, from: ShardId, to: ShardId) -> usize {
         mailbox_messages(self.shards) - self.ring(from, to).messages.len()
     }
 
     /// Waits until a ring has room.
     pub fn poll_capacity(&mut self, from: ShardId, to: ShardId, context: &mut Context<'_>) -> Poll<()> {
-        if self.capacity(from, to) > 0 {
+        if self.free_slots(from, to) > 0 {
             return Poll::Ready(());
         }
         self.ring(from, to).writers.push(context.waker().clone());

@@ -255,7 +255,7 @@ impl Sys for SimulatedSys {
     }
 
     fn mailbox_capacity(&self, to: ShardId) -> usize {
-        self.process.0.mailboxes.borrow_mut().capacity(self.shard, to)
+        self.process.0.mailboxes.borrow_mut().free_slots(self.shard, to)
     }
 
     fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static {
