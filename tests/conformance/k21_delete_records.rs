@@ -9,11 +9,11 @@ use corelane_simulation::client::Link;
 use crate::{Topic, append, create, text};
 
 async fn first_offset(link: &mut Link, topic: &Topic) -> i64 {
-    let asked = list_offsets_request::ListOffsetsTopic {
+    let requested = list_offsets_request::ListOffsetsTopic {
         name: text(&topic.name),
         partitions: vec![list_offsets_request::ListOffsetsPartition { timestamp: -2, ..Default::default() }],
     };
-    let request = ListOffsetsRequest { replica_id: -1, topics: vec![asked], ..Default::default() };
+    let request = ListOffsetsRequest { replica_id: -1, topics: vec![requested], ..Default::default() };
     link.call(7, &request).await.expect("is answered").topics[0].partitions[0].offset.0
 }
 
@@ -23,7 +23,7 @@ pub(crate) async fn delete_records(version: i16, link: &mut Link) {
     append(link, &topic, 0, "new").await;
     for (name, offset, low_watermark, code) in [
         (&*topic.name, 4, 4, ErrorCode::NONE),
-        // What is gone already is no mistake.
+        // Deleting records that are already gone is no error.
         (&*topic.name, 2, 4, ErrorCode::NONE),
         (&*topic.name, 7, -1, ErrorCode::OFFSET_OUT_OF_RANGE),
         (&*topic.name, -2, -1, ErrorCode::OFFSET_OUT_OF_RANGE),

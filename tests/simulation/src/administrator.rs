@@ -1,4 +1,4 @@
-//! A client that makes a topic, lets it grow, deletes it and makes it anew under its name, again and again.
+//! A client that repeatedly creates a topic, adds partitions, deletes it and creates it again under the same name.
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
@@ -9,7 +9,7 @@ use crate::producer::Producer;
 use crate::promises::Durability;
 use crate::random::Random;
 use crate::reading::{describe, fetch, values};
-use crate::workload::{Clients, Plan, REFUSALS_MAX, TopicPlan, Way};
+use crate::workload::{Clients, Plan, REJECTIONS_MAX, TopicPlan, Way};
 
 /// The topic that comes and goes.
 const NAME: &str = "changing";
@@ -20,17 +20,16 @@ const BATCHES: usize = 2;
 /// Wait for records that must be there.
 const FETCH_WAIT_MS: i32 = 1;
 
-/// The client.
 pub(crate) struct Administrator {
     pub(crate) clients: Clients,
     pub(crate) random: Random,
     pub(crate) seed: u64,
     pub(crate) disk_fails: bool,
-    pub(crate) refusals: u32,
+    pub(crate) rejections: u32,
 }
 
 impl Administrator {
-    /// So many lives of the topic; the last one is left.
+    /// Runs the planned number of topic lifetimes. The last topic is not deleted.
     pub(crate) async fn run(mut self, plan: &Plan) {
         for life in 1..=plan.changes {
             let durability = if self.random.chance(500) { Durability::Strict } else { Durability::Plain };
@@ -61,12 +60,12 @@ impl Administrator {
             way,
             name: format!("a{life}.{index}"),
             disk_fails: self.disk_fails,
-            refusals: 0,
+            rejections: 0,
         };
         producer.run(&Plan { batches: BATCHES, pause_ms_max: 0, ..plan.clone() }).await;
     }
 
-    /// Shows itself the beginning of the first partition, which must not be that of an earlier life.
+    /// Reads the start of the first partition, which must not hold records of an earlier topic of that name.
     async fn look(&mut self) {
         let mut session = self.clients.connect().await;
         let Ok(part) = fetch(&mut session.link, (NAME, 0), 0, FETCH_WAIT_MS).await else { return };
@@ -102,7 +101,7 @@ impl Administrator {
             let result = &response.results[0];
             match result.error_code {
                 code if code.is_none() => break,
-                // Done for the process before, which did not come to say so.
+                // The previous process did it, and crashed before it responded.
                 ErrorCode::INVALID_PARTITIONS => {
                     let Ok(topics) = describe(&mut session.link).await else { continue };
                     if topics.get(NAME).is_some_and(|(_, partitions)| *partitions == count) {
@@ -132,7 +131,7 @@ impl Administrator {
             let Ok(response) = session.link.call(DELETE_TOPICS_VERSION, &request).await else { continue };
             match response.responses[0].error_code {
                 code if code.is_none() => break,
-                // Done for the process before, which did not come to say so.
+                // The previous process did it, and crashed before it responded.
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => break,
                 code => {
                     if !self.may_try_again("delete", code).await {
@@ -146,8 +145,8 @@ impl Administrator {
     }
 
     async fn may_try_again(&mut self, what: &str, code: ErrorCode) -> bool {
-        self.refusals += 1;
-        if self.disk_fails && self.refusals <= REFUSALS_MAX || !self.disk_fails && code.is_retriable() {
+        self.rejections += 1;
+        if self.disk_fails && self.rejections <= REJECTIONS_MAX || !self.disk_fails && code.is_retriable() {
             self.clients.pause().await;
             return true;
         }

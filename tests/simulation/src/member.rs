@@ -1,11 +1,11 @@
 //! Members of a group of the consumer protocol (KIP-848), which come, go and come back while the broker is killed.
 //!
-//! | told | survives a kill |
+//! | response | guarantee after a kill |
 //! | --- | --- |
-//! | an epoch and an assignment | the member is one, in that epoch or one behind it, and nobody else gets what it has |
-//! | a leave was answered | the member is none any more, or keeps its place, as it asked |
+//! | an epoch and an assignment | the member stays, in that epoch or a later one, and no other gets its partitions |
+//! | a leave was confirmed | the member is gone, or keeps its static membership if it requested that |
 //!
-//! Whatever happened: no partition is read by two at any time, and in the end each is read by one.
+//! In every run, no partition has two readers at any time, and in the end each has one.
 
 use corelane_core::base::Uuid;
 use std::cell::RefCell;
@@ -24,7 +24,7 @@ use crate::promises::Durability;
 use crate::random::Random;
 use crate::workload::{Clients, TopicPlan};
 
-/// What the group reads.
+/// The topic that the group reads.
 const TOPIC: &str = "shared";
 const PARTITIONS: i32 = 5;
 const GROUP: &str = "sharing";
@@ -32,13 +32,13 @@ const LEAVES: i32 = -1;
 const LEAVES_FOR_A_WHILE: i32 = -2;
 /// Longest pause between two heartbeats; a session is many of them.
 const PAUSE_MS_MAX: u64 = 1_500;
-/// How often a member is one.
+/// Number of times that a member joins.
 const LIVES: u64 = 3;
 const BEATS_MAX: u64 = 8;
-/// Heartbeats in which everybody is to have come to the end.
+/// Most heartbeats that the group may need to become stable.
 const SETTLING_BEATS_MAX: usize = 100;
 
-/// Who reads what, of all members.
+/// The partitions that the members currently read.
 #[derive(Default)]
 pub(crate) struct Readers {
     by_partition: BTreeMap<i32, usize>,
@@ -57,19 +57,19 @@ pub(crate) struct Member {
     pub(crate) readers: Rc<RefCell<Readers>>,
 }
 
-/// What it knows of itself while it is a member.
+/// A client's state during one membership.
 struct Life {
     id: String,
     instance: Option<KafkaString>,
     epoch: i32,
     reads: BTreeSet<i32>,
     topic_id: Uuid,
-    /// An answer was lost, or put off: it tells everything.
-    tells_all: bool,
+    /// A response was lost or had a retriable error, so the next heartbeat carries all fields.
+    is_full_heartbeat: bool,
 }
 
 impl Member {
-    /// Until everybody who stays has a part of the topic.
+    /// Runs until every remaining member has a part of the topic.
     pub(crate) async fn run(mut self) {
         let topic =
             TopicPlan { name: TOPIC, partitions: PARTITIONS, durability: Durability::Plain, configs: Vec::new() };
@@ -86,7 +86,7 @@ impl Member {
                 epoch: 0,
                 reads: BTreeSet::new(),
                 topic_id: Uuid::ZERO,
-                tells_all: false,
+                is_full_heartbeat: false,
             };
             for _ in 0..self.random.between(1, BEATS_MAX) {
                 self.beat(&mut link, &mut life).await;
@@ -105,7 +105,7 @@ impl Member {
         self.clients.network.executor().sleep_ms(pause_ms).await;
     }
 
-    /// A connection on which the group's coordinator can be asked.
+    /// Connects to the group's coordinator.
     async fn connect(&self) -> Link {
         loop {
             let mut session = self.clients.connect().await;
@@ -117,34 +117,35 @@ impl Member {
         }
     }
 
-    /// Asks until it is answered with something else than «not now»; whether an answer was lost before.
-    async fn ask(
+    /// Sends heartbeats until the response is not a retriable error. Also returns whether there was a retry.
+    async fn call(
         &self,
         link: &mut Link,
         request: impl Fn(bool) -> ConsumerGroupHeartbeatRequest,
-        mut tells_all: bool,
+        mut is_full_heartbeat: bool,
     ) -> (ConsumerGroupHeartbeatResponse, bool) {
         loop {
-            match link.call(1, &request(tells_all)).await {
+            match link.call(1, &request(is_full_heartbeat)).await {
                 Err(Lost) => {
                     *link = self.connect().await;
-                    tells_all = true;
+                    is_full_heartbeat = true;
                 }
                 Ok(answer) => match answer.error_code {
                     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
                     | ErrorCode::COORDINATOR_NOT_AVAILABLE
                     | ErrorCode::NOT_COORDINATOR => {
                         self.clients.pause().await;
-                        tells_all = true;
+                        is_full_heartbeat = true;
                     }
-                    _ => return (answer, tells_all),
+                    _ => return (answer, is_full_heartbeat),
                 },
             }
         }
     }
 
     async fn beat(&self, link: &mut Link, life: &mut Life) {
-        let (answer, _) = self.ask(link, |tells_all| life.request(tells_all), life.tells_all).await;
+        let (answer, _) =
+            self.call(link, |is_full_heartbeat| life.request(is_full_heartbeat), life.is_full_heartbeat).await;
         if !answer.error_code.is_none() {
             let code = answer.error_code;
             return self.violation(&format!("{} in epoch {}: {code} {:?}", life.id, life.epoch, answer.error_message));
@@ -152,7 +153,7 @@ impl Member {
         if answer.member_epoch < life.epoch {
             self.violation(&format!("{} goes back from epoch {} to {}", life.id, life.epoch, answer.member_epoch));
         }
-        (life.epoch, life.tells_all) = (answer.member_epoch, false);
+        (life.epoch, life.is_full_heartbeat) = (answer.member_epoch, false);
         let Some(assignment) = answer.assignment else { return };
         let mut reads = BTreeSet::new();
         for topic in assignment.topic_partitions {
@@ -162,7 +163,7 @@ impl Member {
         self.read(life, reads);
     }
 
-    /// It reads these from now on.
+    /// Sets the partitions that this member reads.
     fn read(&self, life: &mut Life, reads: BTreeSet<i32>) {
         let mut readers = self.readers.borrow_mut();
         for index in life.reads.difference(&reads) {
@@ -186,7 +187,7 @@ impl Member {
             member_epoch: epoch,
             ..Default::default()
         };
-        let (answer, was_lost) = self.ask(link, request, false).await;
+        let (answer, was_lost) = self.call(link, request, false).await;
         match answer.error_code {
             ErrorCode::NONE => {}
             ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::GROUP_ID_NOT_FOUND if was_lost => {}
@@ -194,7 +195,7 @@ impl Member {
         }
     }
 
-    /// Goes on until all that stay read everything between them.
+    /// Sends heartbeats until the remaining members together read all partitions.
     async fn settle(mut self, link: &mut Link, mut life: Life) {
         self.readers.borrow_mut().staying += 1;
         for _ in 0..SETTLING_BEATS_MAX {
@@ -219,7 +220,7 @@ impl Member {
 }
 
 impl Life {
-    fn request(&self, tells_all: bool) -> ConsumerGroupHeartbeatRequest {
+    fn request(&self, is_full_heartbeat: bool) -> ConsumerGroupHeartbeatRequest {
         let request = ConsumerGroupHeartbeatRequest {
             group_id: GROUP.into(),
             member_id: KafkaString::copied(&self.id),
@@ -228,7 +229,7 @@ impl Life {
             topic_partitions: Some(self.owned()),
             ..Default::default()
         };
-        if self.epoch > 0 && !tells_all {
+        if self.epoch > 0 && !is_full_heartbeat {
             return request;
         }
         ConsumerGroupHeartbeatRequest {

@@ -1,4 +1,4 @@
-//! A producer: makes its batches beforehand, keeps several in flight, and knows what to make of each answer.
+//! A producer that builds its batches beforehand, keeps several in flight, and checks each response.
 
 use std::collections::VecDeque;
 
@@ -9,14 +9,14 @@ use corelane_core::protocol::messages::{InitProducerIdRequest, ProduceRequest, p
 use corelane_core::protocol::wire::KafkaString;
 use corelane_core::record::{BatchBuilder, BatchOptions, Codec, Compression};
 
-use crate::promises::{Incarnation, Partition, Told};
+use crate::promises::{Evidence, Incarnation, Partition};
 use crate::random::Random;
-use crate::workload::{Clients, Plan, REFUSALS_MAX, Way};
+use crate::workload::{Clients, Plan, REJECTIONS_MAX, Way};
 
 const INIT_PRODUCER_ID_VERSION: i16 = 5;
 const PRODUCE_VERSION: i16 = 9;
 
-/// Bytes of a value that no other begins with.
+/// Length of the prefix that makes a value unique.
 const KEY_BYTES_MAX: usize = 20;
 /// Requests that a producer has in flight; an idempotent one may have no more (KIP-98).
 const PRODUCES_IN_FLIGHT_MAX: usize = 5;
@@ -29,7 +29,7 @@ pub(crate) struct Producer {
     pub(crate) way: Way,
     pub(crate) name: String,
     pub(crate) disk_fails: bool,
-    pub(crate) refusals: u32,
+    pub(crate) rejections: u32,
 }
 
 struct Batch {
@@ -67,8 +67,8 @@ impl Producer {
             }
             unanswered.clear();
             while !(unsent.is_empty() && unanswered.is_empty()) {
-                let room = unanswered.len() < PRODUCES_IN_FLIGHT_MAX;
-                if let Some(mut batch) = room.then(|| unsent.pop_front()).flatten() {
+                let can_send = unanswered.len() < PRODUCES_IN_FLIGHT_MAX;
+                if let Some(mut batch) = can_send.then(|| unsent.pop_front()).flatten() {
                     if plan.pause_ms_max > 0 && !batch.was_sent {
                         let pause_ms = self.random.below(plan.pause_ms_max);
                         self.clients.network.executor().sleep_ms(pause_ms).await;
@@ -102,7 +102,7 @@ impl Producer {
         }
     }
 
-    /// Sends each batch once. What came of it nobody tells; a broker that refuses one closes the connection.
+    /// Sends each batch once with acks=0. A broker that rejects one closes the connection.
     async fn send_without_answers(self, unsent: VecDeque<Batch>) {
         let mut unsent = unsent.into_iter().peekable();
         while unsent.peek().is_some() {
@@ -120,18 +120,18 @@ impl Producer {
     fn answered(&mut self, batch: &Batch, code: ErrorCode, base_offset: i64, by: Incarnation) -> Next {
         let executor = self.clients.network.executor();
         executor.trace(format_args!("{} on {:?}: {code:?}, offset {base_offset}", self.name, self.partition));
-        self.refusals += u32::from(!code.is_none());
+        self.rejections += u32::from(!code.is_none());
         let mut promises = self.clients.promises.borrow_mut();
         match code {
-            _ if self.disk_fails && self.refusals > REFUSALS_MAX => Next::GiveUp,
+            _ if self.disk_fails && self.rejections > REJECTIONS_MAX => Next::GiveUp,
             code if code.is_none() => {
                 for (offset, value) in (base_offset..).zip(&batch.values) {
-                    promises.told(self.partition, offset, value.clone(), Told::Acknowledged, by);
+                    promises.observed(self.partition, offset, value.clone(), Evidence::Acknowledged, by);
                 }
                 Next::GoOn
             }
             ErrorCode::KAFKA_STORAGE_ERROR if self.disk_fails => Next::GiveUp,
-            // Its earlier batches may be gone with the power, where that was not excluded.
+            // Its earlier batches may be gone after a loss of power, unless the topic is strict.
             ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER | ErrorCode::UNKNOWN_PRODUCER_ID
                 if promises.may_have_lost(self.partition) || self.disk_fails =>
             {
@@ -156,9 +156,9 @@ impl Producer {
                     self.clients.promises.borrow_mut().given(response.producer_id.0);
                     return Some((response.producer_id.0, response.producer_epoch.0));
                 }
-                _ if self.disk_fails && self.refusals > REFUSALS_MAX => return None,
+                _ if self.disk_fails && self.rejections > REJECTIONS_MAX => return None,
                 code if code.is_retriable() || self.disk_fails => {
-                    self.refusals += 1;
+                    self.rejections += 1;
                     self.clients.pause().await;
                 }
                 code => {
@@ -187,9 +187,9 @@ impl Producer {
             sequence += i32::try_from(values.len()).expect("is small");
             let mut builder = BatchBuilder::new(options);
             for value in &values {
-                // Records of one batch come from one moment; those of the next from a later one.
+                // Records of one batch share a timestamp, and each batch is later than the one before.
                 let timestamp = Timestamp(1_750_000_000_000) + i64::try_from(number).expect("is small") * 10;
-                // No other record has it: whatever is cleaned, all are left.
+                // Keys are unique, so compaction keeps every record.
                 let key = is_compacted.then(|| value.slice(..KEY_BYTES_MAX.min(value.len())));
                 builder.append(timestamp, key.as_deref(), Some(value), &[]);
             }

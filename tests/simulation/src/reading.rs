@@ -1,4 +1,4 @@
-//! How clients read: the topics that there are, and a partition's records with every check that a reader can make.
+//! Reads topics and records as a client does, with every check that a reader can make.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use corelane_core::base::{Offset, Uuid};
 use corelane_core::protocol::messages::{
     FetchRequest, MetadataRequest, fetch_request, fetch_response, metadata_request,
 };
-use corelane_core::record::Batches;
+use corelane_core::record::{BatchError, Batches, CodecError, RecordError};
 
 use crate::client::{Link, Lost};
 use crate::promises::Partition;
@@ -20,7 +20,7 @@ const LAST_FETCH_WAIT_MS: i32 = 1;
 /// Uncompressed bytes that a batch may open to.
 const OPENED_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// How a fault begins that is only the end of the reader's connection.
+/// The prefix of a fault that only reports a broken connection.
 pub(crate) const CONNECTION_BROKE: &str = "the connection broke";
 
 /// Id and number of partitions of every topic.
@@ -34,7 +34,7 @@ pub async fn describe(link: &mut Link) -> Result<BTreeMap<String, (Uuid, i32)>, 
     Ok(topics.collect())
 }
 
-/// All values of a partition, and what was wrong, if something was.
+/// All values of a partition, and the first fault, if any.
 pub(crate) async fn read_partition(link: &mut Link, partition: Partition) -> (Vec<Bytes>, Option<String>) {
     let mut read = Vec::new();
     loop {
@@ -54,7 +54,7 @@ pub(crate) async fn read_partition(link: &mut Link, partition: Partition) -> (Ve
                 return (read, Some(format!("nothing at {offset} below the high watermark {}", part.high_watermark)));
             }
             Ok(values) => read.extend(values),
-            Err(fault) => return (read, Some(fault)),
+            Err(fault) => return (read, Some(fault.to_string())),
         }
     }
 }
@@ -89,19 +89,19 @@ fn request(partition: Partition, offset: i64, wait_ms: i32) -> FetchRequest {
     }
 }
 
-/// The fetches of one partition over one connection, in a session (KIP-227): what has not changed is neither asked for
-/// again nor told again.
+/// A fetch session (KIP-227) for one partition on one connection. Requests and responses omit unchanged partitions.
 #[derive(Default)]
 pub(crate) struct FetchSession {
     id: i32,
     epoch: i32,
-    /// Where the session stands; `None` before it has begun.
+    /// The fetch offset in the session; `None` before it has begun.
     offset: Option<i64>,
     high_watermark: i64,
 }
 
 impl FetchSession {
-    /// The next fetch, and what is wrong with it if it keeps back what a fetch outside of the session was shown just before.
+    /// Fetches in the session. Also returns a fault if the response lacks data that a sessionless fetch returned just
+    /// before.
     pub(crate) async fn fetch(
         &mut self,
         link: &mut Link,
@@ -110,25 +110,25 @@ impl FetchSession {
         wait_ms: i32,
     ) -> Result<(fetch_response::PartitionData, Option<String>), Lost> {
         let shown = fetch(link, partition, offset, 0).await?;
-        let told = self.fetch_in_session(link, partition, offset, wait_ms).await?;
+        let in_session = self.fetch_in_session(link, partition, offset, wait_ms).await?;
         let has_records =
             |part: &fetch_response::PartitionData| !part.records.as_deref().unwrap_or_default().is_empty();
         let keeps_back = shown.error_code.is_none()
-            && told.error_code.is_none()
-            && (has_records(&shown) && !has_records(&told) || told.high_watermark < shown.high_watermark);
+            && in_session.error_code.is_none()
+            && (has_records(&shown) && !has_records(&in_session) || in_session.high_watermark < shown.high_watermark);
         let fault = keeps_back.then(|| {
             format!(
                 "the session tells {} bytes below {} where {} bytes below {} were shown",
-                told.records.as_deref().unwrap_or_default().len(),
-                told.high_watermark,
+                in_session.records.as_deref().unwrap_or_default().len(),
+                in_session.high_watermark,
                 shown.records.as_deref().unwrap_or_default().len(),
                 shown.high_watermark
             )
         });
-        Ok((told, fault))
+        Ok((in_session, fault))
     }
 
-    /// A partition that is not mentioned is as it was, without records.
+    /// A partition that the response omits is unchanged, and has no records.
     async fn fetch_in_session(
         &mut self,
         link: &mut Link,
@@ -158,37 +158,58 @@ impl FetchSession {
     }
 }
 
+/// A fetch response that a correct broker never sends.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum BadFetch {
+    #[error("the answer is not a batch: {0}")]
+    NotABatch(#[source] BatchError),
+    #[error("the batch at {base} has a wrong checksum")]
+    Checksum { base: i64 },
+    #[error("a batch at {base} where {expected} was expected")]
+    Gap { base: i64, expected: i64 },
+    #[error("the answer begins with the batch at {base}, which ends below {from}")]
+    BelowFetchOffset { base: i64, from: i64 },
+    #[error("the batch at {base}: {source}")]
+    Compression { base: i64, source: CodecError },
+    #[error("the batch at {base}: {source}")]
+    Record { base: i64, source: RecordError },
+    #[error("the batch at {base} is beyond the high watermark {high_watermark}")]
+    BeyondHighWatermark { base: i64, high_watermark: Offset },
+    #[error("the log starts at {0}, and nobody has asked for that")]
+    UnexpectedLogStart(Offset),
+}
+
 /// The values of a fetched partition from an offset on, which must be there without a gap.
-pub(crate) fn values(part: &fetch_response::PartitionData, from: i64) -> Result<Vec<Bytes>, String> {
+pub(crate) fn values(part: &fetch_response::PartitionData, from: i64) -> Result<Vec<Bytes>, BadFetch> {
     let mut values = Vec::new();
     let mut next = None;
     for batch in Batches::new(part.records.clone().unwrap_or_default()) {
         let batch = match batch {
             Ok(batch) => batch,
             // An answer may end in the middle of a batch, but not begin so.
-            Err(error) if next.is_none() => return Err(format!("the answer is not a batch: {error}")),
+            Err(error) if next.is_none() => return Err(BadFetch::NotABatch(error)),
             Err(_) => break,
         };
         let base = batch.header().base_offset().0;
         if !batch.is_crc_valid() {
-            return Err(format!("the batch at {base} has a wrong checksum"));
+            return Err(BadFetch::Checksum { base });
         }
         if next.is_some_and(|next| next != base) || (next.is_none() && base > from) {
-            return Err(format!("a batch at {base} where {} was expected", next.unwrap_or(from)));
+            return Err(BadFetch::Gap { base, expected: next.unwrap_or(from) });
         }
         if next.is_none() && batch.header().last_offset().0 < from {
-            return Err(format!("the answer begins with the batch at {base}, which ends below {from}"));
+            return Err(BadFetch::BelowFetchOffset { base, from });
         }
         next = Some(batch.header().last_offset().0 + 1);
-        let opened = batch.open(OPENED_BYTES_MAX).map_err(|error| format!("the batch at {base}: {error}"))?;
+        let opened = batch.open(OPENED_BYTES_MAX).map_err(|source| BadFetch::Compression { base, source })?;
         for record in batch.records(&opened) {
-            let record = record.map_err(|error| format!("the batch at {base}: {error}"))?;
+            let record = record.map_err(|source| BadFetch::Record { base, source })?;
             if base + i64::from(record.offset_delta) >= from {
                 values.push(Bytes::copy_from_slice(record.value.unwrap_or_default()));
             }
         }
         if base > part.high_watermark.0 || next.is_some_and(|next| next > part.high_watermark.0) {
-            return Err(format!("the batch at {base} is beyond the high watermark {}", part.high_watermark));
+            return Err(BadFetch::BeyondHighWatermark { base, high_watermark: part.high_watermark });
         }
     }
     Ok(values)

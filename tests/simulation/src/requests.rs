@@ -11,12 +11,22 @@ use corelane_server::sys::Sys as _;
 use crate::network::End;
 use crate::sys::SimulatedSys;
 
-/// Longest request that is taken.
+/// Largest accepted request.
 const FRAME_BYTES_MAX: usize = 64 * 1024 * 1024;
 
+/// A request that cannot be decoded.
+#[derive(Debug, thiserror::Error)]
+pub enum MalformedRequest {
+    #[error(transparent)]
+    Header(#[from] DecodeError),
+    #[error("there is no API with key {0}")]
+    UnknownApi(i16),
+    #[error("{api} {version}: {source}")]
+    Body { api: &'static str, version: i16, source: DecodeError },
+}
+
 /// A request of which the header is decoded.
-pub struct Asked {
-    /// The API.
+pub struct ReceivedRequest {
     pub api: ApiKey,
     /// Its version, which is also that of the answer.
     pub version: i16,
@@ -24,30 +34,29 @@ pub struct Asked {
     body: Reader,
 }
 
-impl Asked {
+impl ReceivedRequest {
     /// Reads the header.
     ///
     /// # Errors
-    /// What is wrong with it.
-    pub fn parse(frame: Bytes) -> Result<Self, String> {
+    /// The header is malformed, or the API is unknown.
+    pub fn parse(frame: Bytes) -> Result<Self, MalformedRequest> {
         let mut beginning = Reader::new(frame.clone());
-        let text = |error: DecodeError| error.to_string();
-        let (key, version) = (beginning.i16().map_err(text)?, beginning.i16().map_err(text)?);
-        let api = ApiKey::from_i16(key).ok_or_else(|| format!("there is no API with key {key}"))?;
+        let (key, version) = (beginning.i16()?, beginning.i16()?);
+        let api = ApiKey::from_i16(key).ok_or(MalformedRequest::UnknownApi(key))?;
         let mut body = Reader::new(frame);
-        let header = RequestHeader::decode(&mut body, api.request_header_version(version)).map_err(text)?;
+        let header = RequestHeader::decode(&mut body, api.request_header_version(version))?;
         Ok(Self { api, version, correlation_id: header.correlation_id, body })
     }
 
     /// Reads the request.
     ///
     /// # Errors
-    /// What is wrong with it.
-    pub fn decode<R: Request>(&self) -> Result<R, String> {
+    /// The body is malformed.
+    pub fn decode<R: Request>(&self) -> Result<R, MalformedRequest> {
         let mut body = self.body.clone();
-        let text = |error: DecodeError| format!("{} {}: {error}", R::NAME, self.version);
-        let request = R::decode(&mut body, self.version).map_err(text)?;
-        body.finish().map_err(text)?;
+        let malformed = |source| MalformedRequest::Body { api: R::NAME, version: self.version, source };
+        let request = R::decode(&mut body, self.version).map_err(malformed)?;
+        body.finish().map_err(malformed)?;
         Ok(request)
     }
 
@@ -82,14 +91,14 @@ impl Served {
     /// The next request; `None` once the connection has ended.
     ///
     /// # Errors
-    /// What is wrong with its header.
+    /// Its header is malformed.
     ///
     /// # Panics
     /// If the client sends no frames.
-    pub async fn next(&mut self) -> Result<Option<Asked>, String> {
+    pub async fn next(&mut self) -> Result<Option<ReceivedRequest>, MalformedRequest> {
         loop {
             let missing = match next_frame(&mut self.received, FRAME_BYTES_MAX).expect("a frame of a sane length") {
-                Frame::Complete(frame) => return Asked::parse(frame).map(Some),
+                Frame::Complete(frame) => return ReceivedRequest::parse(frame).map(Some),
                 Frame::Incomplete { missing_bytes } => missing_bytes,
             };
             let buffer = std::mem::take(&mut self.received);
@@ -101,7 +110,7 @@ impl Served {
         }
     }
 
-    /// Sends what [`Asked::answer`] has returned.
+    /// Sends what [`ReceivedRequest::answer`] has returned.
     ///
     /// # Errors
     /// The connection has ended.

@@ -1,4 +1,4 @@
-//! Clients of a cluster: each finds the leader of its partition, and another one when that does not answer.
+//! Clients of a cluster. Each finds the leader of its partition, and looks again when that does not respond.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -15,8 +15,8 @@ use corelane_core::protocol::messages::{
 use corelane_core::protocol::{ErrorCode, Request};
 use corelane_core::record::{BatchBuilder, BatchOptions};
 
+use super::history::History;
 use super::logs::{self, Cleanup};
-use super::told::Told;
 use super::{broker_of, node_id};
 use crate::client::Link;
 use crate::controller::Controller;
@@ -24,7 +24,7 @@ use crate::executor::Executor;
 use crate::network::Network;
 use crate::promises::{Durability, Partition};
 use crate::random::Random;
-use crate::reading::{fetch, values};
+use crate::reading::{BadFetch, fetch, values};
 use crate::signal::Signal;
 use crate::workload::TopicPlan;
 
@@ -33,13 +33,13 @@ pub(super) const PRODUCE_VERSION: i16 = 9;
 const INIT_PRODUCER_ID_VERSION: i16 = 4;
 const CREATE_TOPICS_VERSION: i16 = 7;
 
-/// Wait for an answer before the client turns to somebody else.
+/// Request timeout, after which the client tries another broker.
 pub(super) const ANSWER_MS: u64 = 12_000;
-/// What a produce request allows the broker.
+/// `timeout_ms` of produce requests.
 const PRODUCE_TIMEOUT_MS: i32 = 10_000;
-/// Wait after an answer that says «not now».
+/// Backoff after a retriable error.
 pub(super) const RETRY_MS: u64 = 100;
-/// Batches of an idempotent producer that are not answered.
+/// Most unanswered batches of an idempotent producer.
 const IN_FLIGHT_MAX: usize = 5;
 const RECORDS_MAX: u64 = 4;
 const VALUE_BYTES_MAX: u64 = 600;
@@ -49,14 +49,14 @@ const FETCH_WAIT_MS: i32 = 500;
 /// Fetches out of a thousand that go to any replica instead of the leader (KIP-392).
 const FETCHES_FROM_ANY_PER_MILLE: u64 = 200;
 
-/// What all clients share.
+/// State that all clients share.
 #[derive(Clone)]
 pub(super) struct Clients {
     pub(super) network: Network,
     pub(super) brokers: Vec<SocketAddr>,
     pub(super) controller: Controller,
-    pub(super) told: Rc<RefCell<Told>>,
-    /// Producers begin nothing new.
+    pub(super) history: Rc<RefCell<History>>,
+    /// Raised when producers must stop starting new batches.
     pub(super) finish: Signal,
     /// Producers that have not finished.
     pub(super) running: Rc<Cell<usize>>,
@@ -74,11 +74,11 @@ struct Batch {
 }
 
 enum Answer {
-    /// Where the first record is; −1 if the broker does not say.
+    /// The base offset; −1 if the broker does not report it.
     Written(i64),
-    /// Perhaps later, or from somebody else.
+    /// A retriable error.
     NotNow,
-    /// What the producer has sent before is not known.
+    /// The broker has lost the producer's state, or the error is not retriable.
     Forgotten(ErrorCode),
 }
 
@@ -91,9 +91,8 @@ impl Clients {
         self.executor().now()
     }
 
-    /// Something is wrong.
     pub(super) fn violation(&self, what: String) {
-        self.told.borrow_mut().violation(what);
+        self.history.borrow_mut().violation(what);
     }
 
     /// A partition as the controllers know it.
@@ -116,38 +115,38 @@ impl Clients {
         Some(Link::over(&self.network, self.network.connect(self.brokers[broker]).ok()?))
     }
 
-    /// Asks a broker once, over a new connection; `None` if there is no answer in time.
-    pub(super) async fn ask<R: Request>(&self, broker: usize, version: i16, request: &R) -> Option<R::Response> {
+    /// Sends one request over a new connection; `None` on a timeout.
+    pub(super) async fn call<R: Request>(&self, broker: usize, version: i16, request: &R) -> Option<R::Response> {
         self.executor().within(ANSWER_MS, self.connect(broker)?.call(version, request)).await?.ok()
     }
 
     /// The same for the leader of a partition.
-    pub(super) async fn ask_leader<R: Request>(
+    pub(super) async fn call_leader<R: Request>(
         &self,
         partition: Partition,
         version: i16,
         request: &R,
     ) -> Option<R::Response> {
-        self.ask(self.leader(partition)?, version, request).await
+        self.call(self.leader(partition)?, version, request).await
     }
 
-    /// Reviews what is promised at every change of the metadata. Never returns.
+    /// Calls [`History::review`] at every change of the metadata. Never returns.
     pub(super) async fn review(self) {
         let review = |image: &MetadataImage| {
-            self.told.borrow_mut().review(self.now(), image);
+            self.history.borrow_mut().review(self.now(), image);
             false
         };
         self.controller.until(review).await;
     }
 
-    /// A connection to the leader of a partition, or to one of its replicas, and the leader epoch by which it was chosen;
-    /// `None` if it is not found at the moment.
+    /// Connects to the leader of a partition, or to any of its replicas. Also returns the leader epoch of the metadata
+    /// used; `None` if no broker is found at the moment.
     async fn find(&self, random: &mut Random, (topic, index): Partition, any: bool) -> Option<(Link, LeaderEpoch)> {
         let mut link =
             Link::over(&self.network, self.network.connect(self.brokers[random.index(self.brokers.len())]).ok()?);
-        let asked = metadata_request::MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
+        let requested = metadata_request::MetadataRequestTopic { name: Some(topic.into()), ..Default::default() };
         let request =
-            MetadataRequest { topics: Some(vec![asked]), allow_auto_topic_creation: false, ..Default::default() };
+            MetadataRequest { topics: Some(vec![requested]), allow_auto_topic_creation: false, ..Default::default() };
         let metadata = self.executor().within(ANSWER_MS, link.call(METADATA_VERSION, &request)).await?.ok()?;
         let topic = metadata.topics.iter().find(|found| found.name.as_deref() == Some(topic))?;
         let partition = topic.partitions.iter().find(|partition| partition.partition_index == PartitionIndex(index))?;
@@ -162,7 +161,7 @@ impl Clients {
         Some((Link::over(&self.network, self.network.connect(address).ok()?), partition.leader_epoch))
     }
 
-    /// Makes a topic with so many replicas of each partition, of which two have to be in sync.
+    /// Creates a topic with `replicas` replicas of each partition and `min.insync.replicas=2`.
     pub(super) async fn create(&self, random: &mut Random, plan: &TopicPlan, replicas: i16) {
         let flush = (plan.durability == Durability::Strict).then_some(("flush.messages", "1"));
         let configs = plan.configs.iter().copied().chain(flush).chain([("min.insync.replicas", "2")]);
@@ -174,7 +173,7 @@ impl Clients {
             ..Default::default()
         };
         self.create_at(topic, || self.creates_topics_at(random)).await;
-        self.told.borrow_mut().created(plan.name, plan.durability);
+        self.history.borrow_mut().created(plan.name, plan.durability);
     }
 
     /// Makes a topic with these replicas for each partition.
@@ -194,7 +193,7 @@ impl Clients {
         self.create_at(topic, || self.controller.active_address()).await;
     }
 
-    /// Asks for a topic until it exists.
+    /// Retries CreateTopics until the topic exists.
     async fn create_at(&self, topic: create_topics_request::CreatableTopic, mut address: impl FnMut() -> SocketAddr) {
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
         loop {
@@ -210,7 +209,7 @@ impl Clients {
         }
     }
 
-    /// Any broker passes the request on; the toy does not, so its clients ask the controller.
+    /// A real broker forwards the request. The toy does not, so its clients send it to the controller.
     fn creates_topics_at(&self, random: &mut Random) -> SocketAddr {
         let controllers = self.controller.addresses();
         let all = self.brokers.iter().chain(&controllers).copied().collect::<Vec<_>>();
@@ -231,7 +230,7 @@ impl Clients {
         self.running.set(self.running.get() - 1);
     }
 
-    /// Everything that one producer id sends. An error if the cluster has forgotten the producer.
+    /// Produces with one producer id. Fails if the cluster has forgotten the producer.
     async fn produce_as(
         &self,
         random: &mut Random,
@@ -243,7 +242,7 @@ impl Clients {
         let mut unanswered: VecDeque<(Batch, Monotonic)> = VecDeque::new();
         let (mut sequence, mut is_known, mut newest_epoch) = (0, false, LeaderEpoch::NONE);
         'connections: loop {
-            // In the order in which they were sent first.
+            // Resend in the original order.
             unanswered.drain(..).rev().for_each(|(batch, _)| unsent.push_front(batch));
             if unsent.is_empty() && self.finish.is_raised() {
                 return Ok(());
@@ -260,8 +259,8 @@ impl Clients {
                 }
                 // A leader takes the first batch of a producer that it does not know, whichever that is.
                 let in_flight_max = if is_known { IN_FLIGHT_MAX } else { 1 };
-                let room = unanswered.len() < in_flight_max;
-                if let Some(batch) = room.then(|| unsent.pop_front()).flatten() {
+                let can_send = unanswered.len() < in_flight_max;
+                if let Some(batch) = can_send.then(|| unsent.pop_front()).flatten() {
                     let request = produce_request(partition, batch.bytes.clone());
                     unanswered.push_back((batch, self.now()));
                     let sent = self.executor().within(ANSWER_MS, link.send(PRODUCE_VERSION, &request)).await;
@@ -283,15 +282,15 @@ impl Clients {
                 let part = &response.responses[0].partition_responses[0];
                 match judge(part.error_code, part.base_offset.0) {
                     Answer::Written(offset) => {
-                        let (batch, asked_at) = unanswered.pop_front().expect("was in flight");
-                        self.note_written(partition, &batch.values, offset, asked_at);
+                        let (batch, sent_at) = unanswered.pop_front().expect("was in flight");
+                        self.note_written(partition, &batch.values, offset, sent_at);
                         is_known = true;
                     }
-                    // A deposed leader lacks what its successors took. Real clients do not even ask it (KIP-320).
+                    // A deposed leader lacks the batches that its successors accepted. Real clients avoid it (KIP-320).
                     Answer::Forgotten(code) if epoch == newest_epoch => {
-                        let mut told = self.told.borrow_mut();
-                        if !told.may_have_lost(partition) {
-                            told.violation(format!("{name} on {partition:?} was refused: {code}"));
+                        let mut history = self.history.borrow_mut();
+                        if !history.may_have_lost(partition) {
+                            history.violation(format!("{name} on {partition:?} was refused: {code}"));
                         }
                         return Err(());
                     }
@@ -304,15 +303,15 @@ impl Clients {
         }
     }
 
-    /// A batch was acknowledged with acks=all, in answer to a request from some time.
-    pub(super) fn note_written(&self, partition: Partition, values: &[Bytes], base_offset: i64, asked_at: Monotonic) {
+    /// Records a batch that was acknowledged with acks=all. Its request was sent at `sent_at`.
+    pub(super) fn note_written(&self, partition: Partition, values: &[Bytes], base_offset: i64, sent_at: Monotonic) {
         self.executor().trace(format_args!("{partition:?}: acknowledged {} records at {base_offset}", values.len()));
         let image = self.controller.image();
-        let mut told = self.told.borrow_mut();
-        told.acknowledged(partition, values, asked_at, &image);
+        let mut history = self.history.borrow_mut();
+        history.acknowledged(partition, values, sent_at, &image);
         if base_offset >= 0 {
             for (offset, value) in (base_offset..).zip(values) {
-                told.told(partition, offset, value.clone(), asked_at, &image);
+                history.acknowledged_at(partition, offset, value.clone(), sent_at, &image);
             }
         }
         self.acknowledged.set(self.acknowledged.get() + values.len());
@@ -359,11 +358,11 @@ impl Clients {
         };
         let values: Vec<Bytes> = (0..count).map(value).collect();
         *sequence += i32::try_from(count).expect("is small");
-        self.told.borrow_mut().sent(partition, name, &values);
+        self.history.borrow_mut().sent(partition, name, &values);
         Batch { bytes: self.encode(partition, &values, options), values }
     }
 
-    /// A new value with so many bytes of padding, and a batch that holds only it. It has no order among the others.
+    /// A new value with the given padding, and a batch that holds only it. Its order is not checked.
     pub(super) fn single_record(
         &self,
         partition: Partition,
@@ -373,7 +372,7 @@ impl Clients {
     ) -> (Bytes, Bytes) {
         let name = format!("{name} #{}", self.single_records.replace(self.single_records.get() + 1));
         let values = [Bytes::from(format!("{name}  {}", "x".repeat(bytes)))];
-        self.told.borrow_mut().sent(partition, &name, &values);
+        self.history.borrow_mut().sent(partition, &name, &values);
         (values[0].clone(), self.encode(partition, &values, options))
     }
 
@@ -388,28 +387,29 @@ impl Clients {
         builder.build().expect("is small").bytes().clone()
     }
 
-    /// The high watermark of a partition, as its leader tells consumers that wait at an offset.
+    /// The high watermark that the leader reports to a consumer that fetches at `offset`.
     pub(super) async fn high_watermark(&self, random: &mut Random, partition: Partition, offset: i64) -> Option<i64> {
         let (mut link, _) = self.find(random, partition, false).await?;
         let part = self.executor().within(ANSWER_MS, fetch(&mut link, partition, offset, 1)).await?.ok()?;
         (part.error_code.is_none()).then_some(part.high_watermark.0)
     }
 
-    /// Reads a partition from its beginning on, and remembers all that it is shown.
+    /// Reads a partition from its start, and adds every record to the history.
     pub(super) async fn consume(self, mut random: Random, partition: Partition) {
         let mut offset = 0;
         while !self.finish.is_raised() {
             let any = random.chance(FETCHES_FROM_ANY_PER_MILLE);
             if let Some((mut link, _)) = self.find(&mut random, partition, any).await {
                 for _ in 0..random.between(1, 50) {
-                    let asked_at = self.now();
+                    let sent_at = self.now();
                     let fetched = fetch(&mut link, partition, offset, FETCH_WAIT_MS);
                     let Some(Ok(part)) = self.executor().within(ANSWER_MS, fetched).await else { break };
                     if !part.error_code.is_none() {
-                        // After a loss the partition may be shorter. Otherwise the records are deleted, or the replica lags.
+                        // After a loss the partition may be shorter. Otherwise the records are deleted, or the replica
+                        // lags.
                         if part.error_code == ErrorCode::OFFSET_OUT_OF_RANGE {
-                            let told = self.told.borrow();
-                            offset = told.deleted_below(partition).max(if told.may_have_lost(partition) {
+                            let history = self.history.borrow();
+                            offset = history.deleted_below(partition).max(if history.may_have_lost(partition) {
                                 0
                             } else {
                                 offset
@@ -417,7 +417,7 @@ impl Clients {
                         }
                         break;
                     }
-                    match self.note_shown(partition, &part, offset, asked_at) {
+                    match self.note_shown(partition, &part, offset, sent_at) {
                         Ok(next) => offset = next,
                         Err(fault) => {
                             self.violation(format!("{partition:?} from {offset}: {fault}"));
@@ -430,21 +430,21 @@ impl Clients {
         }
     }
 
-    /// Remembers the answer to a fetch from an offset. Returns the next offset, or what is wrong with the answer.
+    /// Adds a fetch response to the history, and returns the next offset.
     fn note_shown(
         &self,
         partition: Partition,
         part: &fetch_response::PartitionData,
         from: i64,
-        asked_at: Monotonic,
-    ) -> Result<i64, String> {
-        let (image, mut told) = (self.controller.image(), self.told.borrow_mut());
-        told.saw_high_watermark(partition, part.high_watermark.0, asked_at, &image);
+        sent_at: Monotonic,
+    ) -> Result<i64, BadFetch> {
+        let (image, mut history) = (self.controller.image(), self.history.borrow_mut());
+        history.saw_high_watermark(partition, part.high_watermark.0, sent_at, &image);
         let cleanup = Cleanup::of(&image, partition.0);
         // Retention also removes the first segments of a compacted log once the cleaner has emptied them.
-        let may_start_later = cleanup == Cleanup::Compact || told.may_have_lost(partition);
-        if part.log_start_offset.0 > told.deleted_below(partition) && !may_start_later {
-            return Err(format!("the log starts at {}, and nobody has asked for that", part.log_start_offset));
+        let may_start_later = cleanup == Cleanup::Compact || history.may_have_lost(partition);
+        if part.log_start_offset.0 > history.deleted_below(partition) && !may_start_later {
+            return Err(BadFetch::UnexpectedLogStart(part.log_start_offset));
         }
         let log = logs::parse(part.records.clone().unwrap_or_default());
         let records: Vec<(i64, Bytes)> = match cleanup {
@@ -452,7 +452,7 @@ impl Clients {
             Cleanup::Compact => logs::records(&log).filter(|(offset, _)| *offset >= from).collect(),
         };
         for (offset, value) in records {
-            told.shown(partition, offset, value, asked_at, &image);
+            history.shown(partition, offset, value, sent_at, &image);
         }
         Ok(from.max(logs::end(&log)))
     }

@@ -1,5 +1,5 @@
-//! Transactions of a producer that adds its partitions itself, as before KIP-890. The leader of a partition then has to ask
-//! the coordinator before it takes the first batch, and a marker can arrive while it waits for the answer.
+//! Transactions of a producer that adds its partitions itself, as before KIP-890. The partition leader then verifies
+//! the first batch with the coordinator, and a marker can arrive while it waits for the response.
 //!
 //! Each transaction has an epoch of its own. Within one epoch, this protocol cannot tell a late request from the next
 //! transaction.
@@ -13,7 +13,7 @@ use corelane_core::protocol::messages::{
 use corelane_core::record::BatchOptions;
 
 use super::clients::{ANSWER_MS, Clients, RETRY_MS, produce_request};
-use super::told::Outcome;
+use super::history::Outcome;
 use crate::client::Link;
 use crate::promises::Partition;
 use crate::random::Random;
@@ -33,16 +33,14 @@ const GIVEN_UP_PER_MILLE: u64 = 400;
 /// Longest time from such a batch to the abort.
 const PATIENCE_MS_MAX: u64 = 20;
 
-/// One transaction. Each step is asked once, and gives `None` if there is no answer.
+/// One transaction. Each step sends one request, and returns `None` if there is no response.
 pub struct Transaction {
     clients: Clients,
     /// The transactional id.
     pub name: &'static str,
     /// The partition of the coordinator.
     coordinator: Partition,
-    /// Id of the producer.
     pub producer_id: i64,
-    /// Epoch of the producer.
     pub producer_epoch: i16,
     values: Vec<(Partition, Bytes)>,
 }
@@ -54,7 +52,7 @@ pub struct SentBatch {
 }
 
 impl Clients {
-    /// Gets a new epoch for a transactional id, and tries until it has one. The transaction before has ended then.
+    /// Gets a new epoch for a transactional id, with retries. The previous transaction has ended by then.
     pub(super) async fn begin(&self, name: &'static str, coordinator: Partition) -> Transaction {
         let request = InitProducerIdRequest {
             transactional_id: Some(name.into()),
@@ -62,7 +60,7 @@ impl Clients {
             ..Default::default()
         };
         loop {
-            let answer = self.ask_leader(coordinator, INIT_PRODUCER_ID_VERSION, &request).await;
+            let answer = self.call_leader(coordinator, INIT_PRODUCER_ID_VERSION, &request).await;
             if let Some(answer) = answer.filter(|answer| answer.error_code.is_none()) {
                 let (producer_id, producer_epoch) = (answer.producer_id.0, answer.producer_epoch.0);
                 let (clients, values) = (self.clone(), Vec::new());
@@ -72,7 +70,7 @@ impl Clients {
         }
     }
 
-    /// Commits and aborts transactions of one batch each, until it is to finish.
+    /// Commits and aborts transactions of one batch each, until `finish` is raised.
     pub(super) async fn keep_transacting(self, mut random: Random, name: &'static str, partitions: Vec<Partition>) {
         loop {
             let mut transaction = self.begin(name, (TRANSACTION_TOPIC, 0)).await;
@@ -99,7 +97,7 @@ impl Clients {
 }
 
 impl Transaction {
-    /// Tells the coordinator that a partition takes part.
+    /// Sends AddPartitionsToTxn.
     pub async fn add(&self, (topic, index): Partition) -> Option<ErrorCode> {
         let topic =
             add_partitions_to_txn_request::AddPartitionsToTxnTopic { name: topic.into(), partitions: vec![index] };
@@ -110,7 +108,7 @@ impl Transaction {
             v3_and_below_topics: vec![topic],
             ..Default::default()
         };
-        let answer = self.clients.ask_leader(self.coordinator, ADD_PARTITIONS_VERSION, &request).await?;
+        let answer = self.clients.call_leader(self.coordinator, ADD_PARTITIONS_VERSION, &request).await?;
         Some(answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code)
     }
 
@@ -125,7 +123,7 @@ impl Transaction {
         };
         let mut link = self.clients.connect(self.clients.leader(partition)?)?;
         let (value, records) = self.clients.single_record(partition, self.name, 0, options);
-        self.clients.told.borrow_mut().expect(partition, value.clone(), Outcome::Aborted);
+        self.clients.history.borrow_mut().expect(partition, value.clone(), Outcome::Aborted);
         self.values.push((partition, value));
         let request =
             ProduceRequest { transactional_id: Some(self.name.into()), ..produce_request(partition, records) };
@@ -137,7 +135,7 @@ impl Transaction {
     pub async fn end(&self, commits: bool) -> Option<ErrorCode> {
         let expect = |outcome| {
             for (partition, value) in self.values.iter().filter(|_| commits) {
-                self.clients.told.borrow_mut().expect(*partition, value.clone(), outcome);
+                self.clients.history.borrow_mut().expect(*partition, value.clone(), outcome);
             }
         };
         let request = EndTxnRequest {
@@ -147,7 +145,7 @@ impl Transaction {
             committed: commits,
         };
         expect(Outcome::InDoubt);
-        let code = self.clients.ask_leader(self.coordinator, END_TXN_VERSION, &request).await?.error_code;
+        let code = self.clients.call_leader(self.coordinator, END_TXN_VERSION, &request).await?.error_code;
         self.clients
             .executor()
             .trace(format_args!("{} ends epoch {}, commits {commits}: {code}", self.name, self.producer_epoch));

@@ -1,7 +1,6 @@
-//! Fetch and FetchSnapshot of the metadata log, as brokers ask for it.
+//! Fetch and FetchSnapshot of the metadata log.
 //!
-//! Records are shown before they are committed. A broker that takes part in nothing else finds the leader by these
-//! answers alone.
+//! Records are returned before they are committed. An observer finds the leader by these responses alone.
 
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, Uuid};
 use corelane_core::protocol::ErrorCode;
@@ -24,17 +23,17 @@ pub(super) enum Fetched {
 }
 
 impl State {
-    /// What a Fetch to one of the controllers gets now.
+    /// The response that a controller would give to a Fetch now.
     pub(super) fn fetch(&self, controller: usize, version: i16, request: &FetchRequest) -> Fetched {
         let fail = |code: ErrorCode| Fetched::Now(FetchResponse { error_code: code, ..Default::default() });
         if request.cluster_id.as_ref().is_some_and(|id| id.as_str() != self.cluster_id) {
             return fail(ErrorCode::INCONSISTENT_CLUSTER_ID);
         }
         let [topic] = request.topics.as_slice() else { return fail(ErrorCode::INVALID_REQUEST) };
-        let [asked] = topic.partitions.as_slice() else { return fail(ErrorCode::INVALID_REQUEST) };
+        let [requested] = topic.partitions.as_slice() else { return fail(ErrorCode::INVALID_REQUEST) };
         let is_metadata = topic.topic_id == Uuid::METADATA_TOPIC || topic.topic.as_str() == "__cluster_metadata";
-        let epoch_is_known = (0..=self.epoch).contains(&asked.last_fetched_epoch);
-        if !is_metadata || request.max_wait_ms < 0 || asked.fetch_offset < 0 || !epoch_is_known {
+        let epoch_is_known = (0..=self.epoch).contains(&requested.last_fetched_epoch);
+        if !is_metadata || request.max_wait_ms < 0 || requested.fetch_offset < 0 || !epoch_is_known {
             return fail(ErrorCode::INVALID_REQUEST);
         }
         let mut part = fetch_response::PartitionData {
@@ -46,17 +45,17 @@ impl State {
             records: Some(Default::default()),
             ..Default::default()
         };
-        let error = self.refusal(controller, asked.current_leader_epoch);
+        let error = self.leadership_error(controller, requested.current_leader_epoch);
         part.error_code = error;
         let mut is_ready = !error.is_none();
         if error.is_none() {
             part.high_watermark = Offset(self.high_watermark);
             part.log_start_offset = Offset(self.log.start_offset());
-            is_ready = self.high_watermark > asked.high_watermark;
-            match self.log.standing(asked.fetch_offset, asked.last_fetched_epoch) {
+            is_ready = self.high_watermark > requested.high_watermark;
+            match self.log.standing(requested.fetch_offset, requested.last_fetched_epoch) {
                 Standing::Agrees => {
                     let bytes_max = usize::try_from(request.max_bytes).unwrap_or(usize::MAX);
-                    let records = self.log.read(asked.fetch_offset, bytes_max);
+                    let records = self.log.read(requested.fetch_offset, bytes_max);
                     is_ready |= !records.is_empty();
                     part.records = Some(records);
                 }
@@ -97,7 +96,7 @@ impl State {
         }]
     }
 
-    fn refusal(&self, controller: usize, leader_epoch: i32) -> ErrorCode {
+    fn leadership_error(&self, controller: usize, leader_epoch: i32) -> ErrorCode {
         if leader_epoch >= 0 && leader_epoch < self.epoch {
             ErrorCode::FENCED_LEADER_EPOCH
         } else if leader_epoch > self.epoch {
@@ -109,7 +108,7 @@ impl State {
         }
     }
 
-    /// Notes what no observer of the metadata log may send.
+    /// Records a fault if the request is not valid for an observer of the metadata log.
     pub(super) fn check_follower(&mut self, request: &FetchRequest) {
         let state = &request.replica_state;
         if state.replica_epoch != -1 {
@@ -133,20 +132,21 @@ impl State {
     fn snapshot_piece(&self, controller: usize, request: &FetchSnapshotRequest) -> Option<FetchSnapshotResponse> {
         use fetch_snapshot_response::{PartitionSnapshot, SnapshotId, TopicSnapshot};
         let topic = request.topics.first()?;
-        let asked = topic.partitions.first()?;
+        let requested = topic.partitions.first()?;
         let snapshot = self.log.snapshot.as_ref()?;
-        let is_it = (snapshot.end_offset, snapshot.epoch) == (asked.snapshot_id.end_offset, asked.snapshot_id.epoch);
-        if !is_it || !self.refusal(controller, asked.current_leader_epoch).is_none() {
+        let is_it =
+            (snapshot.end_offset, snapshot.epoch) == (requested.snapshot_id.end_offset, requested.snapshot_id.epoch);
+        if !is_it || !self.leadership_error(controller, requested.current_leader_epoch).is_none() {
             return None;
         }
-        let begin = usize::try_from(asked.position).ok().filter(|begin| *begin < snapshot.bytes.len())?;
+        let begin = usize::try_from(requested.position).ok().filter(|begin| *begin < snapshot.bytes.len())?;
         let most = usize::try_from(request.max_bytes).ok().filter(|most| *most > 0)?;
         let end = snapshot.bytes.len().min(begin.saturating_add(most));
         let piece = PartitionSnapshot {
-            index: asked.partition,
+            index: requested.partition,
             snapshot_id: SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch },
             size: i64::try_from(snapshot.bytes.len()).ok()?,
-            position: asked.position,
+            position: requested.position,
             unaligned_records: snapshot.bytes.slice(begin..end),
             ..Default::default()
         };

@@ -1,8 +1,8 @@
-//! A model of Kafka's controllers: machines that speak its protocol, decide as it does, and can be told to misbehave.
+//! A model of Kafka's controllers. It speaks their protocol, decides as they do, and can inject faults.
 //!
 //! Brokers find the active controller, follow the metadata log, register, send heartbeats and change ISRs, all as with
-//! Apache Kafka 4.3. The controllers are not what is tested, so their state survives everything. What a broker asks for
-//! against the protocol's rules is noted in [`Controller::faults`].
+//! Apache Kafka 4.3. The controllers are not under test, so their state survives every fault. Requests that break the
+//! protocol's rules are recorded in [`Controller::faults`].
 //!
 //! | file | job |
 //! | --- | --- |
@@ -41,7 +41,7 @@ use crate::changes::Changes;
 use crate::executor::{Executor, Group};
 use crate::machine::{Machine, Simulation};
 use crate::random::Random;
-use crate::requests::{Asked, Served};
+use crate::requests::{MalformedRequest, ReceivedRequest, Served};
 use crate::sys::SimulatedSys;
 pub use brokers::SESSION_MS;
 use fetch::Fetched;
@@ -52,7 +52,7 @@ const PORT: u16 = 9093;
 /// `metadata.max.idle.interval.ms`.
 const IDLE_MS: u64 = 500;
 
-/// What the controllers serve, with the versions of Kafka 4.3.
+/// The APIs that the controllers serve, with the versions of Kafka 4.3.
 const SERVED: [(ApiKey, i16, i16); 12] = [
     (ApiKey::Fetch, 4, 18),
     (ApiKey::ApiVersions, 0, 4),
@@ -68,7 +68,16 @@ const SERVED: [(ApiKey, i16, i16); 12] = [
     (ApiKey::AssignReplicasToDirs, 0, 0),
 ];
 
-/// How well the controllers work.
+/// A request that no broker may send to a controller.
+#[derive(Debug, thiserror::Error)]
+enum BadRequest {
+    #[error(transparent)]
+    Malformed(#[from] MalformedRequest),
+    #[error("a controller was asked for {}", .0.name())]
+    Unsupported(ApiKey),
+}
+
+/// Delays and losses that the controllers inject.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Conduct {
     /// Longest wait before an answer is sent.
@@ -79,7 +88,7 @@ pub struct Conduct {
     pub commit_ms_max: u64,
 }
 
-/// The controllers of a cluster. A clone is the same ones.
+/// The controllers of a cluster. Clones share their state.
 #[derive(Clone)]
 pub struct Controller(Rc<Inner>);
 
@@ -142,12 +151,12 @@ impl Controller {
         &self.0.machines
     }
 
-    /// Sets how well they work from now on.
+    /// Sets their delays and losses from now on.
     pub fn behave(&self, conduct: Conduct) {
         self.0.conduct.set(conduct);
     }
 
-    /// Has one of them lead in a new epoch. If it `forgets`, it lacked what was not committed.
+    /// Makes one of them the leader of a new epoch. If it `forgets`, uncommitted records are lost.
     pub fn change_leader(&self, index: usize, forgets: bool) {
         self.0.executor.trace(format_args!("controller {index} leads, and forgets what was not committed: {forgets}"));
         self.0.state.borrow_mut().lead(index, forgets, self.0.executor.now());
@@ -160,7 +169,7 @@ impl Controller {
         self.0.state.borrow_mut().take_snapshot(self.0.executor.now());
     }
 
-    /// Has the first replica of each partition lead where it can.
+    /// Elects the preferred replica of each partition where possible.
     pub fn prefer_first_replicas(&self) {
         let mut state = self.0.state.borrow_mut();
         let records = state.prefer_first();
@@ -170,7 +179,7 @@ impl Controller {
         self.0.changes.announce();
     }
 
-    /// Has a broker lead a partition, as a reassignment and a preferred election together do.
+    /// Makes a broker the leader of a partition, like a reassignment followed by a preferred election.
     ///
     /// # Panics
     /// If there is no such topic.
@@ -186,8 +195,8 @@ impl Controller {
         self.0.changes.announce();
     }
 
-    /// Refuses every registration from a machine as a duplicate. Kafka would accept it once the session of the broker with
-    /// that id has ended, which is the same as a broker that has lost its disk.
+    /// Rejects every registration from a machine as a duplicate. Kafka would accept it once the session of the broker
+    /// with that id has ended, which is the same as a broker that has lost its disk.
     pub fn refuse_registrations_from(&self, machine: IpAddr) {
         self.0.state.borrow_mut().refused_host = Some(machine.to_string());
     }
@@ -205,8 +214,8 @@ impl Controller {
         self.0.state.borrow().committed.clone()
     }
 
-    /// Tells the model that a broker's process has ended without a clean stop, so that it notices if the next one claims
-    /// the opposite.
+    /// Notes that a broker's process ended without a clean stop, so that the model notices if the next one reports a
+    /// clean stop.
     pub fn note_unclean_stop(&self, broker: NodeId) {
         let mut state = self.0.state.borrow_mut();
         let epoch = state.image.broker(broker).map(|broker| broker.broker_epoch);
@@ -215,7 +224,7 @@ impl Controller {
         }
     }
 
-    /// What brokers have asked for against the rules.
+    /// The protocol violations of brokers so far.
     #[must_use]
     pub fn faults(&self) -> Vec<String> {
         let mut faults = self.0.state.borrow().faults.clone();
@@ -224,7 +233,7 @@ impl Controller {
         faults
     }
 
-    /// Resolves once the committed image is as the test wants it.
+    /// Resolves once the committed image satisfies `is_so`.
     pub async fn until(&self, mut is_so: impl FnMut(&MetadataImage) -> bool) {
         self.wait(None, |state| is_so(&state.committed).then_some(())).await;
     }
@@ -240,7 +249,7 @@ impl Controller {
         }
     }
 
-    /// What the active controller does by itself.
+    /// The periodic work of the active controller.
     async fn do_duties(self, sys: SimulatedSys, index: usize) {
         loop {
             sys.sleep_until(sys.now().plus_ms(IDLE_MS)).await;
@@ -255,15 +264,15 @@ impl Controller {
 
     async fn serve(self, mut connection: Served, index: usize) {
         loop {
-            let asked = match connection.next().await {
-                Ok(Some(asked)) => asked,
+            let received = match connection.next().await {
+                Ok(Some(received)) => received,
                 Ok(None) => return,
-                Err(fault) => return self.0.state.borrow_mut().fault(fault),
+                Err(fault) => return self.0.state.borrow_mut().fault(fault.to_string()),
             };
-            let answer = match Box::pin(self.answer(&asked, index)).await {
+            let answer = match Box::pin(self.answer(&received, index)).await {
                 Ok(Some(answer)) => answer,
                 Ok(None) => return,
-                Err(fault) => return self.0.state.borrow_mut().fault(fault),
+                Err(fault) => return self.0.state.borrow_mut().fault(fault.to_string()),
             };
             let conduct = self.0.conduct.get();
             let wait_ms = self.draw_ms(conduct.answer_ms_max);
@@ -282,20 +291,20 @@ impl Controller {
     }
 
     /// The answer to a request; `None` if the connection ends instead.
-    async fn answer(&self, asked: &Asked, index: usize) -> Result<Option<Bytes>, String> {
-        /// Decides, waits for the commit, and says 41 if another controller leads before that.
+    async fn answer(&self, received: &ReceivedRequest, index: usize) -> Result<Option<Bytes>, BadRequest> {
+        /// Decides and waits for the commit. Responds with NOT_CONTROLLER if the leader changes before that.
         macro_rules! decide {
             ($response:ident, $decide:expr) => {{
                 let not_active = || $response { error_code: ErrorCode::NOT_CONTROLLER, ..Default::default() };
-                asked.answer(&self.decide(asked, index, $decide).await?.unwrap_or_else(not_active))
+                received.answer(&self.decide(received, index, $decide).await?.unwrap_or_else(not_active))
             }};
         }
-        let answer = match asked.api {
-            ApiKey::ApiVersions => asked.answer(&self.versions()),
-            ApiKey::Fetch => return self.fetch(asked, index).await.map(Some),
+        let answer = match received.api {
+            ApiKey::ApiVersions => received.answer(&self.versions()),
+            ApiKey::Fetch => return self.fetch(received, index).await.map(Some),
             ApiKey::FetchSnapshot => {
-                let request = asked.decode()?;
-                asked.answer(&self.0.state.borrow().fetch_snapshot(index, &request))
+                let request = received.decode()?;
+                received.answer(&self.0.state.borrow().fetch_snapshot(index, &request))
             }
             ApiKey::BrokerRegistration => decide!(BrokerRegistrationResponse, |state, request, now| {
                 match state.register(request, now) {
@@ -328,42 +337,42 @@ impl Controller {
                 response
             }),
             ApiKey::CreateTopics => {
-                let decided = self.decide(asked, index, |state, request, now| {
+                let decided = self.decide(received, index, |state, request, now| {
                     let (records, response) = state.create_topics(request);
                     state.append(records, now);
                     response
                 });
-                return Ok(decided.await?.map(|response| asked.answer(&response)));
+                return Ok(decided.await?.map(|response| received.answer(&response)));
             }
             ApiKey::DeleteTopics => {
-                let decided = self.decide(asked, index, |state, request, now| {
+                let decided = self.decide(received, index, |state, request, now| {
                     let (records, response) = state.delete_topics(request);
                     state.append(records, now);
                     response
                 });
-                return Ok(decided.await?.map(|response| asked.answer(&response)));
+                return Ok(decided.await?.map(|response| received.answer(&response)));
             }
             ApiKey::Envelope => {
-                let envelope: EnvelopeRequest = asked.decode()?;
-                let inner = Asked::parse(envelope.request_data)?;
+                let envelope: EnvelopeRequest = received.decode()?;
+                let inner = ReceivedRequest::parse(envelope.request_data)?;
                 let response_data = Box::pin(self.answer(&inner, index)).await?;
                 let error = if response_data.is_some() { ErrorCode::NONE } else { ErrorCode::NOT_CONTROLLER };
-                asked.answer(&EnvelopeResponse { response_data, error_code: error })
+                received.answer(&EnvelopeResponse { response_data, error_code: error })
             }
-            other => return Err(format!("a controller was asked for {}", other.name())),
+            other => return Err(BadRequest::Unsupported(other)),
         };
         Ok(Some(answer))
     }
 
-    /// Has the active controller decide. Resolves once everything that it knows by then is committed; `None` if this one
-    /// is not active, or no longer.
+    /// Runs a decision on the active controller. Resolves once its log up to that point is committed; `None` if this
+    /// controller is not active, or no longer.
     async fn decide<R: Request, M: Message>(
         &self,
-        asked: &Asked,
+        received: &ReceivedRequest,
         index: usize,
         decide: impl FnOnce(&mut State, &R, Monotonic) -> M,
-    ) -> Result<Option<M>, String> {
-        let request: R = asked.decode()?;
+    ) -> Result<Option<M>, BadRequest> {
+        let request: R = received.decode()?;
         if self.0.state.borrow().active != index {
             return Ok(None);
         }
@@ -381,13 +390,13 @@ impl Controller {
         Ok(is_committed.await.filter(|is_committed| *is_committed).map(|_| response))
     }
 
-    async fn fetch(&self, asked: &Asked, index: usize) -> Result<Bytes, String> {
-        let request: FetchRequest = asked.decode()?;
+    async fn fetch(&self, received: &ReceivedRequest, index: usize) -> Result<Bytes, BadRequest> {
+        let request: FetchRequest = received.decode()?;
         self.0.state.borrow_mut().check_follower(&request);
         let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
         let mut latest = None;
         let ready = self.wait(Some(self.0.executor.now().plus_ms(wait_ms)), |state| {
-            match state.fetch(index, asked.version, &request) {
+            match state.fetch(index, received.version, &request) {
                 Fetched::Now(response) => Some(response),
                 Fetched::Later(response) => {
                     latest = Some(response);
@@ -396,14 +405,14 @@ impl Controller {
             }
         });
         let ready = ready.await;
-        Ok(asked.answer(&ready.or(latest).expect("one of them is there")))
+        Ok(received.answer(&ready.or(latest).expect("one of them is there")))
     }
 
     async fn wait<T>(&self, deadline: Option<Monotonic>, mut ready: impl FnMut(&State) -> Option<T>) -> Option<T> {
         self.0.changes.wait(deadline, || ready(&self.0.state.borrow())).await
     }
 
-    /// Has everything that is in the log now be committed in a while.
+    /// Schedules the commit of everything that is in the log now.
     fn commit_soon(&self) {
         let (end_offset, epoch, high_watermark) = {
             let state = self.0.state.borrow();

@@ -1,7 +1,8 @@
-//! What administrators ask for: topics, elections, and blocks of producer ids for brokers.
+//! Creation and deletion of topics, requested elections, and blocks of producer ids for brokers.
 
 use std::collections::BTreeMap;
 
+use corelane_core::config::InvalidTopicConfig;
 use corelane_core::metadata::{
     BrokerId, Decision, MetadataRecord, NewTopic, TopicDefaults, TopicToDelete, allocate_producer_ids, create_topics,
     delete_topics,
@@ -17,7 +18,7 @@ use super::state::State;
 
 /// Producer ids of a block, as Kafka has it.
 const PRODUCER_IDS: i32 = 1000;
-/// ElectLeaders asks for the first replica to lead.
+/// The election type of a preferred election.
 const PREFERRED: i8 = 0;
 
 impl State {
@@ -40,10 +41,10 @@ impl State {
                 configs: Some(Vec::new()),
                 ..Default::default()
             },
-            Err(refusal) => create_topics_response::CreatableTopicResult {
+            Err(error) => create_topics_response::CreatableTopicResult {
                 name: name.into(),
-                error_code: refusal.code,
-                error_message: Some(refusal.message.into()),
+                error_code: error.code,
+                error_message: Some(error.message.into()),
                 configs: Some(Vec::new()),
                 ..Default::default()
             },
@@ -62,8 +63,8 @@ impl State {
         let responses = answers.into_iter().map(|answer| delete_topics_response::DeletableTopicResult {
             name: answer.name.map(Into::into),
             topic_id: answer.id,
-            error_code: answer.outcome.as_ref().err().map_or(ErrorCode::NONE, |refusal| refusal.code),
-            error_message: answer.outcome.err().map(|refusal| refusal.message.into()),
+            error_code: answer.outcome.as_ref().err().map_or(ErrorCode::NONE, |error| error.code),
+            error_message: answer.outcome.err().map(|error| error.message.into()),
         });
         (records, DeleteTopicsResponse { responses: responses.collect(), ..Default::default() })
     }
@@ -73,7 +74,7 @@ impl State {
         request: &ElectLeadersRequest,
     ) -> (Vec<MetadataRecord>, ElectLeadersResponse) {
         let is_preferred = request.election_type == PREFERRED;
-        let asked: Vec<(String, i32)> = match &request.topic_partitions {
+        let requested: Vec<(String, i32)> = match &request.topic_partitions {
             None => self.partitions().map(|(topic, index, _)| (topic.name.to_string(), index.0)).collect(),
             Some(topics) => {
                 let of_topic =
@@ -83,7 +84,7 @@ impl State {
         };
         let mut records = Vec::new();
         let mut results: Vec<elect_leaders_response::ReplicaElectionResult> = Vec::new();
-        for (name, partition_id) in asked {
+        for (name, partition_id) in requested {
             let elected = self.elect(&name, partition_id, is_preferred);
             let error_code = elected.as_ref().err().copied().unwrap_or_default();
             if error_code == ErrorCode::ELECTION_NOT_NEEDED && request.topic_partitions.is_none() {
@@ -120,8 +121,8 @@ impl State {
     }
 }
 
-/// Settings of topics are not what is tested.
-fn accept(_configs: &BTreeMap<&str, &str>) -> Result<(), String> {
+/// Topic settings are not under test.
+fn accept(_configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
     Ok(())
 }
 

@@ -26,7 +26,7 @@ const IMPATIENT_HEARTBEAT_MS: u64 = 50;
 const RETRY_MS: u64 = 50;
 const ISR_CHECK_MS: u64 = 1000;
 
-/// What every broker of a cluster of Kafka 4.3 has to offer.
+/// The features that every broker of a Kafka 4.3 cluster must support.
 const FEATURES: [(&str, i16, i16); 7] = [
     ("eligible.leader.replicas.version", 0, 1),
     ("group.version", 0, 1),
@@ -218,7 +218,7 @@ impl Toy {
                 ..Default::default()
             };
             let response = match self.controller.get() {
-                Some(controller) => self.ask(controller, 2, &request).await,
+                Some(controller) => self.call(controller, 2, &request).await,
                 None => None,
             };
             if response.as_ref().is_some_and(|response| response.should_shut_down) {
@@ -251,11 +251,11 @@ impl Toy {
             previous_broker_epoch: BrokerEpoch(self.previous_epoch),
             ..Default::default()
         };
-        let response = self.ask(self.controller.get()?, 4, &request).await?;
+        let response = self.call(self.controller.get()?, 4, &request).await?;
         (response.error_code.is_none()).then_some(response.broker_epoch.0)
     }
 
-    /// Has the controller decide on ISRs, one at a time.
+    /// Sends ISR changes to the controller, one at a time.
     pub(super) async fn alter_partitions(self: Rc<Self>) {
         let mut next_check = self.sys.now();
         loop {
@@ -276,23 +276,23 @@ impl Toy {
     }
 
     async fn alter_partition(&self, replica: &Replica) {
-        let (request, asked_for) = self.isr_change(replica);
+        let (request, requested_epochs) = self.isr_change(replica);
         let response = match self.controller.get() {
-            Some(controller) => self.ask(controller, 3, &request).await,
+            Some(controller) => self.call(controller, 3, &request).await,
             None => None,
         };
-        if self.is_to_ask_again(replica, asked_for, response.as_ref()) {
+        if self.should_retry(replica, requested_epochs, response.as_ref()) {
             return self.pause(RETRY_MS).await;
         }
         let end_offset = replica.log().await.end_offset();
         replica.advance(end_offset);
     }
 
-    /// Takes the answer to a change of the ISR, or notes that none came.
-    fn is_to_ask_again(
+    /// Handles the response to an ISR change, or its absence.
+    fn should_retry(
         &self,
         replica: &Replica,
-        asked_for: (LeaderEpoch, PartitionEpoch),
+        requested_epochs: (LeaderEpoch, PartitionEpoch),
         response: Option<&AlterPartitionResponse>,
     ) -> bool {
         let part = response.and_then(|response| response.topics.first()?.partitions.first());
@@ -300,7 +300,8 @@ impl Toy {
         let error = if top.is_none() { part.map_or(ErrorCode::NONE, |part| part.error_code) } else { top };
         let mut role = replica.role.borrow_mut();
         // A record may have settled the change meanwhile, and the next one may be open.
-        if (role.partition.leader_epoch, role.partition.partition_epoch) != asked_for || role.proposed.is_none() {
+        if (role.partition.leader_epoch, role.partition.partition_epoch) != requested_epochs || role.proposed.is_none()
+        {
             return false;
         }
         let takes_back = self.settings.mistake == Mistake::TakesBackIsr;
@@ -312,7 +313,7 @@ impl Toy {
             }
             (ErrorCode::INELIGIBLE_REPLICA, _) => role.proposed = None,
             (ErrorCode::INVALID_UPDATE_VERSION | ErrorCode::NETWORK_EXCEPTION, _) if takes_back => role.proposed = None,
-            // Whether it was committed is open; the next record says so.
+            // The change may or may not be committed; the next record will show.
             (
                 ErrorCode::INVALID_UPDATE_VERSION
                 | ErrorCode::FENCED_LEADER_EPOCH
