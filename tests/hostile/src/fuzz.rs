@@ -115,13 +115,14 @@ fn mutate(random: &mut Random, input: &mut Vec<u8>) {
         return;
     }
     for _ in 0..=random.below(3) {
-        let place = random.below(input.len());
+        let position = random.below(input.len());
         let extreme = *random.pick(EXTREMES);
-        let room = input.len() - place;
+        let remaining = input.len() - position;
         if random.once_in(3) {
-            input.splice(place..place, extreme.iter().copied());
+            input.splice(position..position, extreme.iter().copied());
         } else {
-            input[place..place + extreme.len().min(room)].copy_from_slice(&extreme[..extreme.len().min(room)]);
+            input[position..position + extreme.len().min(remaining)]
+                .copy_from_slice(&extreme[..extreme.len().min(remaining)]);
         }
     }
 }

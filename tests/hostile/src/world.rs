@@ -71,9 +71,9 @@ fn run<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, settings: Setti
     machine.make_directory("/data");
     let settings = Arc::new(settings);
     let stopping = Rc::new(Cell::new(false));
-    let stop_asked = Rc::clone(&stopping);
+    let stop_requested = Rc::clone(&stopping);
     let process = machine.start(shards, move |sys| {
-        let (settings, stopping) = (Arc::clone(&settings), Rc::clone(&stop_asked));
+        let (settings, stopping) = (Arc::clone(&settings), Rc::clone(&stop_requested));
         async move {
             let leads = sys.shard() == ShardId(0);
             let clock = sys.clone();
@@ -87,12 +87,12 @@ fn run<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, settings: Setti
         }
     });
     let story = story(Clients { network: simulation.network.clone(), address: ADDRESS, machine });
-    let told = simulation.run(LIMIT_MS, async move {
+    let outcome = simulation.run(LIMIT_MS, async move {
         story.await;
         stopping.set(true);
         assert_eq!(process.ended().await, Ended::Clean);
     });
-    if let Err(stuck) = told {
+    if let Err(stuck) = outcome {
         panic!("seed {seed}, {shards} shards: {stuck:?}");
     }
 }

@@ -64,8 +64,8 @@ impl Costs {
 
 /// The median costs of producing and of fetching each of these batches.
 fn medians(batches: &[(Bytes, usize)]) -> Vec<[[usize; 2]; 2]> {
-    let told = Rc::new(RefCell::new(vec![[Costs::default(), Costs::default()]; batches.len()]));
-    let (costs, batches) = (Rc::clone(&told), batches.to_vec());
+    let results = Rc::new(RefCell::new(vec![[Costs::default(), Costs::default()]; batches.len()]));
+    let (costs, batches) = (Rc::clone(&results), batches.to_vec());
     with_broker(1, 1, |clients| async move {
         create(&clients).await;
         let raw = clients.raw().await;
@@ -73,19 +73,19 @@ fn medians(batches: &[(Bytes, usize)]) -> Vec<[[usize; 2]; 2]> {
         for _ in 0..ROUNDS {
             for (which, (records, count)) in batches.iter().enumerate() {
                 let request = frame(PRODUCE_VERSION, 1, &produce(0, records.clone(), -1));
-                let asked = frame(FETCH_VERSION, 2, &fetch(0, offset));
+                let fetch_request = frame(FETCH_VERSION, 2, &fetch(0, offset));
                 offset += i64::try_from(*count).expect("is small");
                 let mark = Mark::here();
                 exchange(&raw, request).await;
                 costs.borrow_mut()[which][0].add(mark);
                 let mark = Mark::here();
-                let came = exchange(&raw, asked).await;
+                let came = exchange(&raw, fetch_request).await;
                 costs.borrow_mut()[which][1].add(mark);
                 assert!(came > records.len(), "the batch comes back");
             }
         }
     });
-    told.take().iter().map(|costs| [costs[0].medians(), costs[1].medians()]).collect()
+    results.take().iter().map(|costs| [costs[0].medians(), costs[1].medians()]).collect()
 }
 
 #[test]
@@ -104,7 +104,7 @@ fn as_much_for_one_record_as_for_thousands() {
 
 /// One copy is the receive buffer, and the other is on the simulated disk.
 #[test]
-fn no_more_for_a_large_batch_than_two_places_for_its_bytes() {
+fn no_more_for_a_large_batch_than_two_copies_of_its_bytes() {
     let sizes = [100_000, 800_000];
     let batches: Vec<(Bytes, usize)> = sizes.iter().map(|bytes| (batch(std::iter::once(*bytes)), 1)).collect();
     let taken = medians(&batches);

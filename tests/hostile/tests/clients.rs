@@ -555,7 +555,7 @@ fn waiting_fetches_without_end() {
 /// Returns the peak memory, and the memory kept after they have gone.
 fn cost_of_unread_fetches(shards: u16, answer_memory_bytes_max: usize, record_bytes: usize) -> (usize, usize) {
     let cost = Rc::new(Cell::new((0, 0)));
-    let told = Rc::clone(&cost);
+    let result = Rc::clone(&cost);
     with_broker_of(u64::from(shards), shards, answer_memory_bytes_max, |clients| async move {
         create(&clients).await;
         // This precedes the measurement, because the simulated disk is memory too.
@@ -580,7 +580,7 @@ fn cost_of_unread_fetches(shards: u16, answer_memory_bytes_max: usize, record_by
         deaf.iter().for_each(Raw::reset);
         drop(deaf);
         clients.sleep_ms(CLOSE_MS).await;
-        told.set((peak_bytes, mark.kept_bytes()));
+        result.set((peak_bytes, mark.kept_bytes()));
     });
     cost.get()
 }

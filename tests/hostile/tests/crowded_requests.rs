@@ -31,7 +31,7 @@ const USUAL_BYTES: usize = 512 * 1024;
 /// The peak memory of the broker and the network during one request.
 fn cost(key: ApiKey, version: i16, body: Bytes) -> usize {
     let cost = Rc::new(Cell::new(0));
-    let told = Rc::clone(&cost);
+    let result = Rc::clone(&cost);
     with_broker(0, 1, move |clients| async move {
         create(&clients).await;
         let raw = clients.raw().await;
@@ -39,7 +39,7 @@ fn cost(key: ApiKey, version: i16, body: Bytes) -> usize {
         let mark = Mark::here();
         raw.send(frame).await;
         let _ = clients.within_ms(5_000, raw.receive()).await;
-        told.set(mark.peak_bytes());
+        result.set(mark.peak_bytes());
     });
     cost.get()
 }
@@ -69,7 +69,7 @@ fn tiny_parts_take_no_memory_beside_the_budget() {
 
 /// A request that is too large once decoded gets an error code if its API has one, and the connection stays open.
 #[test]
-fn what_does_not_fit_is_told() {
+fn a_request_that_does_not_fit_gets_an_error() {
     with_broker(0, 1, |clients| async move {
         // An empty group id, and empty members.
         let count = 2_600_000;
@@ -104,8 +104,8 @@ fn large_requests_that_mean_something_are_served() {
         let topic =
             |number: i32| MetadataRequestTopic { name: Some(format!("topic-{number}").into()), ..Default::default() };
         let topics = Some((0..20_000).map(topic).collect());
-        let asked = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
-        assert_eq!(link.call(12, &asked).await.expect("is answered").topics.len(), 20_000);
+        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+        assert_eq!(link.call(12, &request).await.expect("is answered").topics.len(), 20_000);
 
         let partition = |partition_index| OffsetCommitRequestPartition {
             partition_index,
@@ -117,8 +117,8 @@ fn large_requests_that_mean_something_are_served() {
             partitions: (0..10_000).map(partition).collect(),
             ..Default::default()
         }];
-        let asked = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
-        assert_eq!(link.call(8, &asked).await.expect("is answered").topics[0].partitions.len(), 10_000);
+        let request = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
+        assert_eq!(link.call(8, &request).await.expect("is answered").topics[0].partitions.len(), 10_000);
     });
 }
 

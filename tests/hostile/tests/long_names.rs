@@ -204,9 +204,9 @@ fn no_fetch_session_keeps_a_name_that_no_topic_can_have() {
 #[test]
 fn a_client_without_rights_leaves_no_large_fetch_session() {
     with_configured_broker(1, &[AUTHORIZER], |clients| async move {
-        let asked =
+        let request =
             FetchRequest { session_epoch: 0, topics: vec![of_partitions(TOPIC.into(), 5_000)], ..Default::default() };
-        let answer = clients.honest().await.call(7, &asked).await.expect("is answered");
+        let answer = clients.honest().await.call(7, &request).await.expect("is answered");
         assert_eq!((answer.session_id, answer.responses[0].partitions.len()), (0, 5_000));
     });
 }

@@ -92,16 +92,16 @@ async fn beat(link: &mut Link, epoch: i32) -> i32 {
 
 /// The median allocations and bytes of each kind of change, on a broker with `topics` topics.
 fn costs(shards: u16, topics: usize) -> [[usize; 2]; KINDS.len()] {
-    let told = Rc::new(RefCell::new(vec![Vec::new(); KINDS.len()]));
-    let taken = Rc::clone(&told);
+    let samples = Rc::new(RefCell::new(vec![Vec::new(); KINDS.len()]));
+    let taken = Rc::clone(&samples);
     with_broker(1, shards, move |clients: Clients| async move {
         let mut link = clients.honest().await;
         for first in (0..topics).step_by(AT_ONCE) {
             create(&mut link, (first..topics.min(first + AT_ONCE)).map(|topic| format!("other-{topic}"))).await;
         }
         // This creates the coordinator.
-        let asked = FindCoordinatorRequest { coordinator_keys: vec![GROUP.into()], ..Default::default() };
-        link.call(4, &asked).await.expect("is answered");
+        let request = FindCoordinatorRequest { coordinator_keys: vec![GROUP.into()], ..Default::default() };
+        link.call(4, &request).await.expect("is answered");
         let mut epoch = beat(&mut link, 0).await;
         let note = |kind: usize, mark: Mark| {
             taken.borrow_mut()[kind].push([mark.allocations(), mark.allocated_bytes()]);
@@ -132,8 +132,8 @@ fn costs(shards: u16, topics: usize) -> [[usize; 2]; KINDS.len()] {
             values[values.len() / 2]
         })
     };
-    let told = told.borrow();
-    std::array::from_fn(|kind| median(&told[kind]))
+    let samples = samples.borrow();
+    std::array::from_fn(|kind| median(&samples[kind]))
 }
 
 #[test]
@@ -142,12 +142,12 @@ fn a_change_costs_as_much_beside_thousands_of_topics_as_beside_a_few() {
     for shards in [1, 2] {
         let (few, many) = (costs(shards, FEW), costs(shards, topics));
         for (kind, (few, many)) in KINDS.iter().zip(few.iter().zip(&many)) {
-            let told = format!(
+            let summary = format!(
                 "{shards} shards, {kind}: {} allocations of {} bytes beside {FEW} topics, {} of {} beside {topics}",
                 few[0], few[1], many[0], many[1]
             );
             // A map with many more entries has a few more levels.
-            assert!(many[0] <= few[0] + few[0] / 4 + 16 && many[1] <= few[1] + few[1] / 2 + 16 * 1024, "{told}");
+            assert!(many[0] <= few[0] + few[0] / 4 + 16 && many[1] <= few[1] + few[1] / 2 + 16 * 1024, "{summary}");
         }
     }
 }

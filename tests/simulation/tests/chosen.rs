@@ -30,7 +30,7 @@ fn is_exhaustive() -> bool {
 const DEFAULT_STEP: u64 = 11;
 
 /// One case for each crash point of the disk that this tier uses.
-pub(crate) fn cut_at_every_point(life: &Case, crash: Crash) -> Vec<Case> {
+pub(crate) fn crash_at_every_point(life: &Case, crash: Crash) -> Vec<Case> {
     crash_at_every_nth_point(life, crash, if is_exhaustive() { 1 } else { DEFAULT_STEP })
 }
 

@@ -11,13 +11,13 @@ const SEEDS: u64 = 2;
 const BUSY_SEEDS: u64 = 1;
 
 pub(crate) fn assert_good(outcome: &Outcome) {
-    let told: Vec<&str> = outcome.failures.values().flat_map(|failure| failure.lines().take(2)).collect();
+    let summaries: Vec<&str> = outcome.failures.values().flat_map(|failure| failure.lines().take(2)).collect();
     let first = outcome.failures.values().next().map_or("", String::as_str);
     assert!(
         outcome.failures.is_empty(),
         "{} seeds fail:\n{}\nthe first:\n{first}",
         outcome.failures.len(),
-        told.join("\n")
+        summaries.join("\n")
     );
     assert!(outcome.acknowledged > 100, "only {} records were acknowledged", outcome.acknowledged);
 }

@@ -8,14 +8,14 @@ use corelane_simulation::plans::{
     changing_life, compacted_life, life_in_blocks, short_life, through_the_cache, wide_life,
 };
 
-use crate::chosen::{crash_at_every_nth_point, cut_at_every_point};
+use crate::chosen::{crash_at_every_nth_point, crash_at_every_point};
 
 const SEED: u64 = 1;
 /// The number of seeds that are searched for a rare event.
 const SEEDS_TRIED: u64 = 10;
 
 fn check(life: &Case, crash: Crash) {
-    let outcome = run_all(&cut_at_every_point(life, crash));
+    let outcome = run_all(&crash_at_every_point(life, crash));
     assert!(outcome.failures.is_empty(), "{}", outcome.told());
 }
 
@@ -130,8 +130,8 @@ fn is_found(planted: Planted, crash: Crash) {
     };
     // Begin at the end, where most records are acknowledged. Several seeds are needed, because most runs damage the
     // metadata log, and then no broker starts that could serve the records.
-    let mut cases =
-        (SEED..SEED + 8).flat_map(|seed| crash_at_every_nth_point(&short_life(seed), crash, 5).into_iter().rev().step_by(3));
+    let mut cases = (SEED..SEED + 8)
+        .flat_map(|seed| crash_at_every_nth_point(&short_life(seed), crash, 5).into_iter().rev().step_by(3));
     assert!(cases.any(accused), "an early acknowledgement was not found");
 }
 

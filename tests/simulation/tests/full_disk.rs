@@ -36,7 +36,7 @@ const REFUSED: [&str; 3] = ["refused-0", "refused-1", "refused-2"];
 
 /// The outcomes that the clients have seen.
 #[derive(Default)]
-struct Told {
+struct Observed {
     there: BTreeSet<&'static str>,
     not_there: BTreeSet<&'static str>,
     wrong: Vec<String>,
@@ -50,7 +50,7 @@ struct World {
     machine: Machine,
     network: Network,
     address: SocketAddr,
-    told: Rc<RefCell<Told>>,
+    observed: Rc<RefCell<Observed>>,
 }
 
 /// The result of a request, or `None` if the connection broke and the result is unknown.
@@ -79,40 +79,40 @@ impl World {
     async fn create_at_last(&self, name: &'static str) {
         for _ in 0..TRIES_MAX {
             if matches!(self.create(name).await, Some(ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS)) {
-                self.told.borrow_mut().there.insert(name);
+                self.observed.borrow_mut().there.insert(name);
                 return;
             }
             self.network.executor().sleep_ms(RETRY_MS).await;
         }
-        self.told.borrow_mut().wrong.push(format!("{name} cannot be made although there is room"));
+        self.observed.borrow_mut().wrong.push(format!("{name} cannot be made although there is room"));
     }
 
     async fn administer(self) {
         self.create_at_last(KEPT).await;
         self.create_at_last(DOOMED).await;
         self.machine.fill_disk();
-        self.told.borrow_mut().points.start = self.machine.points();
+        self.observed.borrow_mut().points.start = self.machine.points();
         for name in REFUSED {
             match self.create(name).await {
                 None => {}
-                Some(ErrorCode::NONE) => self.told.borrow_mut().there.extend([name]),
-                Some(_) => self.told.borrow_mut().not_there.extend([name]),
+                Some(ErrorCode::NONE) => self.observed.borrow_mut().there.extend([name]),
+                Some(_) => self.observed.borrow_mut().not_there.extend([name]),
             }
         }
-        self.told.borrow_mut().there.remove(DOOMED);
-        let crashes = self.told.borrow().crashes;
+        self.observed.borrow_mut().there.remove(DOOMED);
+        let crashes = self.observed.borrow().crashes;
         match self.delete(DOOMED).await {
             None => {}
-            Some(ErrorCode::NONE) => self.told.borrow_mut().not_there.extend([DOOMED]),
+            Some(ErrorCode::NONE) => self.observed.borrow_mut().not_there.extend([DOOMED]),
             // A start on a full disk reserves nothing.
             Some(_) if crashes > 0 => {}
             Some(code) => {
-                self.told.borrow_mut().wrong.push(format!("a full disk keeps a topic from being deleted: {code}"))
+                self.observed.borrow_mut().wrong.push(format!("a full disk keeps a topic from being deleted: {code}"))
             }
         }
         self.machine.free_disk();
         self.create_at_last(LATER).await;
-        self.told.borrow_mut().points.end = self.machine.points();
+        self.observed.borrow_mut().points.end = self.machine.points();
     }
 
     /// Runs the node, and restarts it after each crash, until `stop` ends it cleanly.
@@ -132,7 +132,7 @@ impl World {
                 }
             });
             match process.ended().await {
-                Ended::Crashed(_) => self.told.borrow_mut().crashes += 1,
+                Ended::Crashed(_) => self.observed.borrow_mut().crashes += 1,
                 Ended::Clean if stop.is_raised() => return,
                 Ended::Clean => {}
             }
@@ -150,7 +150,7 @@ fn live(seed: u64, crash: Option<(u64, Crash)>) -> (Vec<String>, Range<u64>) {
         machine.crash_at(point, crash);
     }
     let address = SocketAddr::from(([127, 0, 0, 1], 9092));
-    let world = World { machine, network: simulation.network.clone(), address, told: Rc::default() };
+    let world = World { machine, network: simulation.network.clone(), address, observed: Rc::default() };
     let executor = simulation.executor.clone();
     let course = simulation.run(LIMIT_MS, async move {
         let stop = Signal::default();
@@ -167,17 +167,17 @@ fn live(seed: u64, crash: Option<(u64, Crash)>) -> (Vec<String>, Range<u64>) {
         executor.spawn_client("last reader", async move {
             let mut link = Link::connect(&reader.network, reader.address).await;
             let topics = describe(&mut link).await.expect("nothing crashes any more");
-            let mut told = reader.told.borrow_mut();
-            let lost: Vec<_> = told.there.iter().filter(|name| !topics.contains_key(**name)).copied().collect();
-            let risen: Vec<_> = told.not_there.iter().filter(|name| topics.contains_key(**name)).copied().collect();
-            told.wrong.extend(lost.into_iter().map(|name| format!("{name} was acknowledged and is gone")));
-            told.wrong.extend(risen.into_iter().map(|name| format!("{name} was refused or deleted and is there")));
-            drop(told);
+            let mut observed = reader.observed.borrow_mut();
+            let lost: Vec<_> = observed.there.iter().filter(|name| !topics.contains_key(**name)).copied().collect();
+            let risen: Vec<_> = observed.not_there.iter().filter(|name| topics.contains_key(**name)).copied().collect();
+            observed.wrong.extend(lost.into_iter().map(|name| format!("{name} was acknowledged and is gone")));
+            observed.wrong.extend(risen.into_iter().map(|name| format!("{name} was refused or deleted and is there")));
+            drop(observed);
             done.raise();
         });
         world.serve(&stop).await;
-        let told = world.told.take();
-        (told.wrong, told.points)
+        let observed = world.observed.take();
+        (observed.wrong, observed.points)
     });
     course.unwrap_or_else(|stuck| (vec![stuck.reason, stuck.waiting.join(", "), stuck.tail], 0..0))
 }

@@ -174,16 +174,16 @@ fn a_connect_hangs_until_the_link_is_healed_or_time_is_over() {
 #[test]
 fn a_loss_of_power_is_silent_until_the_machine_is_back_and_asked() {
     with_server(|client| async move {
-        let (asking, listening) =
+        let (sending, listening) =
             (client.connect().await.expect("is there"), client.connect().await.expect("is there"));
         client.server.crash(Crash::PowerLoss);
         client.pause(1000).await;
-        client.send(&asking, "hello").await.expect("nobody says no");
+        client.send(&sending, "hello").await.expect("nobody says no");
         assert_eq!(client.receive(&listening, 1, 5000).await.as_deref(), Ok(""));
         start_server(&client.server);
         client.pause(100).await;
-        assert_eq!(client.receive(&asking, 5, 1000).await, Err(io::ErrorKind::ConnectionReset));
-        assert!(client.send(&asking, "again").await.is_err());
+        assert_eq!(client.receive(&sending, 5, 1000).await, Err(io::ErrorKind::ConnectionReset));
+        assert!(client.send(&sending, "again").await.is_err());
         assert!(client.connect().await.is_ok());
     });
 }

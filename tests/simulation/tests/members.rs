@@ -6,7 +6,7 @@ use corelane_simulation::case::{Case, run_all};
 use corelane_simulation::disk::Crash;
 use corelane_simulation::plans::{life_of_members, long_life_of_members};
 
-use crate::chosen::{cut_at_every_point, seeds};
+use crate::chosen::{crash_at_every_point, seeds};
 
 const SEED: u64 = 1;
 const SEEDS: u64 = 20;
@@ -17,7 +17,7 @@ fn a_kill_at_every_point() {
     let report = life.run();
     assert!(report.violations.is_empty(), "{report}");
     assert!(report.points > 100, "{} points", report.points);
-    let outcome = run_all(&cut_at_every_point(&life, Crash::Kill));
+    let outcome = run_all(&crash_at_every_point(&life, Crash::Kill));
     assert!(outcome.failures.is_empty(), "{}", outcome.told());
 }
 

@@ -8,7 +8,7 @@ use corelane_simulation::plans::{RESTLESS_METADATA, short_life};
 use corelane_simulation::promises::Durability;
 use corelane_simulation::workload::{Plan, TopicPlan, Way};
 
-use crate::chosen::cut_at_every_point;
+use crate::chosen::crash_at_every_point;
 
 const SEED: u64 = 1;
 
@@ -28,7 +28,7 @@ fn life() -> Case {
 }
 
 fn check(crash: Crash) {
-    let outcome = run_all(&cut_at_every_point(&life(), crash));
+    let outcome = run_all(&crash_at_every_point(&life(), crash));
     assert!(outcome.failures.is_empty(), "{}", outcome.told());
 }
 

@@ -32,12 +32,12 @@ const FOR_EVER_MS: i32 = 10_000_000;
 const LIMIT_MS: u64 = 600_000;
 
 /// An index into `TOPICS`, and a partition.
-type Place = (usize, i32);
+type PartitionKey = (usize, i32);
 
 /// Changes the logs.
 struct Writer {
     link: Link,
-    ends: BTreeMap<Place, i64>,
+    ends: BTreeMap<PartitionKey, i64>,
 }
 
 impl Writer {
@@ -59,36 +59,36 @@ impl Writer {
         self.ends.extend((0..PARTITIONS).map(|index| ((topic, index), 0)));
     }
 
-    async fn produce(&mut self, place: Place, bytes: usize) {
+    async fn produce(&mut self, key: PartitionKey, bytes: usize) {
         let mut batch = BatchBuilder::new(BatchOptions::default());
         batch.append(Timestamp(1_750_000_000_000), None, Some(&vec![7; bytes]), &[]);
         let records = Some(batch.build().unwrap().bytes().clone());
-        let partition_data = vec![produce_request::PartitionProduceData { index: place.1, records }];
+        let partition_data = vec![produce_request::PartitionProduceData { index: key.1, records }];
         let topic =
-            produce_request::TopicProduceData { name: TOPICS[place.0].into(), partition_data, topic_id: Uuid::ZERO };
+            produce_request::TopicProduceData { name: TOPICS[key.0].into(), partition_data, topic_id: Uuid::ZERO };
         let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data: vec![topic] };
         let response = self.link.call(9, &request).await.unwrap();
         assert!(response.responses[0].partition_responses[0].error_code.is_none());
-        *self.ends.get_mut(&place).unwrap() += 1;
+        *self.ends.get_mut(&key).unwrap() += 1;
     }
 
     async fn change(&mut self, random: &mut Random) {
-        let place = (random.index(2), random.index(PARTITIONS as usize) as i32);
-        let name = TOPICS[place.0].into();
+        let key = (random.index(2), random.index(PARTITIONS as usize) as i32);
+        let name = TOPICS[key.0].into();
         match random.below(40) {
             0 => {
                 let request = DeleteTopicsRequest { topic_names: vec![name], timeout_ms: 10_000, ..Default::default() };
                 self.link.call(5, &request).await.unwrap();
-                self.create(place.0).await;
+                self.create(key.0).await;
             }
             1..4 => {
-                let offset = random.below(self.ends[&place].unsigned_abs() + 1) as i64;
+                let offset = random.below(self.ends[&key].unsigned_abs() + 1) as i64;
                 let partitions =
-                    vec![delete_records_request::DeleteRecordsPartition { partition_index: place.1, offset }];
+                    vec![delete_records_request::DeleteRecordsPartition { partition_index: key.1, offset }];
                 let topics = vec![delete_records_request::DeleteRecordsTopic { name, partitions }];
                 self.link.call(2, &DeleteRecordsRequest { topics, timeout_ms: 10_000 }).await.unwrap();
             }
-            _ => self.produce(place, random.index(300)).await,
+            _ => self.produce(key, random.index(300)).await,
         }
     }
 }
@@ -101,18 +101,18 @@ struct Twins {
     sessions: Option<([i32; 2], i32)>,
     requests: i32,
     /// Offset and limit, as they are wanted and as they were last sent.
-    wanted: BTreeMap<Place, (i64, i32)>,
-    sent: BTreeMap<Place, (i64, i32)>,
+    wanted: BTreeMap<PartitionKey, (i64, i32)>,
+    sent: BTreeMap<PartitionKey, (i64, i32)>,
 }
 
 impl Twins {
-    fn change(&mut self, random: &mut Random, ends: &BTreeMap<Place, i64>) {
-        let place = (random.index(2), random.index(PARTITIONS as usize + 1) as i32);
-        let end = ends.get(&place).copied().unwrap_or(0);
+    fn change(&mut self, random: &mut Random, ends: &BTreeMap<PartitionKey, i64>) {
+        let key = (random.index(2), random.index(PARTITIONS as usize + 1) as i32);
+        let end = ends.get(&key).copied().unwrap_or(0);
         match random.below(6) {
-            0 if self.wanted.len() > 1 => drop(self.wanted.remove(&place)),
-            1 => drop(self.wanted.insert(place, (random.below(end.unsigned_abs() + 2) as i64, 400))),
-            _ => drop(self.wanted.entry(place).or_insert((end, 100_000))),
+            0 if self.wanted.len() > 1 => drop(self.wanted.remove(&key)),
+            1 => drop(self.wanted.insert(key, (random.below(end.unsigned_abs() + 2) as i64, 400))),
+            _ => drop(self.wanted.entry(key).or_insert((end, 100_000))),
         }
     }
 
@@ -125,20 +125,20 @@ impl Twins {
             named.rotate_left(first);
             named.extend(named.first().copied().filter(|_| random.chance(100)));
         }
-        let topic = |(place, (offset, limit)): (&Place, &(i64, i32))| fetch_request::FetchTopic {
-            topic: TOPICS[place.0].into(),
+        let topic = |(key, (offset, limit)): (&PartitionKey, &(i64, i32))| fetch_request::FetchTopic {
+            topic: TOPICS[key.0].into(),
             partitions: vec![fetch_request::FetchPartition {
-                partition: place.1,
+                partition: key.1,
                 fetch_offset: *offset,
                 partition_max_bytes: *limit,
                 ..Default::default()
             }],
             ..Default::default()
         };
-        let forgotten = self.sent.keys().filter(|place| !is_full && !self.wanted.contains_key(place));
-        let forget = |place: &Place| fetch_request::ForgottenTopic {
-            topic: TOPICS[place.0].into(),
-            partitions: vec![place.1],
+        let forgotten = self.sent.keys().filter(|key| !is_full && !self.wanted.contains_key(key));
+        let forget = |key: &PartitionKey| fetch_request::ForgottenTopic {
+            topic: TOPICS[key.0].into(),
+            partitions: vec![key.1],
             ..Default::default()
         };
         let (topics, forgotten_topics_data) = (named.into_iter().map(topic).collect(), forgotten.map(forget).collect());
@@ -168,12 +168,12 @@ impl Twins {
         let mut is_quiet = true;
         for topic in &responses[0].responses {
             for partition in &topic.partitions {
-                let place = (TOPICS.iter().position(|name| topic.topic == *name).unwrap(), partition.partition_index.0);
+                let key = (TOPICS.iter().position(|name| topic.topic == *name).unwrap(), partition.partition_index.0);
                 let last = Batches::new(partition.records.clone().unwrap_or_default()).map_while(Result::ok).last();
                 is_quiet &= last.is_none() && partition.error_code.is_none();
-                match (last, self.wanted.get_mut(&place)) {
+                match (last, self.wanted.get_mut(&key)) {
                     (Some(last), Some(wanted)) if random.chance(900) => wanted.0 = last.header().last_offset().0 + 1,
-                    _ if !partition.error_code.is_none() && random.chance(700) => drop(self.wanted.remove(&place)),
+                    _ if !partition.error_code.is_none() && random.chance(700) => drop(self.wanted.remove(&key)),
                     _ => {}
                 }
             }
@@ -196,8 +196,8 @@ async fn compare(mut writer: Writer, mut twins: Twins, executor: Executor, mut r
         twins.change(&mut random, &writer.ends);
         twins.send(0, &mut random).await;
         let is_quiet = twins.receive(&mut random, &context).await;
-        let at_end = twins.wanted.iter().filter(|(place, (offset, _))| writer.ends.get(place) == Some(offset));
-        let at_end: Vec<Place> = at_end.map(|(place, _)| *place).collect();
+        let at_end = twins.wanted.iter().filter(|(key, (offset, _))| writer.ends.get(key) == Some(offset));
+        let at_end: Vec<PartitionKey> = at_end.map(|(key, _)| *key).collect();
         if is_quiet && twins.wanted == twins.sent && !at_end.is_empty() {
             twins.send(FOR_EVER_MS, &mut random).await;
             executor.sleep_ms(random.below(2)).await;

@@ -5,7 +5,7 @@ use corelane_simulation::case::{Case, run_all};
 use corelane_simulation::disk::Crash;
 use corelane_simulation::plans::{long_transactional_life, transactional_life};
 
-use crate::chosen::{cut_at_every_point, seeds};
+use crate::chosen::{crash_at_every_point, seeds};
 
 const SEED: u64 = 1;
 const SEEDS: u64 = 15;
@@ -19,7 +19,7 @@ fn a_kill_at_every_point_of(life: &Case) {
     let report = life.run();
     assert!(report.violations.is_empty(), "{report}");
     assert!(report.points > 100, "{} points", report.points);
-    let outcome = run_all(&cut_at_every_point(life, Crash::Kill));
+    let outcome = run_all(&crash_at_every_point(life, Crash::Kill));
     assert!(outcome.failures.is_empty(), "{}", outcome.told());
 }
 

@@ -36,7 +36,7 @@ fn delete_records_reaches_the_former_leader() {
     });
 }
 
-/// The last epoch of the follower ends below the leader's start. After the kill, the leader's file still names that epoch.
+/// The follower's last epoch ends below the leader's start. After the kill, the leader's file still names that epoch.
 #[test]
 fn a_follower_misses_elections_and_a_deletion() {
     withstands(&[], async |cluster: Script| {
