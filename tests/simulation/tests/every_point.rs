@@ -8,15 +8,15 @@ use corelane_simulation::plans::{
     changing_life, compacted_life, life_in_blocks, short_life, through_the_cache, wide_life,
 };
 
-use crate::chosen::{crash_at_every_nth_point, cut_at_every_point};
+use crate::chosen::{crash_at_every_nth_point, crash_at_every_point};
 
 const SEED: u64 = 1;
 /// The number of seeds that are searched for a rare event.
 const SEEDS_TRIED: u64 = 10;
 
 fn check(life: &Case, crash: Crash) {
-    let outcome = run_all(&cut_at_every_point(life, crash));
-    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
+    let outcome = run_all(&crash_at_every_point(life, crash));
+    assert!(outcome.failures.is_empty(), "{}", outcome.told());
 }
 
 #[test]
