@@ -1,4 +1,6 @@
-//! What the broker does: performs, on shards, sockets and files, what `corelane_core` decides.
+//! The broker: performs the decisions of `corelane_core` on shards, sockets and files.
+//!
+//! The modules form layers, which ARCHITECTURE.md draws.
 
 mod api;
 mod catalog;

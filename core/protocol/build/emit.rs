@@ -133,7 +133,7 @@ fn facts(out: &mut String, message: &Message, all: &[Message]) {
             let response = format!("super::{api}Response");
             let answer = all.iter().find(|other| other.name == format!("{api}Response"));
             let has_code = answer.is_some_and(|answer| answer.find(&answer.name).has("error_code"));
-            let refusal = if has_code {
+            let error_response = if has_code {
                 format!("Some({response} {{ error_code, ..Default::default() }})")
             } else {
                 "None".into()
@@ -147,7 +147,7 @@ fn facts(out: &mut String, message: &Message, all: &[Message]) {
 
         #[allow(unused_variables, clippy::needless_update)]
         fn error_response(error_code: ErrorCode) -> Option<Self::Response> {{
-            {refusal}
+            {error_response}
         }}
     }}"
             );

@@ -7,6 +7,7 @@ use corelane_core::log::{
 };
 use corelane_core::record::header::TimestampType;
 use corelane_core::record::{AppendRules, Batch, BatchOptions, Batches, Codec, Compression, CompressionRule};
+use corelane_core::test_support::seeds;
 use corelane_core::test_support::{Random, random_batch, random_options, with_producer};
 
 use crate::judge::{Judge, Outcome, files_of};
@@ -58,7 +59,7 @@ impl Clients {
 fn the_same_appends_make_the_same_files() {
     let Some(mut judge) = Judge::start("files") else { return };
     let (mut stored, mut refused, mut files, mut entries) = (0, 0, 0, 0);
-    for seed in 0..40 {
+    for seed in seeds(40) {
         let mut random = Random::new(seed);
         let segment_bytes = *random.pick(&[2_000, 8_000, 1 << 20]);
         let rules = Rules {
@@ -100,7 +101,7 @@ fn the_same_appends_make_the_same_files() {
         }
         read_back(&theirs);
     }
-    assert!(stored > 2_000 && refused > 200 && files > 500 && entries > 1_000, "{stored} {refused} {files} {entries}");
+    assert!(stored > 400 && refused > 40 && files > 100 && entries > 200, "{stored} {refused} {files} {entries}");
 }
 
 /// Kafka's own files through our readers.

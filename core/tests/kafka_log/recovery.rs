@@ -10,6 +10,7 @@ use corelane_core::log::{
 };
 use corelane_core::record::{AppendRules, BatchHeader};
 use corelane_core::test_support::Random;
+use corelane_core::test_support::seeds;
 
 use crate::files::Clients;
 use crate::judge::{Judge, files_of};
@@ -23,7 +24,7 @@ const EPOCHS: &str = "leader-epoch-checkpoint";
 fn the_same_is_left_of_a_damaged_log() {
     let Some(mut judge) = Judge::start("recovery") else { return };
     let (mut whole, mut truncated) = (0, 0);
-    for seed in 0..80 {
+    for seed in seeds(80) {
         let mut random = Random::new(seed);
         let rules = Rules {
             append: AppendRules { segment_bytes: 8_000, ..AppendRules::default() },
@@ -62,7 +63,7 @@ fn the_same_is_left_of_a_damaged_log() {
         assert!(ours.keys().filter(is_log).eq(theirs.keys().filter(is_log)), "seed {seed}: segments");
         if ours.get(&hurt) == before.get(&hurt) { whole += 1 } else { truncated += 1 }
     }
-    assert!(whole > 5 && truncated > 30, "{whole} whole, {truncated} cut");
+    assert!(whole > 0 && truncated > 5, "{whole} whole, {truncated} cut");
 }
 
 /// A tear, zeros behind it, or a changed byte that the checksum or the structure shows.

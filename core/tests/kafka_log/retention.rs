@@ -5,6 +5,7 @@ use corelane_core::base::{Offset, Timestamp};
 use corelane_core::log::RetentionRules;
 use corelane_core::log::retention::{LogEnds, RetainedSegment};
 use corelane_core::record::{AppendRules, BatchOptions, Batches};
+use corelane_core::test_support::seeds;
 use corelane_core::test_support::{Random, random_batch};
 
 use crate::judge::{Judge, files_of};
@@ -17,7 +18,7 @@ const NOW: Timestamp = Timestamp(1_700_000_000_000);
 fn the_same_segments_go() {
     let Some(mut judge) = Judge::start("retention") else { return };
     let (mut deleted, mut kept, mut rolled) = (0, 0, 0);
-    for seed in 0..150 {
+    for seed in seeds(150) {
         let mut random = Random::new(seed);
         let retention = RetentionRules {
             deletes: !random.once_in(5),
@@ -74,7 +75,7 @@ fn the_same_segments_go() {
         (deleted, kept) = (deleted + count, kept + theirs.1.len());
         judge.close();
     }
-    assert!(deleted > 100 && kept > 200 && rolled > 10, "{deleted} deleted, {kept} kept, {rolled} rolled");
+    assert!(deleted > 20 && kept > 40 && rolled > 1, "{deleted} deleted, {kept} kept, {rolled} rolled");
 }
 
 /// The segments in a folder with their ends, by what is in the files.

@@ -144,7 +144,7 @@ async fn take_throttled<S: ShardSys>(
     let possible = answers.into_iter().filter_map(|(name, outcome)| Some((name, partitions(outcome.ok()?)))).collect();
     let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, possible).await;
     body.topics.retain(|topic| !too_much.contains(&*topic.name));
-    too_much.into_iter().map(|name| refused(name, &changes::refusal())).collect()
+    too_much.into_iter().map(|name| refused(name, &changes::quota_exceeded())).collect()
 }
 
 /// The number of partitions of a topic whose logs are not open.

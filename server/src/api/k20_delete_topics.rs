@@ -117,7 +117,7 @@ async fn take_throttled<S: ShardSys>(
     let known = unwanted.iter().filter_map(|topic| Some((topic.clone(), partitions(topic)?)));
     let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, known.collect()).await;
     unwanted.retain(|topic| !too_much.contains(topic));
-    let error = changes::refusal();
+    let error = changes::quota_exceeded();
     let refused = too_much.into_iter().map(|(name, topic_id)| DeletableTopicResult {
         name: name.map(Into::into),
         topic_id,

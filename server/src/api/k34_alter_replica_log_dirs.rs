@@ -26,7 +26,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let directories = &catalog.start.directories;
     // With one directory every replica is in it.
     let has_choice = allowed.is_ok() && directories.0.len() > 1;
-    let checkpoint_offsets = if has_choice { shard.checkpoint_offsets(shard.everybody()).await } else { Vec::new() };
+    let checkpoint_offsets = if has_choice { shard.checkpoint_offsets(shard.all_shards()).await } else { Vec::new() };
     let locations: BTreeMap<_, _> =
         checkpoint_offsets.iter().map(|log| ((log.topic.as_str(), log.index.0), log.directory)).collect();
     let is_elsewhere =

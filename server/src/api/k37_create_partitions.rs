@@ -95,7 +95,7 @@ async fn take_throttled<S: ShardSys>(
     });
     let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, possible.collect()).await;
     body.topics.retain(|topic| !too_much.contains(&*topic.name));
-    let error = changes::refusal();
+    let error = changes::quota_exceeded();
     let refused = too_much.into_iter().map(|name| CreatePartitionsTopicResult {
         name: name.into(),
         error_code: error.code,

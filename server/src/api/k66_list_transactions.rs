@@ -25,7 +25,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         Some(text) => match services.coordination.patterns.run(&shard.sys, move || pattern::of_request(&text)).await {
             Ok(pattern) => Some(pattern),
             Err(why) => {
-                tracing::debug!(why, "a pattern of transactional ids was refused");
+                tracing::debug!(why = why.to_string(), "a pattern of transactional ids was refused");
                 return request.respond(&failed(ErrorCode::INVALID_REGULAR_EXPRESSION));
             }
         },

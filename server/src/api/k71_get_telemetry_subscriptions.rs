@@ -31,7 +31,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let (wanted, recorded) = {
         let mut clients = services.metrics.telemetry_clients.borrow_mut();
         let wanted = clients.wanted(&client, &shard.catalog().image);
-        let recorded = clients.asked(instance, &wanted, now);
+        let recorded = clients.on_subscription_request(instance, &wanted, now);
         (wanted, recorded)
     };
     if let Err(error_code) = recorded {

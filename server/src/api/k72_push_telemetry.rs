@@ -26,7 +26,7 @@ fn take<S: ShardSys>(services: &Services<S>, request: &Request, push: PushTeleme
     let bytes_max = telemetry::bytes_max(shard);
     let mut clients = services.metrics.telemetry_clients.borrow_mut();
     let wanted = clients.wanted(&client, &shard.catalog().image);
-    let codec = clients.pushed(&push, &wanted, bytes_max, shard.sys.now())?;
+    let codec = clients.on_push(&push, &wanted, bytes_max, shard.sys.now())?;
     if push.metrics.is_empty() || wanted.metrics.is_empty() {
         return Ok(());
     }

@@ -28,7 +28,7 @@ pub(super) async fn call<S: ShardSys, Q: TypedRequest<TransactionRequest, Answer
     if !services.shard.view(request.origin).reaches(owner) {
         return Q::response_from(body.refuse(ErrorCode::NOT_COORDINATOR));
     }
-    Q::response_from(services.coordination.ask_transaction(transactional_id, body).await)
+    Q::response_from(services.coordination.call_transaction_coordinator(transactional_id, body).await)
 }
 
 /// Adds partitions to a transaction, for clients that request this explicitly.

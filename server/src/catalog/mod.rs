@@ -3,7 +3,7 @@
 //! Shard 0 builds one catalog for each new image, and all shards share it. Unchanged parts are shared with the previous
 //! catalog, so the cost of building or dropping one does not grow with the number of topics.
 
-pub(crate) mod places;
+pub(crate) mod ranks;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -21,7 +21,7 @@ use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
 use corelane_core::replication::Throttles;
 
-use self::places::PartitionRanks;
+use self::ranks::PartitionRanks;
 use crate::inter_node::access::ClusterAccess;
 use crate::settings::Settings;
 use crate::shared_set::SharedSet;
@@ -37,7 +37,7 @@ pub(crate) struct Topic {
     pub(crate) image: Arc<TopicImage>,
     /// Shared by all topics that override nothing.
     pub(crate) settings: Arc<TopicSettings>,
-    pub(crate) places: PartitionRanks,
+    pub(crate) ranks: PartitionRanks,
 }
 
 /// The effective settings of a topic.
@@ -74,7 +74,7 @@ pub(crate) struct StartFacts {
     /// The bound ports of each listener: one, or one for each shard. The system chooses them where the setting is 0.
     pub(crate) ports: Vec<Vec<u16>>,
     /// The records of coordinators are in the partitions that their ids map to. Set once, by shard 0.
-    pub(crate) in_place: Arc<AtomicBool>,
+    pub(crate) relocated: Arc<AtomicBool>,
     /// Logs that are [refused](crate::storage::recovery::refusal) for their content.
     pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
     /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.
@@ -86,8 +86,8 @@ pub(crate) struct StartFacts {
 
 impl StartFacts {
     /// Whether coordinators may read their logs.
-    pub(crate) fn is_in_place(&self) -> bool {
-        self.in_place.load(Ordering::Acquire)
+    pub(crate) fn is_relocated(&self) -> bool {
+        self.relocated.load(Ordering::Acquire)
     }
 }
 
@@ -168,9 +168,9 @@ impl Catalog {
             }
             (Some(overrides), _) => Arc::new(TopicSettings::new(Arc::clone(overrides), &self.broker)),
         };
-        let places = before.topics.get(&topic.id).map(|known| known.places.clone()).unwrap_or_default();
-        let places = places.with_partitions_of(topic);
-        self.topics.insert_cow(topic.id, Arc::new(Topic { image: Arc::clone(topic), settings, places }));
+        let ranks = before.topics.get(&topic.id).map(|known| known.ranks.clone()).unwrap_or_default();
+        let ranks = ranks.with_partitions_of(topic);
+        self.topics.insert_cow(topic.id, Arc::new(Topic { image: Arc::clone(topic), settings, ranks }));
     }
 
     /// Whether topics that override nothing have the settings that they had before.

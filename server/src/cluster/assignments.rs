@@ -53,7 +53,7 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
             continue;
         }
         let request = request(&shard, &cluster, misplaced);
-        let response = cluster.requests.call(&request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code).await;
+        let response = cluster.requests.call(&request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
         match response.map(|response| response.error_code) {
             Ok(ErrorCode::NONE) => {}
             Ok(error) => tracing::info!(%error, "the controllers do not take the data directories of partitions yet"),
@@ -65,7 +65,7 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
 }
 
 async fn misplaced<S: ShardSys>(shard: &Rc<Shard<S>>) -> Misplaced {
-    let checkpoint_offsets = shard.checkpoint_offsets(shard.everybody()).await;
+    let checkpoint_offsets = shard.checkpoint_offsets(shard.all_shards()).await;
     let catalog = shard.catalog();
     let node = shard.settings.config.node_id;
     let mut misplaced = Misplaced::new();

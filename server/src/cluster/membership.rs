@@ -74,14 +74,14 @@ impl<S: Sys> Cluster<S> {
     /// Sends ISR changes to the controllers.
     pub(crate) async fn alter_partition(&self, request: AlterPartitionRequest) -> Changed<AlterPartitionResponse> {
         let send = async |request: &AlterPartitionRequest| {
-            let answered = self.alter_partition.call(request, CONTROLLER_ANSWER_MS_MAX, |response| response.error_code);
+            let answered = self.alter_partition.call(request, CONTROLLER_TIMEOUT_MS, |response| response.error_code);
             answered.await.map_err(|error| ChangeError::Unanswered(error.into()))
         };
         self.isr_changes.call(request, send).await
     }
 
     /// Triggers an immediate heartbeat when a data directory has failed or recovered.
-    pub(crate) fn look_at_directories(&self, directories: &LogDirectories) {
+    pub(crate) fn check_directories(&self, directories: &LogDirectories) {
         let failing: BTreeSet<Uuid> = directories.failing().map(|directory| directory.id).collect();
         if *self.offline.borrow() == failing {
             return;

@@ -42,13 +42,13 @@ impl ReadAhead {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sys::lands_in_place;
+    use crate::sys::is_zero_copy_receive;
 
     #[test]
     fn the_buffer_is_large_only_while_the_socket_holds_more() {
         let (mut ahead, mut buffer) = (ReadAhead::default(), BytesMut::from(&[7; 700][..]));
         let receivable = ahead.prepare(&mut buffer, 15_000, true, 4, &mut 0);
-        assert!(receivable > 4 * 16 * 1024 && lands_in_place(&buffer, receivable));
+        assert!(receivable > 4 * 16 * 1024 && is_zero_copy_receive(&buffer, receivable));
         assert_eq!(ahead.prepare(&mut buffer, 15_000, false, 4, &mut 0), 15_000);
         assert_eq!((&buffer[..], buffer.capacity()), (&[7; 700][..], 700));
     }

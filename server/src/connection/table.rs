@@ -124,7 +124,7 @@ impl<S: ShardSys> Connections<S> {
             cpu_ns.saturating_sub(spun_ns)
         };
         let Some(is_busy) = self.placement.measure(now, used_ns) else { return };
-        for other in self.shard.everybody().filter(|other| *other != self.shard.sys.shard()) {
+        for other in self.shard.all_shards().filter(|other| *other != self.shard.sys.shard()) {
             self.shard.outbox.post(other, Mail::Busy(is_busy));
         }
     }
@@ -180,7 +180,7 @@ impl<S: ShardSys> Connections<S> {
         if now < self.slow_check_at.get() {
             return;
         }
-        self.slow_check_at.set(now.plus_ms(FRAME_LOOK_MS));
+        self.slow_check_at.set(now.plus_ms(FRAME_CHECK_INTERVAL_MS));
         let is_slow = |responses: &&Rc<ResponseQueue<S>>| responses.liveness.is_too_slow(now);
         let slow: Vec<Rc<ResponseQueue<S>>> = self.serving.borrow().values().filter(is_slow).cloned().collect();
         for responses in slow {

@@ -232,11 +232,11 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     /// The time until the next check, if the log cannot be loaded yet.
     fn pause_before_load_ms(&self) -> Option<u64> {
         let coordination = self.coordination.upgrade()?;
-        if !coordination.shard.catalog().start.is_in_place() {
+        if !coordination.shard.catalog().start.is_relocated() {
             return Some(RELOCATION_CHECK_INTERVAL_MS);
         }
         // The load ends at the high watermark, which must first cover all that the last coordinator acknowledged.
-        coordination.leading.awaits_followers(self.log.key).then_some(COORDINATOR_LOOK_MS)
+        coordination.leading.awaits_followers(self.log.key).then_some(COORDINATOR_CHECK_INTERVAL_MS)
     }
 
     /// Replays the log up to the high watermark, including markers that are appended meanwhile.

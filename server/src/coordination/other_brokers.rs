@@ -51,7 +51,7 @@ async fn call_broker<S: ShardSys, R: Merge>(
 
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     /// Sends markers to the broker that leads their partitions, and reports each result to the machine.
-    pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: Mark) {
+    pub(super) async fn mark_elsewhere(self: Rc<Self>, leader: NodeId, replicas: Replicas, mark: MarkerRequest) {
         let Some(coordination) = self.coordination.upgrade() else { return };
         let answered =
             call_broker(&coordination.shard, &coordination.marker_peers, leader, replicas, markers_request(&mark))

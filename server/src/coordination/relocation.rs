@@ -70,9 +70,9 @@ async fn mend<S: ShardSys>(shard: &Rc<Shard<S>>, run: &RunFile) -> io::Result<()
         }
     }
     relocate(shard).await?;
-    let run = RunFile { is_in_place: true, ..run.clone() };
+    let run = RunFile { is_relocated: true, ..run.clone() };
     run.write(&shard.sys, &shard.settings.data_directory).await?;
-    shard.catalog().start.in_place.store(true, Ordering::Release);
+    shard.catalog().start.relocated.store(true, Ordering::Release);
     Ok(())
 }
 
@@ -129,7 +129,7 @@ impl<'a, S: ShardSys> InternalTopic<'a, S> {
     async fn find(shard: &'a Rc<Shard<S>>, kind: Coordinated, name: &'static str) -> Option<Self> {
         let catalog = shard.catalog();
         let topic = catalog.topic_by_name(name)?;
-        let checkpoint_offsets = shard.checkpoint_offsets(shard.everybody()).await;
+        let checkpoint_offsets = shard.checkpoint_offsets(shard.all_shards()).await;
         let log_starts =
             checkpoint_offsets.into_iter().filter(|mark| mark.topic == name).map(|mark| (mark.index, mark.log_start));
         let partitions = i32::try_from(topic.image.partition_count()).ok()?;

@@ -109,7 +109,7 @@ impl<S: ShardSys> Machine<S> for TransactionCoordinator {
 
 impl<S: ShardSys> Coordinator<S, TransactionCoordinator> {
     /// Sends markers to the owners of the partitions, and reports each result to the machine.
-    async fn mark(self: Rc<Self>, mark: Mark) {
+    async fn mark(self: Rc<Self>, mark: MarkerRequest) {
         let Some(coordination) = self.coordination.upgrade() else { return };
         let shard = &coordination.shard;
         let MarkerRequest { transactional_id, producer, committed, coordinator_epoch, version, partitions } =
@@ -240,7 +240,11 @@ impl<S: ShardSys> Coordination<S> {
     }
 
     /// Sends a request to the shard that coordinates a transactional id.
-    pub(crate) async fn ask_transaction(self: &Rc<Self>, transactional_id: &str, request: Request) -> Answer {
+    pub(crate) async fn call_transaction_coordinator(
+        self: &Rc<Self>,
+        transactional_id: &str,
+        request: Request,
+    ) -> Answer {
         let Some((partition, owner)) = self.transaction_coordinator(transactional_id) else {
             return request.refuse(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         };
@@ -284,7 +288,7 @@ impl<S: ShardSys> Coordination<S> {
         } else {
             Request::VerifyPartition { transactional_id, producer, partition }
         };
-        match self.ask_transaction(&id, request).await {
+        match self.call_transaction_coordinator(&id, request).await {
             Answer::AddPartitionImplicitly(answer) | Answer::VerifyPartition(answer) => answer,
             _ => unreachable!("an answer has the name of its request"),
         }
@@ -292,13 +296,13 @@ impl<S: ShardSys> Coordination<S> {
 }
 
 /// Maps the result of a marker write to its meaning for the transaction.
-pub(super) fn marked(result: Result<(), ErrorCode>) -> Marked {
+pub(super) fn marked(result: Result<(), ErrorCode>) -> MarkerResult {
     match result {
-        Ok(()) => Marked::Written,
+        Ok(()) => MarkerResult::Written,
         // A later producer epoch has written there, which is only possible after this transaction has ended.
-        Err(ErrorCode::INVALID_PRODUCER_EPOCH) => Marked::Written,
-        Err(ErrorCode::TRANSACTION_COORDINATOR_FENCED) => Marked::Fenced,
+        Err(ErrorCode::INVALID_PRODUCER_EPOCH) => MarkerResult::Written,
+        Err(ErrorCode::TRANSACTION_COORDINATOR_FENCED) => MarkerResult::Fenced,
         // The owner may not have opened the log yet. Only the metadata shows that a partition is deleted.
-        Err(_) => Marked::NotYet,
+        Err(_) => MarkerResult::NotYet,
     }
 }

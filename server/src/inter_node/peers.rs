@@ -2,7 +2,7 @@
 //!
 //! A shard has separate connections for each broker and each kind of request, with one request in flight on each.
 //! [`peer_queue`](super::peer_queue) decides which requests are merged into one. A request fails if it is not sent
-//! within [`PEER_ANSWER_MS_MAX`], or not answered within as much again. It fails at once when the controllers fence its
+//! within [`PEER_TIMEOUT_MS`], or not answered within as much again. It fails at once when the controllers fence its
 //! broker, because an unresponsive broker closes no connection.
 //!
 //! Each queued request has a transaction or a producer's batch waiting for it, which bounds the queues.

@@ -47,8 +47,8 @@ pub(crate) async fn publish<S: ShardSys>(shard: &Shard<S>, catalog: Arc<Catalog>
     if deleted.any(|gone| catalog.topic_by_name(&gone.name).is_some()) {
         // Order: a partition of the new topic may lie on another shard than the old one whose directory it gets.
         let delete = |to| shard.call(to, DeleteLogs(Arc::clone(&catalog), Arc::clone(&delta)));
-        all_of(shard.everybody().map(delete).collect()).await;
+        all_of(shard.all_shards().map(delete).collect()).await;
     }
     let apply = |to| shard.call(to, Publish(Arc::clone(&catalog), Arc::clone(&delta)));
-    all_of(shard.everybody().map(apply).collect()).await;
+    all_of(shard.all_shards().map(apply).collect()).await;
 }

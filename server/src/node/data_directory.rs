@@ -128,7 +128,7 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
     let checkpoints = Checkpoints::read(sys, root, previous).await.map_err(|error| broken(&error))?;
 
     // Only existing single nodes can have coordinator records that need relocation.
-    run.is_in_place |= is_new || is_of_cluster;
+    run.is_relocated |= is_new || is_of_cluster;
     run.is_of_cluster = is_of_cluster;
     let recovers_from_power_loss = previous == PreviousRun::OtherBoot;
     if !recovers_from_power_loss {
@@ -143,7 +143,7 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
 /// Records this boot in the run file, so that the next start trusts the data written from now on. Every log must be
 /// recovered first. Otherwise a log whose recovery was interrupted or failed would later count as intact.
 pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &mut RunFile) -> io::Result<()> {
-    let checkpoint_offsets = shard.checkpoint_offsets(shard.everybody()).await;
+    let checkpoint_offsets = shard.checkpoint_offsets(shard.all_shards()).await;
     let recovered = checkpoint_offsets.iter().filter(|log| log.availability == Availability::Open).count();
     if recovered < shard.catalog().held_partitions() {
         tracing::warn!("not every log could be recovered; the next start will check all of them again");

@@ -63,7 +63,7 @@ pub(super) async fn listen<S: ShardSys>(shard: &Shard<S>) -> Result<Vec<OpenList
                 )));
             }
             let mut ports = Vec::new();
-            for to in shard.everybody() {
+            for to in shard.all_shards() {
                 ports.push(open_port(shard, &listener.name, addresses, Some(to)).await?);
             }
             ports

@@ -15,10 +15,10 @@ pub(crate) fn log_stats<S: ShardSys>(served: &Connections<S>) {
         let us = format!("avg {mean:.1} p50 {p50:.1} p99 {p99:.1} p99.9 {p999:.1} p99.99 {p9999:.1} max {max:.1}");
         tracing::info!(target: ON_DEMAND, shard, stage, count, us, "stage");
     }
-    let Activity { cpu_ns, spun_ns, turns, stalls, received_bytes, copied_bytes, slow_tasks } = sys.activity();
+    let Activity { cpu_ns, spun_ns, ticks, stalls, received_bytes, copied_bytes, slow_tasks } = sys.activity();
     let copied_bytes = copied_bytes + counters.copied_bytes.get();
     let (cpu_ms, spun_ms) = (cpu_ns / 1_000_000, spun_ns / 1_000_000);
-    tracing::info!(target: ON_DEMAND, shard, cpu_ms, spun_ms, turns, stalls, received_bytes, copied_bytes, "activity");
+    tracing::info!(target: ON_DEMAND, shard, cpu_ms, spun_ms, turns = ticks, stalls, received_bytes, copied_bytes, "activity");
     let (connections, moved_away) = (served.count(), served.placement.moved());
     tracing::info!(target: ON_DEMAND, shard, connections, moved_away, "connections");
     for SlowTask { task, count, max_ns } in slow_tasks {

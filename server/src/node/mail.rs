@@ -15,7 +15,7 @@ use crate::task_sync::Slot;
 pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: Rc<Slot<()>>) {
     let (shard, services) = (&connections.shard, &connections.services);
     if shard.sys.shard() == CONTROLLER_SHARD {
-        for other in shard.everybody().filter(|other| *other != CONTROLLER_SHARD) {
+        for other in shard.all_shards().filter(|other| *other != CONTROLLER_SHARD) {
             shard.outbox.post(other, Mail::RequestPool(connections.request_budget.pool()));
         }
     }

@@ -163,7 +163,7 @@ async fn lead<S: ShardSys>(
         refused_logs: Arc::default(),
         names_in_deletion: Arc::default(),
         // A broker of a cluster never needs a relocation of coordinator records.
-        in_place: Arc::new(AtomicBool::new(first.run.is_in_place || shard.is_in_cluster())),
+        relocated: Arc::new(AtomicBool::new(first.run.is_relocated || shard.is_in_cluster())),
     };
     node.checkpoint_writer.note(facts.directories.of_partitions().flat_map(|(_, it)| it.checkpoints.entries()));
     shard.set_start_facts(Arc::new(facts));
@@ -192,7 +192,7 @@ async fn lead<S: ShardSys>(
         let noted = note_recovered(shard, &one.path, &mut one.run).await;
         noted.map_err(|error| failed(&one.path, "cannot be written", &error))?;
     }
-    if !first.run.is_in_place && !shard.is_in_cluster() {
+    if !first.run.is_relocated && !shard.is_in_cluster() {
         relocation::begin(shard, first.run).await;
     }
 
@@ -262,7 +262,7 @@ async fn log_stats_on_signal<S: ShardSys>(shard: Rc<Shard<S>>) {
             tracing::warn!(%error, "SIGUSR1 cannot be received");
             return;
         }
-        for to in shard.everybody() {
+        for to in shard.all_shards() {
             shard.call(to, LogStats).await;
         }
     }
@@ -314,11 +314,11 @@ fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLo
         }
     }
     for log in shard.partitions.open_failures().iter().filter(|log| log.cause == OpenFailure::Device) {
-        failing[log.place] += 1;
+        failing[log.directory_index] += 1;
     }
     directories.note_failing(&shard.directories, &failing);
     if let Some(cluster) = services.node.as_ref().and_then(|node| node.cluster.as_ref()) {
-        cluster.look_at_directories(directories);
+        cluster.check_directories(directories);
     }
 }
 
@@ -347,13 +347,13 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
 
 /// Stops: no new connections, no new requests, then everything made durable.
 async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>, membership: &Membership<S>) -> io::Result<()> {
-    let everybody: Vec<ShardId> = shard.everybody().collect();
+    let all_shards: Vec<ShardId> = shard.all_shards().collect();
     let deadline = shard.sys.now().plus_ms(STOP_WAIT_MS_MAX);
-    let stopped = all_of(everybody.iter().map(|to| shard.call(*to, StopServing)).collect());
+    let stopped = all_of(all_shards.iter().map(|to| shard.call(*to, StopServing)).collect());
     if let Either::Second(()) = first_of(stopped, shard.sys.sleep_until(deadline)).await {
         tracing::warn!("requests were still in progress after {STOP_WAIT_MS_MAX} ms; they go unanswered");
     }
-    let closed = all_of(everybody.iter().map(|to| shard.call(*to, CloseLogs)).collect()).await;
+    let closed = all_of(all_shards.iter().map(|to| shard.call(*to, CloseLogs)).collect()).await;
     // Order: a shard first finishes the logs that it is opening, and those need this mutex.
     let _guard = node.checkpoint_writer.mutex.lock().await;
     let mut checkpoint_offsets: Vec<CheckpointOffsets> = Vec::new();

@@ -46,6 +46,6 @@ pub(crate) async fn count<S: ShardSys>(quotas: &Quotas<S>, request: &Request, pa
 }
 
 /// The error for a change over the quota, with Kafka's message.
-pub(crate) fn refusal() -> ApiError {
+pub(crate) fn quota_exceeded() -> ApiError {
     ApiError::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, "The throttling quota has been exceeded.")
 }

@@ -115,7 +115,7 @@ impl<S: ShardSys> LeaderConnection<'_, S> {
     /// Sends one request after the other until the node stops. May be dropped at any wait: steps that have begun go on.
     async fn fetch(&mut self, shard: &Rc<Shard<S>>, leader: &Rc<Leader>) {
         while let Some(request) = next_request(shard, leader).await {
-            let answered = within(&shard.sys, REPLICA_ANSWER_MS_MAX, self.call(shard, leader, request)).await;
+            let answered = within(&shard.sys, REPLICA_TIMEOUT_MS, self.call(shard, leader, request)).await;
             if shard.stopping.get() {
                 return;
             }

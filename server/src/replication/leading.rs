@@ -171,13 +171,13 @@ impl<S: ShardSys> Leading<S> {
 
     /// Sends ISR changes to the controllers until the node stops.
     pub(crate) async fn keep_isr(self: Rc<Self>) {
-        let mut check_at = self.shard.sys.now().plus_ms(ISR_LOOK_MS);
+        let mut check_at = self.shard.sys.now().plus_ms(ISR_CHECK_INTERVAL_MS);
         while !self.shard.stopping.get() {
             let changed = self.changed.next();
             let now = self.shard.sys.now();
             if now >= check_at {
                 self.shrink_isrs(now);
-                check_at = now.plus_ms(ISR_LOOK_MS);
+                check_at = now.plus_ms(ISR_CHECK_INTERVAL_MS);
             }
             let (node, broker_epoch) = (self.shard.settings.config.node_id, self.shard.catalog().broker_epoch);
             let request = self.requests.borrow_mut().next_request(node, broker_epoch, ALTER_PARTITION_VERSION, now);

@@ -189,7 +189,7 @@ async fn append<S: ShardSys>(
     offsets: LeaderOffsets,
 ) -> Result<(), StoreError> {
     let records = split_records(records, offsets, state_of(log), leader_epoch)?;
-    if let Some(offset) = records.truncate_fully_and_start_at {
+    if let Some(offset) = records.restart_at {
         log.truncate_fully_and_start_at(offset).await.map_err(StoreError::Reset)?;
     }
     let bytes = records.batches.iter().map(|batch| batch.bytes().len()).sum();

@@ -80,7 +80,7 @@ impl<S: ShardSys> KeyRenewal<S> {
                 if is_new {
                     tracing::info!(place = %source.location, ?keys, "the keys for tokens have changed");
                     let keys = Arc::new(keys);
-                    for to in shard.everybody() {
+                    for to in shard.all_shards() {
                         shard.call(to, TakeTokenKeys(listener, Arc::clone(&keys))).await;
                     }
                 }

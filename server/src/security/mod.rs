@@ -260,8 +260,8 @@ impl Requester<'_> {
             (true, Logged::No) => log!(trace, "Allowed"),
             (true, _) => log!(debug, "Allowed"),
             (false, Logged::Yes) => match self.clients.count_denial(self.now) {
-                before if before < LOGGED_REFUSALS_MAX => log!(info, "Denied"),
-                LOGGED_REFUSALS_MAX => {
+                before if before < LOGGED_DENIALS_MAX => log!(info, "Denied"),
+                LOGGED_DENIALS_MAX => {
                     tracing::info!(target: AUTHORIZER, "more are refused in this second, which are not logged")
                 }
                 _ => {}

@@ -69,7 +69,7 @@ impl<S: ShardSys> CheckpointWriter<S> {
         if self.shard.stopping.get() {
             return Err(CheckpointError::Stopping);
         }
-        let checkpoint_offsets = self.shard.checkpoint_offsets(self.shard.everybody()).await;
+        let checkpoint_offsets = self.shard.checkpoint_offsets(self.shard.all_shards()).await;
         let highest: Vec<_> = checkpoint_offsets.iter().map(CheckpointOffsets::highest).collect();
         let start = Arc::clone(&self.shard.catalog().start);
         let written =

@@ -50,8 +50,8 @@ impl<S: ShardSys> Services<S> {
                 (log.name.clone(), Files::Open(log))
             }
             // The next topic of that name would be refused for the same files.
-            Err(UnopenedLog { place, cause: OpenFailure::Content }) => {
-                let (topic, root) = (before.topic_by_id(key.topic)?, start.directories.0[place].path.clone());
+            Err(UnopenedLog { directory_index, cause: OpenFailure::Content }) => {
+                let (topic, root) = (before.topic_by_id(key.topic)?, start.directories.0[directory_index].path.clone());
                 (topic.partition_name(key.index), Files::Refused { root, topic: topic.image.name.to_string() })
             }
             Err(_) => return None,

@@ -256,7 +256,7 @@ impl<S: ShardSys> Services<S> {
             error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
             _ => OpenFailure::Device,
         };
-        let is_first = self.shard.partitions.not_opened(key, UnopenedLog { place: directory_index, cause });
+        let is_first = self.shard.partitions.not_opened(key, UnopenedLog { directory_index, cause });
         if cause == OpenFailure::Content {
             log_refusal(name, error);
             self.shard.catalog().start.refused_logs.add(key);

@@ -75,14 +75,14 @@ impl<S: ShardSys> Services<S> {
 
     /// Appends to partitions of this shard.
     pub(crate) async fn append(&self, Append(items, deadline): Append) -> Vec<AppendResult> {
-        let are_coordinators_in_place = self.shard.catalog().start.is_in_place();
+        let are_coordinators_relocated = self.shard.catalog().start.is_relocated();
         let timeout = async {
             match deadline {
                 Some(deadline) => self.shard.sys.sleep_until(deadline).await,
                 None => std::future::pending().await,
             }
         };
-        let results = self.shard.partitions.append(items, are_coordinators_in_place, timeout).await;
+        let results = self.shard.partitions.append(items, are_coordinators_relocated, timeout).await;
         // Consumers get new records before their producer gets its response.
         self.fetches.send_due_notices();
         results

@@ -141,7 +141,7 @@ impl<S: ShardSys> Shard<S> {
     /// Tells the other shards to close files if this one has run out of descriptors. All shards share one limit.
     pub(crate) fn report_file_shortage(&self) {
         if self.open_files.take_shortage() {
-            for other in self.everybody().filter(|other| *other != self.sys.shard()) {
+            for other in self.all_shards().filter(|other| *other != self.sys.shard()) {
                 self.outbox.post(other, Mail::CloseFiles);
             }
         }
@@ -157,7 +157,7 @@ impl<S: ShardSys> Shard<S> {
     }
 
     /// All shards of the node.
-    pub(crate) fn everybody(&self) -> impl Iterator<Item = ShardId> + use<S> {
+    pub(crate) fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<S> {
         (0..self.sys.shards()).map(ShardId)
     }
 

@@ -23,7 +23,7 @@ fn checkpoint_offsets_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>)
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UnopenedLog {
     /// The index of its data directory.
-    pub(crate) place: usize,
+    pub(crate) directory_index: usize,
     pub(crate) cause: OpenFailure,
 }
 
@@ -124,7 +124,7 @@ impl<S: ShardSys> Partitions<S> {
             let name = &catalog.topic_by_id(key.topic)?.image.name;
             let mut known = start.directories.of_partitions().filter(|(_, it)| it.checkpoints.has(name, key.index));
             let (directory, availability) = match log.cause {
-                OpenFailure::Content => (log.place, Availability::Refused),
+                OpenFailure::Content => (log.directory_index, Availability::Refused),
                 OpenFailure::Device | OpenFailure::Busy => (known.next()?.0, Availability::Failed),
             };
             let checkpoint_offsets =
@@ -141,13 +141,13 @@ impl<S: ShardSys> Partitions<S> {
     pub(crate) async fn append(
         &self,
         items: Vec<AppendItem>,
-        are_coordinators_in_place: bool,
+        are_coordinators_relocated: bool,
         timeout: impl Future<Output = ()>,
     ) -> Vec<AppendResult> {
         let appends = items.into_iter().map(|AppendItem { partition, batch, verification, acks }| {
             // The batch joins the partition's queue, or its pending verifications, before anything is awaited.
             let appended = self.served(partition).map(|log| {
-                if !are_coordinators_in_place {
+                if !are_coordinators_relocated {
                     trust_relocated(&log, &batch);
                 }
                 // A follower must not add the partition to a transaction.

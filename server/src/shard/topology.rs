@@ -11,7 +11,7 @@ use crate::storage::PartitionKey;
 /// The shard that changes the metadata and runs the node's own services.
 pub(crate) const CONTROLLER_SHARD: ShardId = ShardId(0);
 
-/// The shard that owns a partition. Partitions with neighbouring [places](crate::catalog::places) lie on neighbouring
+/// The shard that owns a partition. Partitions with neighbouring [ranks](crate::catalog::ranks) lie on neighbouring
 /// shards, so that the load of a topic spreads evenly whatever its id is.
 pub(crate) fn owner_of(catalog: &Catalog, partition: PartitionKey, shards: u16) -> ShardId {
     if shards <= 1 {
@@ -19,7 +19,7 @@ pub(crate) fn owner_of(catalog: &Catalog, partition: PartitionKey, shards: u16) 
     }
     let mut low = [0; 8];
     low.copy_from_slice(&partition.topic.0[8..]);
-    let position = catalog.topic_by_id(partition.topic).map_or(0, |topic| topic.places.of(partition.index));
+    let position = catalog.topic_by_id(partition.topic).map_or(0, |topic| topic.ranks.of(partition.index));
     let shard = u64::from_be_bytes(low).wrapping_add(position.into()) % u64::from(shards);
     ShardId(u16::try_from(shard).expect("less than the number of shards"))
 }

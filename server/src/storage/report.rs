@@ -9,15 +9,13 @@ use crate::sys::Sys;
 /// Where the log of a partition stands.
 #[derive(Clone, Copy, Debug)]
 pub struct PartitionReport {
-    /// The partition.
     pub key: PartitionKey,
     /// This broker leads it.
     pub is_led: bool,
     /// It takes no records.
     pub is_failing: bool,
-    /// The data directory that it is in, by its place among them.
+    /// The index of its data directory.
     pub directory: usize,
-    /// First offset.
     pub log_start: Offset,
     /// The offset behind its last record.
     pub log_end: Offset,
@@ -25,20 +23,17 @@ pub struct PartitionReport {
     pub high_watermark: Offset,
     /// The offset behind the last record that readers of committed data see.
     pub last_stable_offset: Offset,
-    /// Segments.
     pub segments: usize,
-    /// Bytes of their records.
+    /// Bytes of all segments.
     pub bytes: u64,
     /// Appends that are not acknowledged yet.
     pub pending_appends: usize,
-    /// What a loss of power would take.
     pub unsynced: UnsyncedReport,
 }
 
-/// Records that are not on the device.
+/// Records that are not on the device, and that a loss of power would take.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct UnsyncedReport {
-    /// Their bytes.
     pub bytes: u64,
     /// Milliseconds since the first of them was written.
     pub age_ms: u64,

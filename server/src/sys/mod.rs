@@ -31,7 +31,7 @@ use corelane_core::log::Block;
 
 /// Whether the rest of a frame is received directly into its buffer. That requires a large frame and enough capacity.
 #[must_use]
-pub fn lands_in_place(buffer: &BytesMut, missing: usize) -> bool {
+pub fn is_zero_copy_receive(buffer: &BytesMut, missing: usize) -> bool {
     missing > 0 && buffer.len() + missing >= EXACT_RECEIVE_BYTES_MIN && buffer.capacity() - buffer.len() >= missing
 }
 
@@ -93,7 +93,7 @@ pub struct Activity {
     /// The part of `cpu_ns` that was spent spinning.
     pub spun_ns: u64,
     /// How often it polled completions, timers and mail.
-    pub turns: u64,
+    pub ticks: u64,
     /// How often it computed, or was blocked in the kernel, for 10 ms or more between two such polls.
     pub stalls: u64,
     /// Bytes that its sockets have received.
@@ -209,7 +209,7 @@ pub trait Sys: Clone + Sized + 'static {
     /// Appends at least one byte to `buffer`, and returns the count and the buffer. A count of 0 means that the peer
     /// has closed the connection.
     ///
-    /// `missing` is the number of bytes still wanted, or 0 if that is unknown. If [`lands_in_place`] is true, at most
+    /// `missing` is the number of bytes still wanted, or 0 if that is unknown. If [`is_zero_copy_receive`] is true, at most
     /// that many are received, without a copy. Other tasks run meanwhile. Only one receive may be in progress.
     fn receive(
         &self,

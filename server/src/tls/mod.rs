@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use corelane_core::config::{BrokerConfig, ConfigError};
 
+pub(crate) use self::listener::PrincipalError;
 pub(crate) use self::listener::TlsListener;
 pub(crate) use self::renewal::with_stores;
 

@@ -5,7 +5,6 @@
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::VecDeque;
-use std::error::Error;
 use std::io;
 use std::sync::Arc;
 
@@ -15,8 +14,9 @@ use corelane_core::limits::{TLS_FAREWELL_MS_MAX, TLS_HANDSHAKE_MS_MAX, TLS_RECEI
 use corelane_tls::{Engine, ServerSide, Session};
 use rustls::ServerConfig;
 
-use crate::sys::{Sys, lands_in_place};
+use crate::sys::{Sys, is_zero_copy_receive};
 use crate::task_sync::{Either, first_of};
+use crate::tls::PrincipalError;
 
 const LOGGER: &str = "corelane_server::connection::transport::encrypted";
 
@@ -32,7 +32,7 @@ pub(crate) enum HandshakeError {
     TimedOut,
     /// The client's certificate maps to no principal.
     #[error(transparent)]
-    Principal(Box<dyn Error>),
+    Principal(PrincipalError),
 }
 
 /// The encrypted side of a connection. `E` says whether this node is the TLS server or the client.
@@ -87,7 +87,7 @@ impl<E: Engine> Encrypted<E> {
     ) -> (io::Result<usize>, BytesMut) {
         let len = buffer.len();
         // The buffer of a large request must not grow: that would copy it.
-        let is_large = lands_in_place(&buffer, missing_bytes);
+        let is_large = is_zero_copy_receive(&buffer, missing_bytes);
         let bytes_max = if is_large { missing_bytes } else { usize::MAX };
         let encrypted_bytes = if is_large { TLS_RECEIVE_BYTES } else { 0 };
         loop {

@@ -57,7 +57,7 @@ impl<S: Sys> Transport<S> {
         let encrypted = Encrypted::begin(&self.sys, &self.connection, listener.config()).await?;
         let principal = listener.principal(&encrypted.session());
         assert!(self.tls.set(Box::new(encrypted)).is_ok(), "TLS begins once");
-        principal.map_err(|error| HandshakeError::Principal(error.into()))
+        principal.map_err(HandshakeError::Principal)
     }
 
     /// As [`Sys::receive`](crate::sys::Sys::receive).

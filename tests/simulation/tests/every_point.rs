@@ -16,7 +16,7 @@ const SEEDS_TRIED: u64 = 10;
 
 fn check(life: &Case, crash: Crash) {
     let outcome = run_all(&crash_at_every_point(life, crash));
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
 }
 
 #[test]

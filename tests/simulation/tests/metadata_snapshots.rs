@@ -29,7 +29,7 @@ fn life() -> Case {
 
 fn check(crash: Crash) {
     let outcome = run_all(&crash_at_every_point(&life(), crash));
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
 }
 
 #[test]

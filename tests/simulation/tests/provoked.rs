@@ -134,7 +134,7 @@ fn removed_batches_are_gone_from_the_device() {
 }
 
 /// The same, and `fault` strikes in the middle of the truncation. Then `later` happens.
-fn run_with_fault_in_truncation(fault: AfterCut, later: &[Planned]) -> Outcome {
+fn run_with_fault_in_truncation(fault: AfterTruncation, later: &[Planned]) -> Outcome {
     let case = |seed| {
         let mut case = ClusterCase::quiet(seed, Software::Corelane);
         // A strict topic also truncates its preallocated zeros, which would trigger the fault too early.
@@ -150,35 +150,35 @@ fn run_with_fault_in_truncation(fault: AfterCut, later: &[Planned]) -> Outcome {
     run_all(&(0..SEEDS).map(case).collect::<Vec<_>>())
 }
 
-fn withstands_after_truncation(fault: AfterCut, later: &[Planned]) {
+fn withstands_after_truncation(fault: AfterTruncation, later: &[Planned]) {
     assert_good(&run_with_fault_in_truncation(fault, later));
 }
 
 /// The next start finds a log that needs no truncation.
 #[test]
 fn a_kill_between_a_cut_and_its_sync() {
-    withstands_after_truncation(AfterCut::Kill, &[]);
+    withstands_after_truncation(AfterTruncation::Kill, &[]);
 }
 
 /// The log is fenced until the machine is started again.
 #[test]
 fn a_cut_whose_sync_fails() {
-    let without_restart = run_with_fault_in_truncation(AfterCut::FailSync, &[]);
+    let without_restart = run_with_fault_in_truncation(AfterTruncation::FailSync, &[]);
     let is_left_out = |failure: &&String| failure.contains("and the ISR [NodeId(2), NodeId(3)]");
     assert_eq!(without_restart.failures.values().filter(is_left_out).count() as u64, SEEDS);
-    withstands_after_truncation(AfterCut::FailSync, &[(20_000, Fault::LosePower { broker: 0, down_ms: 100 })]);
+    withstands_after_truncation(AfterTruncation::FailSync, &[(20_000, Fault::LosePower { broker: 0, down_ms: 100 })]);
 }
 
 /// The recovery point of the clean stop lies beyond the truncation, so the follower must not append.
 #[test]
 fn a_cut_whose_checkpoints_cannot_be_lowered() {
-    withstands_after_truncation(AfterCut::RefuseCheckpoints, &[(20_000, Fault::MendDisk { broker: 0 })]);
+    withstands_after_truncation(AfterTruncation::RefuseCheckpoints, &[(20_000, Fault::MendDisk { broker: 0 })]);
 }
 
 /// The indexes cannot be written again. The follower catches up once the disk has space.
 #[test]
 fn a_cut_on_a_full_disk() {
-    withstands_after_truncation(AfterCut::FillDisk, &[(20_000, Fault::MendDisk { broker: 0 })]);
+    withstands_after_truncation(AfterTruncation::FillDisk, &[(20_000, Fault::MendDisk { broker: 0 })]);
 }
 
 /// The others restart meanwhile. The replica must not lead or fetch from the log end before the truncation.
@@ -186,7 +186,7 @@ fn a_cut_on_a_full_disk() {
 fn leaders_change_while_a_cut_is_unfinished() {
     let restart = |broker| (1000, Fault::Restart { broker, down_ms: 100 });
     withstands_after_truncation(
-        AfterCut::FillDisk,
+        AfterTruncation::FillDisk,
         &[(6000, Fault::PreferFirstReplicas), restart(1), restart(2), (20_000, Fault::MendDisk { broker: 0 })],
     );
 }

@@ -20,7 +20,7 @@ fn a_kill_at_every_point_of(life: &Case) {
     assert!(report.violations.is_empty(), "{report}");
     assert!(report.points > 100, "{} points", report.points);
     let outcome = run_all(&crash_at_every_point(life, Crash::Kill));
-    assert!(outcome.failures.is_empty(), "{}", outcome.told());
+    assert!(outcome.failures.is_empty(), "{}", outcome.summary());
 }
 
 #[test]

@@ -1,11 +1,10 @@
-//! `.corelane_run`: on which boot of the machine the last run was, whether the records of coordinators are in place, and whether
-//! the node was a broker of a cluster.
+//! `.corelane_run`: the facts about the last run that no file of Kafka's holds.
 //!
-//! The first line names the boot. If it is the same at the next start, the page cache still has what was written. The
-//! second line, [`IN_PLACE`], is missing in directories of the first data format, which has to be mended
-//! ([`crate::coordination::relocation`]). Releases of that time replace the file at each start, so the line also goes when
-//! one of them has used the directory in between. A broker of a cluster adds [`OF_CLUSTER`], as nothing else here says so before
-//! it has partitions.
+//! - The first line names the boot of the machine. If it is the same at the next start, the page cache has survived.
+//! - [`RELOCATED`] is missing in directories of the first data format, which need a
+//!   [relocation](crate::coordination::relocation). Releases of that format replace the file at each start, so the line
+//!   also goes when one of them has used the directory in between.
+//! - A broker of a cluster adds [`OF_CLUSTER`], because nothing else says so before it has partitions.
 
 use std::io;
 use std::path::Path;
@@ -20,18 +19,18 @@ pub(crate) const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const NAME: &str = ".corelane_run";
 
 /// The second line.
-const IN_PLACE: &str = "coordinators=kafka";
+const RELOCATED: &str = "coordinators=kafka";
 
 /// The line of a broker of a cluster.
 const OF_CLUSTER: &str = "roles=broker";
 
-/// What the file says. The default is that of a missing file.
+/// The content of the file. The default is that of a missing file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RunFile {
     /// The boot; empty if it is not known.
     pub(crate) boot_id: String,
     /// Groups and transactional ids are in the partitions that Kafka maps them to.
-    pub(crate) is_in_place: bool,
+    pub(crate) is_relocated: bool,
     /// The node was a broker of a cluster.
     pub(crate) is_of_cluster: bool,
 }
@@ -40,12 +39,13 @@ impl RunFile {
     fn parse(text: &str) -> Self {
         let boot_id = text.lines().next().unwrap_or_default().to_owned();
         let has = |wanted: &str| text.lines().skip(1).any(|line| line == wanted);
-        Self { boot_id, is_in_place: has(IN_PLACE), is_of_cluster: has(OF_CLUSTER) }
+        Self { boot_id, is_relocated: has(RELOCATED), is_of_cluster: has(OF_CLUSTER) }
     }
 
     fn to_text(&self) -> String {
         let mut text = self.boot_id.clone();
-        for (_, line) in [(self.is_in_place, IN_PLACE), (self.is_of_cluster, OF_CLUSTER)].iter().filter(|(is, _)| *is) {
+        for (_, line) in [(self.is_relocated, RELOCATED), (self.is_of_cluster, OF_CLUSTER)].iter().filter(|(is, _)| *is)
+        {
             text = format!("{}\n{line}\n", text.trim_end());
         }
         text
@@ -75,11 +75,11 @@ mod tests {
 
     #[test]
     fn the_text_comes_back() {
-        for (is_in_place, is_of_cluster) in [(false, false), (true, false), (true, true), (false, true)] {
-            let run = RunFile { boot_id: "79e05564-ad94".to_owned(), is_in_place, is_of_cluster };
+        for (is_relocated, is_of_cluster) in [(false, false), (true, false), (true, true), (false, true)] {
+            let run = RunFile { boot_id: "79e05564-ad94".to_owned(), is_relocated, is_of_cluster };
             assert_eq!(RunFile::parse(&run.to_text()), run);
         }
         assert_eq!(RunFile::parse(""), RunFile::default());
-        assert!(!RunFile::parse("79e05564-ad94\nanything else").is_in_place);
+        assert!(!RunFile::parse("79e05564-ad94\nanything else").is_relocated);
     }
 }

@@ -16,7 +16,7 @@ use bytes::{Buf, BytesMut};
 
 use super::ring::IoRequest;
 use super::shard::{Operation, Shard};
-use crate::sys::lands_in_place;
+use crate::sys::is_zero_copy_receive;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::sending::Outlet;
 use crate::sys::linux::socket::{self, Socket};
@@ -154,7 +154,7 @@ pub(super) async fn receive(
     missing: usize,
 ) -> (io::Result<usize>, BytesMut) {
     endpoint.idle().await;
-    let exact = lands_in_place(&buffer, missing);
+    let exact = is_zero_copy_receive(&buffer, missing);
     let kept = {
         let mut kept = endpoint.kept.borrow_mut();
         let count = if exact { kept.len().min(missing) } else { kept.len() };

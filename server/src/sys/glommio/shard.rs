@@ -122,7 +122,7 @@ impl Shard {
         Activity {
             cpu_ns: clock::thread_cpu_ns(),
             spun_ns: self.spin.spun_ns(),
-            turns: self.pulse.ticks(),
+            ticks: self.pulse.ticks(),
             stalls: self.pulse.stalls(),
             received_bytes: received.bytes,
             copied_bytes: received.copied_bytes,

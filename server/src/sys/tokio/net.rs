@@ -14,7 +14,7 @@ use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::shard::Shard;
-use crate::sys::lands_in_place;
+use crate::sys::is_zero_copy_receive;
 use crate::sys::linux::Host;
 use crate::sys::linux::sending::Outlet;
 use crate::sys::linux::socket::{self, Socket};
@@ -139,7 +139,7 @@ pub(super) async fn receive(
 
 /// One attempt to receive, without waiting.
 fn receive_some(shard: &Shard, endpoint: &Endpoint, buffer: &mut BytesMut, missing: usize) -> io::Result<usize> {
-    let (count, wanted) = if lands_in_place(buffer, missing) {
+    let (count, wanted) = if is_zero_copy_receive(buffer, missing) {
         (endpoint.stream.try_read_buf(&mut buffer.limit(missing))?, missing)
     } else {
         let mut received = shard.received.borrow_mut();

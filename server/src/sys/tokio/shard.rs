@@ -76,7 +76,7 @@ impl Shard {
         Activity {
             cpu_ns: clock::thread_cpu_ns(),
             spun_ns: 0,
-            turns: Handle::current().metrics().worker_park_count(0),
+            ticks: Handle::current().metrics().worker_park_count(0),
             stalls: 0,
             received_bytes: self.received_bytes.get(),
             copied_bytes: self.copied_bytes.get(),

@@ -21,7 +21,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::Monotonic;
-use corelane_server::sys::lands_in_place;
+use corelane_server::sys::is_zero_copy_receive;
 
 use crate::executor::{Executor, Group};
 use crate::random::Random;
@@ -265,7 +265,7 @@ impl Network {
                 return Poll::Pending;
             }
             let mut most = pipe.arrived.len();
-            if lands_in_place(&buffer, missing) {
+            if is_zero_copy_receive(&buffer, missing) {
                 most = most.min(missing);
             }
             // A receive takes all that is there or, as often, stops in the middle of it.

@@ -137,7 +137,7 @@ fn the_tables_of_settings_are_those_of_the_code() {
 #[test]
 fn the_table_of_apis_is_what_is_served() {
     let document = fs::read_to_string(root().join(COMPATIBILITY)).unwrap();
-    let told: Vec<(String, String)> = document[part(&document, "<!-- apis")]
+    let documented: Vec<(String, String)> = document[part(&document, "<!-- apis")]
         .lines()
         .skip(2)
         .map(|row| {
@@ -152,7 +152,7 @@ fn the_table_of_apis_is_what_is_served() {
             (api.name().to_owned(), if first == last { first.to_string() } else { format!("{first}–{last}") })
         })
         .collect();
-    assert_eq!(told, served, "{COMPATIBILITY} and server/src/api/mod.rs differ");
+    assert_eq!(documented, served, "{COMPATIBILITY} and server/src/api/mod.rs differ");
 }
 
 /// The anchor that GitHub gives to the first heading with this text.

@@ -78,7 +78,7 @@ fn tasks_that_hold_the_shard_are_counted_by_name() {
         let (counted, max_ns) = count("long");
         assert_eq!(counted - before, 2, "{:?}", sys.activity());
         assert!((20_000_000..10_000_000_000).contains(&max_ns), "{max_ns}");
-        assert!(sys.activity().cpu_ns > 0 && sys.activity().turns > 2);
+        assert!(sys.activity().cpu_ns > 0 && sys.activity().ticks > 2);
     });
 }
 
