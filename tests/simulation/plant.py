@@ -63,12 +63,12 @@ MISTAKES = {
     1: Mistake(
         "the high watermark counts the ISR that was asked for, before the controller has answered",
         [Edit(
-            LEADER, "        self.isr.iter().copied().chain(asked.filter(|id| !self.isr.contains(id)))\n",
-            "        let asked: Vec<NodeId> = asked.collect();\n"
-            "        if crate::planted(1) && !asked.is_empty() {\n"
-            "            return asked.into_iter();\n"
+            LEADER, "        self.isr.iter().copied().chain(proposed.filter(|id| !self.isr.contains(id)))\n",
+            "        let proposed: Vec<NodeId> = proposed.collect();\n"
+            "        if crate::planted(1) && !proposed.is_empty() {\n"
+            "            return proposed.into_iter();\n"
             "        }\n"
-            "        let joining = asked.into_iter().filter(|id| !self.isr.contains(id));\n"
+            "        let joining = proposed.into_iter().filter(|id| !self.isr.contains(id));\n"
             "        self.isr.iter().copied().chain(joining).collect::<Vec<_>>().into_iter()\n",
         )],
         "a_smaller_isr_that_was_only_asked_for",

@@ -38,6 +38,16 @@ fn no_file_is_two() {
 }
 
 #[test]
+fn a_module_with_children_is_a_mod_rs() {
+    let sources = files(&["rs"]);
+    let paths = || sources.iter().map(|(path, _)| path.as_str());
+    let has_children = |path: &str| paths().any(|other| other.starts_with(&path.replace(".rs", "/")));
+    // Cargo fixes the name of a build script.
+    let beside_folder: Vec<&str> = paths().filter(|path| !path.ends_with("/build.rs") && has_children(path)).collect();
+    assert!(beside_folder.is_empty(), "move each into its folder as mod.rs: {beside_folder:?}");
+}
+
+#[test]
 fn nothing_is_left_behind() {
     let mut offences = Vec::new();
     for (path, text) in files(&["rs", "py", "go", "java", "schema", "toml", "md", "sh", "xml"]) {
