@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::protocol::ApiError;
 use crate::protocol::ErrorCode;
 
 /// The logger that all others inherit from.
@@ -113,18 +114,18 @@ impl LogLevels {
     ///
     /// # Errors
     /// Kafka's error code and a message for the first invalid change.
-    pub fn changed(&self, changes: &[LogLevelChange<'_>]) -> Result<Self, (ErrorCode, String)> {
+    pub fn changed(&self, changes: &[LogLevelChange<'_>]) -> Result<Self, ApiError> {
         let mut levels = self.clone();
         for (at, LogLevelChange { logger, operation, value }) in changes.iter().enumerate() {
             if changes[..at].iter().any(|earlier| earlier.logger == *logger) {
                 let message = format!("Error due to duplicate config keys: {logger}");
-                return Err((ErrorCode::INVALID_REQUEST, message));
+                return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
             }
-            let unknown = || (ErrorCode::INVALID_CONFIG, format!("Logger {logger} does not exist!"));
+            let unknown = || ApiError::new(ErrorCode::INVALID_CONFIG, format!("Logger {logger} does not exist!"));
             match operation {
                 0 => {
                     let name = value.ok_or_else(|| {
-                        (ErrorCode::INVALID_REQUEST, format!("Null value not supported for : {logger}"))
+                        ApiError::new(ErrorCode::INVALID_REQUEST, format!("Null value not supported for : {logger}"))
                     })?;
                     if levels.level(logger).is_none() {
                         return Err(unknown());
@@ -135,13 +136,13 @@ impl LogLevels {
                             "Cannot set the log level of {logger} to {name} as it is not a supported log level. \
                              Valid log levels are {valid}"
                         );
-                        (ErrorCode::INVALID_CONFIG, message)
+                        ApiError::new(ErrorCode::INVALID_CONFIG, message)
                     })?;
                     levels.set(logger, Some(level));
                 }
                 1 if *logger == ROOT_LOGGER => {
                     let message = "Removing the log level of the root logger is not allowed".to_owned();
-                    return Err((ErrorCode::INVALID_REQUEST, message));
+                    return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
                 }
                 1 if levels.level(logger).is_none() => return Err(unknown()),
                 1 => levels.set(logger, None),
@@ -152,7 +153,7 @@ impl LogLevels {
                         number => number.to_string(),
                     };
                     let message = format!("{name} operation is not allowed for the BROKER_LOGGER resource");
-                    return Err((ErrorCode::INVALID_REQUEST, message));
+                    return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
                 }
             }
         }
@@ -208,7 +209,8 @@ mod tests {
             (change("a", 3, Some("INFO")), 42, "SUBTRACT operation is not allowed"),
             (change("a", 9, Some("INFO")), 42, "9 operation is not allowed"),
         ] {
-            let (found, message) = levels.changed(&[self::change("c", 0, Some("DEBUG")), change]).unwrap_err();
+            let ApiError { code: found, message } =
+                levels.changed(&[self::change("c", 0, Some("DEBUG")), change]).unwrap_err();
             assert_eq!(found.0, code, "{change:?}");
             assert!(message.contains(part), "{change:?}: {message}");
         }

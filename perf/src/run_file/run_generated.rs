@@ -939,7 +939,7 @@ impl<'a> Run<'a> {
     }
 
 
-    /// What kind of load: producer, consumer or end-to-end.
+    /// The kind of load: producer, consumer or end-to-end.
     #[inline]
     pub fn load(&self) -> &'a str {
         // Safety:
@@ -974,7 +974,7 @@ impl<'a> Run<'a> {
         unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Host>>(Run::VT_HOST, None)}
     }
 
-    /// What the load was told.
+    /// The arguments of the load.
     #[inline]
     pub fn settings(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Setting<'a>>>> {
         // Safety:
@@ -992,7 +992,7 @@ impl<'a> Run<'a> {
         unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<&str>>(Run::VT_BROKER, None)}
     }
 
-    /// What that broker is set to, where it differs from its defaults.
+    /// The settings of that broker that differ from its defaults.
     #[inline]
     pub fn broker_settings(&self) -> Option<::flatbuffers::Vector<'a, ::flatbuffers::ForwardsUOffset<Setting<'a>>>> {
         // Safety:
@@ -1010,7 +1010,7 @@ impl<'a> Run<'a> {
         unsafe { self._tab.get::<::flatbuffers::ForwardsUOffset<Summary>>(Run::VT_TOTAL, None)}
     }
 
-    /// What came after the warm-up; absent if there was none.
+    /// The results after the warm-up; absent if there was none.
     #[inline]
     pub fn steady(&self) -> Option<Summary<'a>> {
         // Safety:

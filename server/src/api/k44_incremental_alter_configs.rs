@@ -57,7 +57,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let mut of_loggers = loggers.iter().map(|resource| match level_changes(resource, &node, is_named_twice) {
         Ok(changes) => match shard.settings.log.change(&changes, validate_only) {
             Ok(()) => (ErrorCode::NONE, None),
-            Err((code, message)) => (code, Some(message.into())),
+            Err(error) => (error.code, Some(error.message.into())),
         },
         Err(error) => (ErrorCode::INVALID_REQUEST, Some(error.to_string().into())),
     });

@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::{Mutex, PoisonError};
 
 use corelane_core::config::{LogLevelChange, LogLevels};
-use corelane_core::protocol::ErrorCode;
+use corelane_core::protocol::ApiError;
 
 pub use self::printable::Printable;
 
@@ -67,11 +67,7 @@ impl Logging {
     ///
     /// # Errors
     /// Returns Kafka's error code and message for an invalid change.
-    pub(crate) fn change(
-        &self,
-        changes: &[LogLevelChange<'_>],
-        validate_only: bool,
-    ) -> Result<(), (ErrorCode, String)> {
+    pub(crate) fn change(&self, changes: &[LogLevelChange<'_>], validate_only: bool) -> Result<(), ApiError> {
         let mut levels = self.levels.lock().unwrap_or_else(PoisonError::into_inner);
         let changed = levels.changed(changes)?;
         if !validate_only {

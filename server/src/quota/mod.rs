@@ -99,7 +99,11 @@ impl<S: ShardSys> Quotas<S> {
     async fn charge(&self, meter: &Meter, kind: QuotaKind, amount: f64) -> bool {
         let limit = self.shard.catalog().image.quotas.of_client(kind, &meter.user, &meter.client_id);
         let Some(limit) = limit else { return true };
-        let Granted { is_granted, wait_ms } = self.shard.call(self.keeper_of(&limit), Charge(limit, amount)).await;
+        let Granted { is_granted, wait_ms } = match self.keeper_of(&limit) {
+            // A call would allocate.
+            keeper if keeper == self.shard.sys.shard() => self.charge_account(&limit, amount),
+            keeper => self.shard.call(keeper, Charge(limit, amount)).await,
+        };
         meter.owes(wait_ms);
         is_granted
     }

@@ -38,7 +38,7 @@ enum StepError {
     #[error("the log could not be cut at offset {offset}: {source}")]
     Truncate { offset: Offset, source: io::Error },
     #[error(
-        "the leader asks for a truncated that changes nothing: its epoch {} ends at offset {}, and this log ends \
+        "the leader asks for a cut that changes nothing: its epoch {} ends at offset {}, and this log ends \
          at offset {} in epoch {}",
         leader_end.epoch, leader_end.end_offset, log.end, log.last_epoch
     )]

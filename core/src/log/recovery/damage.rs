@@ -50,7 +50,7 @@ pub struct Damage {
 }
 
 impl Damage {
-    /// Bytes from [`position`](Self::position) on that [`CrashScope::refusal`] needs.
+    /// Bytes from [`position`](Self::position) on that [`CrashScope::why_not_torn`] needs.
     #[must_use]
     pub fn examined_bytes(&self) -> usize {
         usize::try_from(self.bytes).unwrap_or(usize::MAX).min(DAMAGE_EXAMINED_BYTES_MAX)
