@@ -209,8 +209,8 @@ pub trait Sys: Clone + Sized + 'static {
     /// Appends at least one byte to `buffer`, and returns the count and the buffer. A count of 0 means that the peer
     /// has closed the connection.
     ///
-    /// `missing` is the number of bytes still wanted, or 0 if that is unknown. If [`is_zero_copy_receive`] is true, at most
-    /// that many are received, without a copy. Other tasks run meanwhile. Only one receive may be in progress.
+    /// `missing` is the number of bytes still wanted, or 0 if that is unknown. If [`is_zero_copy_receive`] is true,
+    /// at most that many are received, without a copy. Other tasks run meanwhile. Only one receive may be in progress.
     fn receive(
         &self,
         connection: &Self::Connection,
