@@ -265,7 +265,7 @@ def test_a_static_member_comes_back(play, name):
 
 
 @pytest.mark.parametrize("name", clients_with())
-@pytest.mark.default_cases(name=["confluent-kafka", "java"])
+@pytest.mark.default_cases(name=["confluent-kafka"])
 def test_commit_and_resume(play, name):
     play(commit_and_resume)
 

@@ -13,7 +13,7 @@ from harness.session import NOT_READY
 
 pytestmark = pytest.mark.in_turn
 
-CYCLES_DEFAULT = 2
+CYCLES_DEFAULT = 1
 CYCLES_OF_REFERENCE = 3
 CYCLES_FULL = 20
 RECORDS_PER_SECOND = 400

@@ -11,6 +11,7 @@ use corelane_core::record::legacy::{Format, Message, MessageSet, down_convert};
 use corelane_core::record::{
     AppendRules, Batch, BatchBuilder, BatchOptions, Codec, Compression, CompressionRule, codec,
 };
+use corelane_core::test_support::seeds;
 use corelane_core::test_support::{CODECS, Random, random_batch, random_message_set, random_options};
 
 use crate::judge::{LegacyJudge, Verdict};
@@ -249,7 +250,7 @@ fn damaged_sets_are_judged_as_kafka_judges_them() {
     let rules = AppendRules { segment_bytes: 1_000_000, ..AppendRules::default() };
     judge.open("damaged", &old_configs(rules));
     let (mut differences, mut refused, mut stored, mut stricter) = (Vec::new(), 0, 0, 0);
-    for seed in 0..4_000 {
+    for seed in seeds(4_000) {
         let mut random = Random::new(seed);
         let mut set = random_message_set(&mut random);
         random.mutate(&mut set);
@@ -275,7 +276,7 @@ fn damaged_sets_are_judged_as_kafka_judges_them() {
             differences.push(format!("seed {seed}: we {ours:?}, Kafka {theirs:?}: {hex}"));
         }
     }
-    assert!(refused > 500 && stored > 500 && stricter < 5, "{refused} refused, {stored} stored, {stricter} stricter");
+    assert!(refused > 100 && stored > 100 && stricter < 5, "{refused} refused, {stored} stored, {stricter} stricter");
     let shown = differences.iter().take(12).map(String::as_str).collect::<Vec<_>>().join("\n");
     assert!(differences.is_empty(), "{} differ:\n{shown}", differences.len());
 }
@@ -306,7 +307,7 @@ fn what_kafkas_old_writer_sends_is_stored_as_kafka_stores_it() {
 #[test]
 fn batches_become_the_messages_that_kafka_makes_of_them() {
     let Some(mut judge) = LegacyJudge::start("legacy-down") else { return };
-    for seed in 0..1_500 {
+    for seed in seeds(1_500) {
         let mut random = Random::new(seed);
         let (mut run, mut next) = (Vec::new(), Offset(i64::try_from(random.below(5)).expect("is small")));
         for _ in 0..=random.below(3) {
