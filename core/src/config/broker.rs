@@ -469,7 +469,10 @@ impl Reader {
         match self.text(NAME) {
             "inline" => AppendEngine::Inline,
             "ring" => {
-                self.notice(NAME, format!("{NAME}=ring acts as inline: the ring engine was removed; set it to inline"));
+                self.notice(
+                    NAME,
+                    format!("{NAME}=ring acts as inline: the ring engine was removed; remove the setting"),
+                );
                 AppendEngine::Inline
             }
             "direct" => AppendEngine::Direct,

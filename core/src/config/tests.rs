@@ -261,7 +261,7 @@ fn a_name_that_can_do_nothing_here_is_accepted_and_named_with_the_reason() {
 fn the_ring_engine_acts_as_inline_with_a_notice() {
     let (config, notices) = broker("corelane.append.engine=ring");
     assert_eq!(config.append_engine, AppendEngine::Inline);
-    let expected = "corelane.append.engine=ring acts as inline: the ring engine was removed; set it to inline";
+    let expected = "corelane.append.engine=ring acts as inline: the ring engine was removed; remove the setting";
     assert_eq!(notices, [format!("server.properties:1: {expected}")]);
 
     for (value, engine) in
