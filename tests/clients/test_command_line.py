@@ -48,7 +48,7 @@ SHARED_SECONDS_MAX = 60
 SCENARIOS = {}
 # The others repeat a command with further members or options, and are played with --full.
 DEFAULT_SCENARIOS = {
-    "topics", "configs", "console", "groups", "group-with-a-member", "offsets-and-records", "cluster", "dumped-files",
+    "topics", "configs", "console", "group-with-a-member", "offsets-and-records", "cluster", "dumped-files",
     "settings-of-clients",
 }
 

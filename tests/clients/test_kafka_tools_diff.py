@@ -30,7 +30,7 @@ REPETITIONS = {
     "kafka-configs-quotas", "kafka-console-consumer-group", "kafka-consumer-groups-of-the-consumer-protocol",
     "kafka-consumer-groups-reset", "kafka-consumer-groups-delete", "kafka-cluster-unregister", "kafka-producer-perf-test",
     "kafka-consumer-perf-test", "kafka-e2e-latency", "kafka-verifiable-producer", "kafka-verifiable-consumer",
-    "kafka-replica-verification",
+    "kafka-replica-verification", "kafka-configs-describe",
 }
 
 

@@ -31,6 +31,7 @@ def assert_stays_out_of_sync(cluster, index):
 # Under load, sessions of brokers that live end too.
 @pytest.mark.alone
 @pytest.mark.parametrize("place", [ClusterBroker.live_on, ClusterBroker.live_also_on])
+@pytest.mark.default_cases(place=[ClusterBroker.live_also_on])
 def test_others_lead_while_a_disk_is_full(cluster, small_disk, tmp_path, place):
     disk = small_disk(DISK_BYTES)
     cluster.add_broker(NEW, "corelane", lambda broker: place(broker, disk))

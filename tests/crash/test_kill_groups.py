@@ -63,6 +63,7 @@ ASSIGNORS = {"classic": "", "consumer": "uniform"}
 
 
 @pytest.mark.parametrize("protocol", SETTINGS)
+@pytest.mark.default_cases(protocol=["classic"])
 def test_kills_with_groups(brokers, broker_kind, tmp_path, groups, full, capsys, protocol):
     seed = random.randrange(1 << 32)
     chance = random.Random(seed)

@@ -88,6 +88,7 @@ class Controller:
         self.process.wait()
 
 
+@pytest.mark.full_only
 def test_three_brokers(containers, image, tmp_path, full):
     services = services_of("three.yml")
     brokers = {name: service for name, service in services.items() if service["image"] == "corelane"}
