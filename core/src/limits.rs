@@ -1,6 +1,7 @@
-//! Every bound of the system, in one place, with the relations between them checked when this compiles.
+//! The bounds of the system. The relations between them are checked when this compiles.
 //!
-//! A queue, cache, list or timeout without a name here is a defect. Names end in their unit and `_MAX`.
+//! Some bounds that concern one file stand in that file. A queue, cache, list or timeout without a named bound is a
+//! defect. Names end in their unit and `_MAX`.
 
 /// Partitions that one CreateTopics request may ask for in all, as in Kafka.
 pub const CREATE_TOPICS_PARTITIONS_MAX: usize = 10_000;

@@ -58,7 +58,7 @@ pub(super) struct Reassign {
     /// Without effect: replicas do not move between directories.
     #[arg(long, value_name = "BYTES")]
     replica_alter_log_dirs_throttle: Option<i64>,
-    /// Without effect: there are no racks.
+    /// Without effect.
     #[arg(long)]
     disable_rack_aware: bool,
     /// With --verify or --cancel: leave throttles as they are.
@@ -67,7 +67,7 @@ pub(super) struct Reassign {
     /// Execute the plan although other reassignments are in progress.
     #[arg(long)]
     additional: bool,
-    /// Milliseconds to wait.
+    /// Without effect.
     #[arg(long, value_name = "MS")]
     timeout: Option<u64>,
 }
