@@ -101,7 +101,11 @@ fn the_same_appends_make_the_same_files() {
         }
         read_back(&theirs);
     }
-    assert!(stored > 400 && refused > 40 && files > 100 && entries > 200, "{stored} {refused} {files} {entries}");
+    let n = seeds(40).end as usize;
+    assert!(
+        stored > 40 * n && refused > 4 * n && files > 10 * n && entries > 20 * n,
+        "{stored} {refused} {files} {entries}"
+    );
 }
 
 /// Kafka's own files through our readers.

@@ -276,7 +276,11 @@ fn damaged_sets_are_judged_as_kafka_judges_them() {
             differences.push(format!("seed {seed}: we {ours:?}, Kafka {theirs:?}: {hex}"));
         }
     }
-    assert!(refused > 100 && stored > 100 && stricter < 5, "{refused} refused, {stored} stored, {stricter} stricter");
+    let n = seeds(4_000).end;
+    assert!(
+        refused > n / 10 && stored > n / 10 && stricter < 5,
+        "{refused} refused, {stored} stored, {stricter} stricter"
+    );
     let shown = differences.iter().take(12).map(String::as_str).collect::<Vec<_>>().join("\n");
     assert!(differences.is_empty(), "{} differ:\n{shown}", differences.len());
 }

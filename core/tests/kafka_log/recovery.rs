@@ -63,7 +63,8 @@ fn the_same_is_left_of_a_damaged_log() {
         assert!(ours.keys().filter(is_log).eq(theirs.keys().filter(is_log)), "seed {seed}: segments");
         if ours.get(&hurt) == before.get(&hurt) { whole += 1 } else { truncated += 1 }
     }
-    assert!(whole > 0 && truncated > 5, "{whole} whole, {truncated} cut");
+    let n = seeds(80).end;
+    assert!(whole > n / 25 && truncated > n / 4, "{whole} whole, {truncated} cut");
 }
 
 /// A tear, zeros behind it, or a changed byte that the checksum or the structure shows.

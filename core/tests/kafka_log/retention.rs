@@ -75,7 +75,8 @@ fn the_same_segments_go() {
         (deleted, kept) = (deleted + count, kept + theirs.1.len());
         judge.close();
     }
-    assert!(deleted > 20 && kept > 40 && rolled > 1, "{deleted} deleted, {kept} kept, {rolled} rolled");
+    let n = seeds(150).end as usize;
+    assert!(deleted > n / 2 && kept > n && rolled > n / 20, "{deleted} deleted, {kept} kept, {rolled} rolled");
 }
 
 /// The segments in a folder with their ends, by what is in the files.
