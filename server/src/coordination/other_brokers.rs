@@ -223,8 +223,11 @@ fn verification_result(
     verification: &TransactionVerification,
     partition: &TopicPartition,
 ) -> ErrorCode {
-    if !response.error_code.is_none() {
-        return response.error_code;
+    match response.error_code {
+        ErrorCode::NONE => {}
+        // The right that is missing is this broker's, not the producer's. Kafka hides it in the same way.
+        ErrorCode::CLUSTER_AUTHORIZATION_FAILED => return ErrorCode::INVALID_TXN_STATE,
+        error => return error,
     }
     let transactions =
         response.results_by_transaction.iter().filter(|it| it.transactional_id == verification.transactional_id);
