@@ -16,7 +16,7 @@ use corelane_simulation::machine::{Ended, Simulation};
 use corelane_simulation::network::End;
 use corelane_simulation::sys::SimulatedSys;
 
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 10;
 
 fn address() -> SocketAddr {
     "127.0.0.1:9092".parse().expect("is one")

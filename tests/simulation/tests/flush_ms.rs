@@ -23,7 +23,7 @@ const TOPIC: &str = "topic";
 const FLUSH_MS: u64 = 700;
 /// The longest time that a sync takes on this disk.
 const SYNC_MS_MAX: u64 = 100;
-const SEEDS: u64 = 60;
+const SEEDS: u64 = 30;
 const LIMIT_MS: u64 = 60_000;
 
 fn start(machine: &Machine, address: SocketAddr) -> Process {

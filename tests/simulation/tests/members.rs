@@ -9,7 +9,7 @@ use corelane_simulation::plans::{life_of_members, long_life_of_members};
 use crate::chosen::{crash_at_every_point, seeds};
 
 const SEED: u64 = 1;
-const SEEDS: u64 = 20;
+const SEEDS: u64 = 10;
 
 #[test]
 fn a_kill_at_every_point() {

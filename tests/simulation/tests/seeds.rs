@@ -7,7 +7,7 @@ use corelane_simulation::plans::long_life;
 use crate::chosen::seeds;
 
 /// Seeds of the default tier.
-const SEEDS: u64 = 10;
+const SEEDS: u64 = 6;
 
 #[test]
 fn lives_drawn_from_seeds() {

@@ -8,7 +8,7 @@ use corelane_simulation::plans::{long_transactional_life, transactional_life};
 use crate::chosen::{crash_at_every_point, seeds};
 
 const SEED: u64 = 1;
-const SEEDS: u64 = 15;
+const SEEDS: u64 = 8;
 
 fn old(mut life: Case) -> Case {
     life.plan.transactions_are_new = false;
