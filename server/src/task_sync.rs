@@ -210,9 +210,13 @@ impl<K: Ord> InProgress<K> {
         }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.running.borrow().is_empty()
+    }
+
     /// Waits until nothing runs.
     pub(crate) async fn all_ended(&self) {
-        while !self.running.borrow().is_empty() {
+        while !self.is_empty() {
             self.ended.next().await;
         }
     }

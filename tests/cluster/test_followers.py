@@ -24,6 +24,7 @@ HOUR_MS = 3_600_000
 SEGMENT_BYTES = 1 << 20
 MAGIC_POSITION = 16
 EPOCHS_IN_WRITING = "leader-epoch-checkpoint.tmp"
+TOPIC_ID_IN_WRITING = "partition.metadata.tmp"
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
 
 
@@ -207,14 +208,70 @@ def test_a_slow_deletion_delays_only_the_next_topic_of_its_name(cluster):
         cluster.elect("reborn", 2, 1)
         assert is_stalled()
         cluster.delete_topic("reborn")
-        again = {"name": "reborn", "assignments": [{"index": 0, "broker_ids": [2]}]}
-        assert cluster.change("CreateTopics", 7, topics=[again]).topics[0].error == 0
+        create_without_waiting(cluster, "reborn", 2)
         cluster.create_topic("during-deletion", [2, 1], min_insync_replicas=2)
         produce(cluster, 2, "during-deletion")
         assert ask(cluster, 2, "produce", "reborn", small(b"early")).error == KAFKA_STORAGE_ERROR
     until("the new log is open", lambda: ask(cluster, 2, "produce", "reborn", small(b"new")).error == 0)
     assert ask(cluster, 2, "end_offset", "reborn") == 1
     assert (folder(cluster, 2, "reborn") / "leader-epoch-checkpoint").read_text() == "0\n1\n0 0\n"
+
+
+def create_without_waiting(cluster, name: str, *replicas: int) -> None:
+    topic = {"name": name, "assignments": [{"index": 0, "broker_ids": list(replicas)}]}
+    assert cluster.change("CreateTopics", 7, topics=[topic]).topics[0].error == 0
+
+
+def test_a_slow_creation_delays_only_its_own_log(cluster):
+    cluster.create_topic("handed-over", [2, 1])
+    folder(cluster, 2, "late").mkdir()
+    with stalling(folder(cluster, 2, "late") / TOPIC_ID_IN_WRITING) as is_stalled:
+        create_without_waiting(cluster, "late", 2, 1)
+        assert is_stalled()
+        cluster.elect("handed-over", 1, 2)
+        assert ask(cluster, 2, "produce", "handed-over", small(b"lost"), acks=1).error == NOT_LEADER_OR_FOLLOWER
+        assert ask(cluster, 2, "produce", "late", small(b"early")).error == NOT_LEADER_OR_FOLLOWER
+        # The log must get the settings of the newest metadata, not of that which brought it.
+        stamps = {"name": "message.timestamp.type", "value": "LogAppendTime"}
+        change = {"type": 2, "name": "late", "configs": [stamps]}
+        assert cluster.change("IncrementalAlterConfigs", 1, resources=[change]).results[0].error == 0
+    until("the late log leads", lambda: ask(cluster, 2, "produce", "late", small(b"new")).error == 0)
+    assert ask(cluster, 2, "produce", "late", small(b"stamped")).log_append_time_ms > 0
+    cluster.await_equal_logs("late")
+    assert "log is slow to open" in cluster.brokers[2].log_path.read_text()
+
+
+def test_a_log_that_is_deleted_during_its_creation_leaves_its_name_to_the_next(cluster):
+    folder(cluster, 2, "stillborn").mkdir()
+    with stalling(folder(cluster, 2, "stillborn") / TOPIC_ID_IN_WRITING) as is_stalled:
+        create_without_waiting(cluster, "stillborn", 2)
+        assert is_stalled()
+        cluster.delete_topic("stillborn")
+        create_without_waiting(cluster, "stillborn", 2)
+        assert ask(cluster, 2, "produce", "stillborn", small(b"early")).error == KAFKA_STORAGE_ERROR
+    until("the new log is open", lambda: ask(cluster, 2, "produce", "stillborn", small(b"new")).error == 0)
+    data = folder(cluster, 2, "stillborn").parent
+    until("the first log is gone", lambda: [path.name for path in data.glob("stillborn-*")] == ["stillborn-0"])
+
+
+def test_a_stop_waits_for_a_log_that_was_deleted_during_its_creation(cluster):
+    broker = cluster.brokers[2]
+    folder(cluster, 2, "abandoned").mkdir()
+    with stalling(folder(cluster, 2, "abandoned") / TOPIC_ID_IN_WRITING):
+        create_without_waiting(cluster, "abandoned", 2)
+        cluster.delete_topic("abandoned")
+        broker.process.terminate()
+        until("the broker has stopped serving", lambda: not answers(broker))
+    assert broker.process.wait(60) == 0
+    cluster.repair()
+
+
+def answers(broker) -> bool:
+    try:
+        with Session(broker.address) as session:
+            return bool(session.call("Metadata", 12, topics=[]))
+    except (OSError, EOFError):
+        return False
 
 
 @pytest.mark.parametrize("records", [0, 1])

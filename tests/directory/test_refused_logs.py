@@ -126,6 +126,17 @@ def test_clients_and_tools_see_that_a_refused_log_is_offline(brokers, broker_kin
     assert told.startswith("Waiting for topic t, partition 0: ") and "LEADER_NOT_AVAILABLE" in told
 
 
+def test_refused_logs_of_every_shard_are_offline(brokers):
+    broker = brokers.create("corelane-2").start()
+    create_topic(broker, "t", partitions=2)
+    broker.stop()
+    for index in range(2):
+        (broker.directory / f"t-{index}" / "partition.metadata").write_text("damaged")
+    with Session(broker.start().address) as session:
+        partitions = session.call("Metadata", 12, topics=[{"name": "t"}]).topics[0].partitions
+    assert [(partition.error, partition.leader_id) for partition in partitions] == [(LEADER_NOT_AVAILABLE, -1)] * 2
+
+
 def test_a_refused_log_is_deleted_with_its_topic(brokers, broker_kind):
     broker = with_a_refused_log(brokers, broker_kind)
     with Session(broker.address) as session:

@@ -19,7 +19,7 @@ use crate::quota::changes;
 use crate::request::Request;
 use crate::security::{Access, repeated};
 use crate::services::Services;
-use crate::shard::calls::{CreateTopics, Producers};
+use crate::shard::calls::{AwaitLogs, CreateTopics};
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
@@ -147,7 +147,7 @@ async fn take_throttled<S: ShardSys>(
     too_much.into_iter().map(|name| refused(name, &changes::quota_exceeded())).collect()
 }
 
-/// The number of partitions of a topic whose logs are not open.
+/// The number of partitions of a topic whose logs could not be opened.
 async fn unopened_logs<S: ShardSys>(shard: &Shard<S>, topic: TopicId) -> usize {
     let mut by_owner: BTreeMap<ShardId, Vec<PartitionKey>> = BTreeMap::new();
     if let Some(topic) = shard.catalog().topic_by_id(topic) {
@@ -158,8 +158,7 @@ async fn unopened_logs<S: ShardSys>(shard: &Shard<S>, topic: TopicId) -> usize {
     }
     let mut unopened = 0;
     for (owner, keys) in by_owner {
-        let logs = shard.call(owner, Producers(keys)).await;
-        unopened += logs.iter().filter(|log| log.is_none()).count();
+        unopened += shard.call(owner, AwaitLogs(keys)).await;
     }
     unopened
 }

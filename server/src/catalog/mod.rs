@@ -7,7 +7,7 @@ pub(crate) mod ranks;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionIndex, TopicId, Uuid};
@@ -62,7 +62,7 @@ pub(crate) type ApiRanges = BTreeMap<i16, RangeInclusive<i16>>;
 
 /// Facts that the node determined at startup, and state that all shards share.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StartFacts {
+pub struct StartFacts {
     pub(crate) directories: LogDirectories,
     pub(crate) cluster_id: String,
     /// This node, if it is a broker of a cluster: then it has only those partitions that name it as a replica.
@@ -77,6 +77,8 @@ pub(crate) struct StartFacts {
     pub(crate) relocated: Arc<AtomicBool>,
     /// Logs that are [refused](crate::storage::recovery::refusal) for their content.
     pub(crate) refused_logs: Arc<SharedSet<PartitionKey>>,
+    /// Counts the times that logs were opened after the publication that brought them.
+    pub(crate) late_openings: Arc<AtomicUsize>,
     /// Directories of deleted logs that are not renamed yet. The next topic of that name may lie on another shard.
     pub(crate) names_in_deletion: Arc<SharedSet<String>>,
     /// The throttled replication traffic of all shards together.

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use corelane_core::base::{NodeId, PartitionIndex, TopicId, Uuid};
 use corelane_core::limits::{ASSIGNMENT_RETRY_MS, ASSIGNMENTS_AT_ONCE_MAX, CONTROLLER_TIMEOUT_MS};
@@ -34,19 +35,17 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
         let published = cluster.published.next();
         let image = Arc::clone(&shard.catalog().image);
         let refused_changes = start.refused_logs.changes();
+        let changes = refused_changes + start.late_openings.load(Ordering::Acquire);
         // New partitions of a broker with one directory are assigned by the controllers themselves.
         let ignores_image = refused_changes == 0 && start.directories.of_partitions().count() == 1;
-        if looked_at
-            .as_ref()
-            .is_some_and(|(seen, at)| *at == refused_changes && (ignores_image || Arc::ptr_eq(seen, &image)))
-        {
+        if looked_at.as_ref().is_some_and(|(seen, at)| *at == changes && (ignores_image || Arc::ptr_eq(seen, &image))) {
             first_of(published, shard.sys.sleep_until(shard.sys.now().plus_ms(ASSIGNMENT_RETRY_MS))).await;
             continue;
         }
         let begun = shard.sys.now();
         let misplaced = misplaced(&shard).await;
         if misplaced.is_empty() {
-            looked_at = Some((image, refused_changes));
+            looked_at = Some((image, changes));
             // The metadata may change constantly. Pause, so that scans of all logs take a small share of the time.
             let now = shard.sys.now();
             shard.sys.sleep_until(now.plus_ms((now.since_ns(begun) / 50_000).min(ASSIGNMENT_RETRY_MS))).await;

@@ -31,6 +31,7 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             Mail::Busy(is_busy) => connections.placement.set_busy(from, is_busy),
             Mail::CloseFiles => shard.open_files.close_unneeded(),
             Mail::RequestPool(pool) => connections.request_budget.share(pool),
+            Mail::StartFacts(facts) => shard.set_start_facts(facts),
             Mail::Reply(ticket, reply) => shard.calls.replied(ticket, reply),
             Mail::Subscribe(subscribe) => services.fetches.subscribe(from, subscribe),
             Mail::Notice(notice) => services.fetches.subscriptions.noticed(from, notice),

@@ -64,7 +64,7 @@ fn health<S: ShardSys>(services: &Services<S>) -> Health {
     Health {
         phase: services.node.as_ref().map(|node| node.phase.get()).unwrap_or_default(),
         is_fenced,
-        unopened_logs: shard.partitions.unopened_logs.get(),
+        unopened_logs: shard.partitions.opening_count(),
     }
 }
 

@@ -161,12 +161,17 @@ async fn lead<S: ShardSys>(
         throttles: Arc::default(),
         cleaning_permits: Arc::default(),
         refused_logs: Arc::default(),
+        late_openings: Arc::default(),
         names_in_deletion: Arc::default(),
         // A broker of a cluster never needs a relocation of coordinator records.
         relocated: Arc::new(AtomicBool::new(first.run.is_relocated || shard.is_in_cluster())),
     };
     node.checkpoint_writer.note(facts.directories.of_partitions().flat_map(|(_, it)| it.checkpoints.entries()));
-    shard.set_start_facts(Arc::new(facts));
+    let facts = Arc::new(facts);
+    for other in shard.all_shards().filter(|other| *other != CONTROLLER_SHARD) {
+        shard.outbox.post(other, Mail::StartFacts(Arc::clone(&facts)));
+    }
+    shard.set_start_facts(facts);
     for directory in shard.settings.directories() {
         remove_deleted(shard, directory).await.map_err(|error| failed(directory, "could not be tidied up", &error))?;
     }
@@ -237,6 +242,7 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
         }
     }
     shard.sys.spawn("tell", log_stats_on_signal(Rc::clone(shard)));
+    services.node().checkpoint_writer.note_logs_opened();
     shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services)));
     let config = &shard.settings.config;
     for listener in (0..config.listeners.len()).filter(|listener| config.key_source(*listener).is_some()) {

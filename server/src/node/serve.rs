@@ -8,9 +8,9 @@ use super::log_stats::log_stats;
 use crate::connection::table::Connections;
 use crate::shard::ShardSys;
 use crate::shard::calls::{
-    AlterPartition, Call, Charge, DeleteLogs, DeleteRecords, EpochEnds, Group, List, ListGroups, ListTransactions,
-    LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys, Reply, Segments, ServingCall, TakeTokenKeys,
-    Transaction, WriteMarkers,
+    AlterPartition, AwaitLogs, Call, Charge, DeleteLogs, DeleteRecords, EpochEnds, Group, List, ListGroups,
+    ListTransactions, LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys, Reply, Segments, ServingCall,
+    TakeTokenKeys, Transaction, WriteMarkers,
 };
 use crate::shard::errors::ChangeError;
 use crate::storage::cleanup::retention::delete_records;
@@ -54,6 +54,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, call: Call) ->
             all_of(deleted.collect()).await
         },
         Producers(Producers(keys)) => keys.into_iter().map(|key| producers(shard.partitions.get(key))).collect(),
+        AwaitLogs(AwaitLogs(keys)) => shard.partitions.count_failed_openings(&keys).await,
 
         WriteMarkers(WriteMarkers(items, deadline)) => services.coordination.write_markers(items, deadline).await,
         Group(Group(call)) => services.coordination.serve_group(*call).await,

@@ -14,7 +14,7 @@
 //!
 //! A deletion does not write the files, because they list all partitions.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
@@ -27,7 +27,7 @@ use crate::shard::errors::CheckpointError;
 use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{self, CheckpointOffsets, LogName, LowerEntries};
-use crate::task_sync::{GroupCommit, Mutex};
+use crate::task_sync::{GroupCommit, Mutex, Signal};
 
 /// The state of the checkpoint files, on shard 0.
 pub(crate) struct CheckpointWriter<S: ShardSys> {
@@ -38,12 +38,21 @@ pub(crate) struct CheckpointWriter<S: ShardSys> {
     writes: GroupCommit,
     /// The highest offset that any file may have for a partition; 0 if it is missing.
     highest: RefCell<BTreeMap<LogName, Offset>>,
+    /// The start has opened its logs. A write before that would drop the entries of the others.
+    are_logs_opened: Cell<bool>,
+    logs_opened: Signal,
 }
 
 impl<S: ShardSys> CheckpointWriter<S> {
     pub(super) fn new(shard: &Rc<Shard<S>>) -> Self {
-        let (mutex, writes, highest) = Default::default();
-        Self { shard: Rc::clone(shard), mutex, writes, highest }
+        let (mutex, writes, highest, are_logs_opened, logs_opened) = Default::default();
+        Self { shard: Rc::clone(shard), mutex, writes, highest, are_logs_opened, logs_opened }
+    }
+
+    /// Lets [`write`](Self::write) proceed.
+    pub(crate) fn note_logs_opened(&self) {
+        self.are_logs_opened.set(true);
+        self.logs_opened.raise();
     }
 
     /// Notes offsets that the files have, or are about to get.
@@ -60,6 +69,9 @@ impl<S: ShardSys> CheckpointWriter<S> {
 
     /// Checkpoints the offsets of all logs. On success, the durable offsets are at least as new as this call.
     pub(crate) async fn write(&self) -> Result<(), CheckpointError> {
+        while !self.are_logs_opened.get() {
+            self.logs_opened.next().await;
+        }
         self.writes.share(|| self.gather_and_write()).await
     }
 

@@ -9,11 +9,13 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use super::Services;
+use super::log_opening::Opened;
 use super::slow_logs::while_progressing;
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, Topic};
 use crate::shard::ShardSys;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::storage::files::directory::{remove_tree, retire_refused};
+use crate::storage::recovery::refusal::is_refusal;
 use crate::storage::{PartitionKey, PartitionLog};
 
 const LOGGER: &str = "corelane_server::shard::log_deletion";
@@ -27,7 +29,19 @@ struct Deletion<S: ShardSys> {
 
 enum Files<S: ShardSys> {
     Open(Rc<PartitionLog<S>>),
-    Refused { root: PathBuf, topic: String },
+    Refused {
+        root: PathBuf,
+        topic: String,
+    },
+    /// The log could not be created. The next topic of its name, or the next start, puts its remains aside.
+    Unopened,
+}
+
+impl<S: ShardSys> Files<S> {
+    fn refused(catalog: &Catalog, directory_index: usize, topic: &Topic) -> Self {
+        let root = catalog.start.directories.0[directory_index].path.clone();
+        Self::Refused { root, topic: topic.image.name.to_string() }
+    }
 }
 
 impl<S: ShardSys> Services<S> {
@@ -40,19 +54,23 @@ impl<S: ShardSys> Services<S> {
     }
 
     fn begin_deletion(&self, before: &Catalog, key: PartitionKey) -> Option<Deletion<S>> {
-        let (log, start) = (self.shard.partitions.remove(key)?, &before.start);
+        let (log, start) = (self.shard.partitions.remove(key), &before.start);
+        if self.shard.partitions.end_opening(key) {
+            // The task that opens the log calls `delete_late`.
+            self.shard.partitions.deletions.begin(key);
+            start.names_in_deletion.add(before.topic_by_id(key.topic)?.partition_name(key.index));
+            return None;
+        }
         start.refused_logs.remove(&key);
-        let (name, files) = match log {
+        let (name, files) = match log? {
             Ok(log) => {
                 self.give_up_roles(&log);
-                self.shard.directories[start.directories.index_of(&log)].remove_log();
-                log.close_as_deleted();
-                (log.name.clone(), Files::Open(log))
+                (log.name.clone(), self.close_files(log))
             }
             // The next topic of that name would be refused for the same files.
             Err(UnopenedLog { directory_index, cause: OpenFailure::Content }) => {
-                let (topic, root) = (before.topic_by_id(key.topic)?, start.directories.0[directory_index].path.clone());
-                (topic.partition_name(key.index), Files::Refused { root, topic: topic.image.name.to_string() })
+                let topic = before.topic_by_id(key.topic)?;
+                (topic.partition_name(key.index), Files::refused(before, directory_index, topic))
             }
             Err(_) => return None,
         };
@@ -61,12 +79,32 @@ impl<S: ShardSys> Services<S> {
         Some(Deletion { key, name, files })
     }
 
+    /// Deletes a log that left the shard while it was being opened.
+    pub(super) fn delete_late(self: &Rc<Self>, key: PartitionKey, topic: &Topic, opened: Opened<S>) {
+        let files = match opened {
+            Ok(log) => self.close_files(log),
+            Err((directory_index, error)) if is_refusal(&error) => {
+                Files::refused(&self.shard.catalog(), directory_index, topic)
+            }
+            Err(_) => Files::Unopened,
+        };
+        let name = topic.partition_name(key.index);
+        self.shard.sys.spawn("deletions", Rc::clone(self).delete(Deletion { key, name, files }));
+    }
+
+    fn close_files(&self, log: Rc<PartitionLog<S>>) -> Files<S> {
+        self.shard.directories[self.shard.catalog().start.directories.index_of(&log)].remove_log();
+        log.close_as_deleted();
+        Files::Open(log)
+    }
+
     async fn delete(self: Rc<Self>, Deletion { key, name, files }: Deletion<S>) {
         // Order: a change of role may still replace a file by its path.
         self.shard.partitions.role_changes.ended(&key).await;
         let renamed = match files {
             Files::Open(log) => Some(log.retire().await),
             Files::Refused { root, topic } => retire_refused(&self.shard.sys, &root, &topic, key).await.transpose(),
+            Files::Unopened => None,
         };
         self.shard.catalog().start.names_in_deletion.remove(&name);
         self.shard.partitions.deletions.end(key);

@@ -1,32 +1,25 @@
 //! Keeps the logs of a shard in step with the metadata: opens those that are new, removes those that are gone.
 
 use std::io;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::limits::LOGS_AT_ONCE_MAX;
 use corelane_core::log::PreviousRun;
 use corelane_core::log::names::PartitionDirectory;
 use corelane_core::metadata::MetadataDelta;
-use corelane_core::protocol::{ErrorCode, KafkaString};
+use corelane_core::protocol::KafkaString;
 
 use super::Services;
-use super::checkpoint_writer::lower_entries;
 use crate::catalog::{Catalog, Topic};
-use crate::error_hints::{WithRemedy, lacks_descriptors};
 use crate::shard::ShardSys;
-use crate::shard::calls::LowerCheckpoints;
 use crate::shard::errors::CloseError;
-use crate::shard::partitions::{OpenFailure, UnopenedLog};
-use crate::shard::topology::{CONTROLLER_SHARD, owner_of};
+use crate::shard::partitions::OpenFailure;
+use crate::shard::topology::owner_of;
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
-use crate::storage::recovery::open::{self, OpenOptions};
-use crate::storage::recovery::refusal::{self, is_refusal, log_refusal};
-use crate::storage::transactions::verification::VerifyWithCoordinator;
-use crate::storage::{OnProgress, PartitionKey, PartitionLog};
+use crate::storage::recovery::refusal;
+use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::all_of;
-
-const LOGGER: &str = "corelane_server::shard::metadata_updates";
 
 impl<S: ShardSys> Services<S> {
     /// Deletes the logs that are gone in a new state of the metadata, ahead of [`apply`](Self::apply).
@@ -36,7 +29,7 @@ impl<S: ShardSys> Services<S> {
     }
 
     /// Applies new metadata: opens or creates new partitions, deletes removed ones, and only then publishes the catalog
-    /// to requests. Handles only the changes in `delta`.
+    /// to requests. Handles only the changes in `delta`. A log on a slow disk is opened or deleted afterwards.
     pub(crate) async fn apply(self: &Rc<Self>, catalog: Arc<Catalog>, delta: &Arc<MetadataDelta>) {
         let _guard = self.publishing.lock().await;
         let before = self.shard.catalog();
@@ -44,12 +37,7 @@ impl<S: ShardSys> Services<S> {
         let (gone, new) = self.gone_and_new(&catalog, delta);
         self.delete_logs(&before, gone).await;
         self.apply_settings(&before, &catalog, delta);
-        let unopened = &self.shard.partitions.unopened_logs;
-        unopened.set(new.len());
-        for part in new.chunks(LOGS_AT_ONCE_MAX) {
-            self.open_logs(&catalog, part).await;
-            unopened.set(unopened.get() - part.len());
-        }
+        self.open_logs(&catalog, &new).await;
         let roles = if self.shard.is_in_cluster() { self.changed_roles(&before, &catalog, delta) } else { Vec::new() };
         let may_have_settings =
             !Arc::ptr_eq(&before.broker, &catalog.broker) || before.image.features != catalog.image.features;
@@ -108,6 +96,7 @@ impl<S: ShardSys> Services<S> {
                     None => gone.extend((self.shard.owner_of(key) == self.shard.sys.shard()).then_some(key)),
                     Some(_) if owner_of(catalog, key, self.shard.sys.shards()) != self.shard.sys.shard() => {}
                     Some(_) if self.shard.partitions.open_failure(key) == Some(OpenFailure::Content) => {}
+                    Some(_) if self.shard.partitions.is_being_opened(key) => {}
                     Some(topic) if self.shard.partitions.get(key).is_none() => new.push((key, Arc::clone(topic))),
                     Some(_) => {}
                 }
@@ -127,13 +116,7 @@ impl<S: ShardSys> Services<S> {
             }
             for (index, _) in topic.image.partitions() {
                 if let Some(log) = self.shard.partitions.get(PartitionKey { topic: topic.image.id, index }) {
-                    if is_tiered {
-                        log.refuse(&refusal::tiered_storage());
-                        self.give_up_roles(&log);
-                        catalog.start.refused_logs.add(log.key);
-                    } else {
-                        log.set_settings(topic.settings.log.clone());
-                    }
+                    self.apply_topic_settings(catalog, topic, &log);
                 }
             }
         };
@@ -144,169 +127,27 @@ impl<S: ShardSys> Services<S> {
         }
     }
 
-    /// Opens or creates the logs of partitions at the same time, and serves them. Requests for a log that cannot be
-    /// opened are refused, and the broker logs the cause.
-    async fn open_logs(self: &Rc<Self>, catalog: &Catalog, partitions: &[(PartitionKey, Arc<Topic>)]) {
-        let opened = all_of(partitions.iter().map(|(key, topic)| self.open_log(catalog, *key, topic)).collect()).await;
-        let mut logs = Vec::new();
-        for ((key, topic), log) in partitions.iter().zip(opened) {
-            match log {
-                Ok(log) => logs.push(log),
-                Err((directory_index, error)) => {
-                    self.log_not_opened(*key, &topic.partition_name(key.index), directory_index, &error)
-                }
-            }
-        }
-        let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
-        let ends = logs.iter().map(|log| ((log.topic.clone(), log.key.index), end_of(log))).collect();
-        // One call for all of them is enough, unless it fails.
-        if self.shard.call(CONTROLLER_SHARD, LowerCheckpoints(ends)).await.is_err() {
-            all_of(logs.iter().map(PartitionLog::lower_checkpoints_or_pause).collect()).await;
-        }
-        for log in logs {
-            let had_failed = self.shard.partitions.opened(Rc::clone(&log));
-            if had_failed {
-                tracing::warn!(target: LOGGER, partition = %log.name, "log opened after all");
-            }
-        }
-    }
-
-    /// An error comes with the index of the data directory.
-    async fn open_log(
-        self: &Rc<Self>,
-        catalog: &Catalog,
-        key: PartitionKey,
-        topic: &Topic,
-    ) -> Result<Rc<PartitionLog<S>>, (usize, io::Error)> {
-        let node = self.shard.settings.config.node_id;
-        let wanted = topic.image.partition(key.index).and_then(|partition| {
-            let replica = partition.replicas.iter().position(|id| *id == node)?;
-            partition.directories.get(replica).copied()
-        });
-        let (directories, name) = (&catalog.start.directories, topic.partition_name(key.index));
-        if catalog.start.names_in_deletion.contains(&name) {
-            let message = "the log of a deleted topic still has this name; the broker tries again each second";
-            return Err((0, io::Error::new(io::ErrorKind::ResourceBusy, message)));
-        }
-        let directory_index = directories.choose(&self.shard.sys, &self.shard.directories, &name, wanted).await?;
+    pub(super) fn apply_topic_settings(&self, catalog: &Catalog, topic: &Topic, log: &Rc<PartitionLog<S>>) {
         if topic.settings.is_tiered {
-            return Err((directory_index, refusal::tiered_storage()));
-        }
-        let (directory, of_shard) = (&directories.0[directory_index], &self.shard.directories[directory_index]);
-        let (root, root_syncs) = (&directory.path, &of_shard.syncs);
-        let was_tried = self.shard.partitions.open_failure(key).is_some();
-        // The last attempt may have failed to sync the new directory's name, and `open` assumes that an existing one is
-        // durable.
-        if was_tried {
-            root_syncs
-                .share(|| self.shard.sys.sync_directory(root.clone()))
-                .await
-                .map_err(|error| (directory_index, error))?;
-        }
-        of_shard.add_log();
-        let weak = Rc::downgrade(&self.fetches);
-        let notify = Rc::new(move |watch| {
-            if let Some(fetches) = weak.upgrade() {
-                fetches.log_changed(watch);
-            }
-        });
-        let weak = Rc::downgrade(&self.coordination);
-        let verify_with_coordinator: VerifyWithCoordinator = Rc::new(move |verification, partition| {
-            let coordination = weak.upgrade();
-            Box::pin(async move {
-                match coordination {
-                    Some(coordination) => coordination.verify_partition(verification, partition).await,
-                    None => Err(ErrorCode::NOT_COORDINATOR),
-                }
-            })
-        });
-        let options = OpenOptions {
-            root,
-            root_syncs,
-            topic: &topic.image.name,
-            key,
-            settings: topic.settings.log.clone(),
-            leadership: catalog.leadership(key),
-            node: self.shard.settings.config.node_id,
-            checkpoints: &directory.checkpoints,
-            is_cache: false,
-            lower_entries: lower_entries(&self.shard),
-            stages: Rc::clone(&self.shard.counters.stages),
-            traffic: self.shard.counters.traffic.of(key.topic),
-            may_use_direct_io: self.shard.settings.config.append_engine.goes_past_the_cache(),
-            write_batcher: Rc::clone(&self.shard.write_batcher),
-            open_files: Rc::clone(&self.shard.open_files),
-            notify,
-            verify_with_coordinator,
-            on_progress: self.shard.is_in_cluster().then(|| self.on_progress()),
-        };
-        open::open(&self.shard.sys, options)
-            .await
-            .inspect_err(|_| of_shard.remove_log())
-            .map_err(|error| (directory_index, error))
-    }
-
-    /// Records the failure and logs it once. The open is retried every second, unless the log's content is refused.
-    fn log_not_opened(&self, key: PartitionKey, name: &str, directory_index: usize, error: &io::Error) {
-        self.shard.open_files.close_files_after(error);
-        let cause = match error {
-            error if is_refusal(error) => OpenFailure::Content,
-            error if lacks_descriptors(error) => OpenFailure::Busy,
-            // Our own error for a name in deletion. EBUSY from the system is a failure of the device.
-            error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
-            _ => OpenFailure::Device,
-        };
-        let is_first = self.shard.partitions.not_opened(key, UnopenedLog { directory_index, cause });
-        if cause == OpenFailure::Content {
-            log_refusal(name, error);
-            self.shard.catalog().start.refused_logs.add(key);
-        } else if is_first {
-            let error = WithRemedy(error);
-            tracing::error!(target: LOGGER, partition = %name, %error, "log could not be opened");
-        }
-    }
-
-    /// Returns the callback that a log calls when its local end advances.
-    fn on_progress(self: &Rc<Self>) -> OnProgress {
-        let weak: Weak<Self> = Rc::downgrade(self);
-        Rc::new(move |key| {
-            if let Some(this) = weak.upgrade()
-                && let Some(log) = this.shard.partitions.get(key)
-            {
-                this.leading.advance(&log);
-            }
-        })
-    }
-
-    /// Retries the logs that could not be opened.
-    pub(crate) async fn open_unopened(self: &Rc<Self>) {
-        if self.shard.partitions.open_failures().iter().all(|log| log.cause == OpenFailure::Content) {
-            return;
-        }
-        let _guard = self.publishing.lock().await;
-        if self.shard.stopping.get() {
-            return;
-        }
-        let catalog = self.shard.catalog();
-        let unopened = self.shard.partitions.unopened().into_iter();
-        let unopened = unopened.filter(|key| self.shard.partitions.open_failure(*key) != Some(OpenFailure::Content));
-        let unopened = unopened.filter_map(|key| Some((key, Arc::clone(catalog.topic_by_id(key.topic)?))));
-        let unopened: Vec<_> = unopened.collect();
-        for one in unopened.chunks(1) {
-            self.open_logs(&catalog, one).await;
-        }
-        if self.shard.is_in_cluster() {
-            self.change_roles(&unopened.iter().map(|(key, _)| *key).collect::<Vec<_>>()).await;
+            log.refuse(&refusal::tiered_storage());
+            self.give_up_roles(log);
+            catalog.start.refused_logs.add(log.key);
         } else {
-            unopened.iter().for_each(|(key, topic)| self.start_coordinator(*key, topic));
+            log.set_settings(topic.settings.log.clone());
         }
     }
 
     pub(crate) async fn close_logs(&self) -> Result<Vec<CheckpointOffsets>, CloseError> {
-        // Wait for logs that are being opened.
-        let _guard = self.publishing.lock().await;
+        let _guard = loop {
+            // Order: a log that is opened late needs the mutex, also if it was deleted meanwhile.
+            self.shard.partitions.openings_ended().await;
+            self.shard.partitions.deletions.all_ended().await;
+            let guard = self.publishing.lock().await;
+            if self.shard.partitions.opening_count() == 0 && self.shard.partitions.deletions.is_empty() {
+                break guard;
+            }
+        };
         self.shard.partitions.role_changes.all_ended().await;
-        self.shard.partitions.deletions.all_ended().await;
         let logs = self.shard.partitions.all();
         self.shard.open_files.close_unneeded();
         // A log that is fenced or refused must not keep the others from being synced.

@@ -6,6 +6,7 @@
 pub(crate) mod checkpoint_writer;
 pub(crate) mod housekeeping;
 mod log_deletion;
+mod log_opening;
 mod metadata_updates;
 pub(crate) mod node;
 mod role_changes;

@@ -8,8 +8,21 @@ use corelane_core::limits::{LOGS_AT_ONCE_MAX, SLOW_LOG_WAIT_MS_MAX};
 use crate::sys::Sys;
 use crate::task_sync::{Either, all_of, first_of};
 
-/// Runs `work` for each item, in order and several at a time. Returns when all have ended, or when none has ended for
-/// [`SLOW_LOG_WAIT_MS_MAX`]. The rest then continues in a background task.
+/// Runs `work` for each item, in order and several at a time.
+pub(super) async fn for_each_log<T, F: Future<Output = ()>>(items: Vec<T>, work: impl Fn(T) -> F) {
+    let workers = items.len().min(LOGS_AT_ONCE_MAX);
+    let items = RefCell::new(items.into_iter());
+    let next = || items.borrow_mut().next();
+    let worker = |_| async {
+        while let Some(item) = next() {
+            work(item).await;
+        }
+    };
+    all_of((0..workers).map(worker).collect()).await;
+}
+
+/// As [`for_each_log`], but also returns when no item has ended for [`SLOW_LOG_WAIT_MS_MAX`]. The rest then continues
+/// in a background task.
 pub(crate) async fn while_progressing<S: Sys, T: 'static, F: Future<Output = ()> + 'static>(
     sys: &S,
     name: &'static str,
@@ -19,16 +32,11 @@ pub(crate) async fn while_progressing<S: Sys, T: 'static, F: Future<Output = ()>
     let progressed_at = Rc::new(Cell::new(sys.now()));
     let (clock, noted) = (sys.clone(), Rc::clone(&progressed_at));
     let mut all = Box::pin(async move {
-        let workers = items.len().min(LOGS_AT_ONCE_MAX);
-        let items = RefCell::new(items.into_iter());
-        let next = || items.borrow_mut().next();
-        let worker = |_| async {
-            while let Some(item) = next() {
-                work(item).await;
-                noted.set(clock.now());
-            }
+        let timed = |item| async {
+            work(item).await;
+            noted.set(clock.now());
         };
-        all_of((0..workers).map(worker).collect()).await;
+        for_each_log(items, timed).await;
     });
     let deadline = || progressed_at.get().plus_ms(SLOW_LOG_WAIT_MS_MAX);
     while sys.now() < deadline() {

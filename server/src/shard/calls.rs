@@ -41,7 +41,7 @@ use corelane_core::typed_request::TypedRequest;
 use super::ShardSys;
 use super::errors::{Changed, CheckpointError, CloseError};
 use super::notices::{Notice, Subscribe};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, StartFacts};
 use crate::outbox::Outbox;
 use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestPool;
@@ -73,6 +73,8 @@ pub enum Mail<File, Socket> {
     CloseFiles,
     /// The memory for large requests that all shards share.
     RequestPool(Arc<RequestPool>),
+    /// The facts of the start. They come before the first catalog.
+    StartFacts(Arc<StartFacts>),
     /// A call, and the number that its reply will carry.
     Call(Ticket, Call),
     /// The reply to the call of that number.
@@ -153,6 +155,8 @@ calls! { <File>
     WriteMarkers(Vec<MarkerItem>, Option<Monotonic>) -> Vec<Result<(), ErrorCode>>;
     /// Lists the active producers of partitions; `None` for a partition that is not here.
     Producers(Vec<PartitionKey>) -> Vec<Option<Vec<ActiveProducer>>>;
+    /// Waits for those of these logs that are being opened. Returns the number of logs that are not open then.
+    AwaitLogs(Vec<PartitionKey>) -> usize;
 
     /// Sends a request to the coordinator of a group. The reply may take minutes.
     Group(Box<GroupCall>) -> Box<group::Answer>;

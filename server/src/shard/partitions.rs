@@ -1,6 +1,6 @@
 //! The partitions that a shard owns: their logs, and appends to them.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use crate::catalog::{Catalog, StartFacts};
 use crate::storage::append::{AppendError, AppendItem, AppendResult, Incoming};
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::{PartitionKey, PartitionLog};
-use crate::task_sync::{InProgress, all_until};
+use crate::task_sync::{InProgress, Signal, all_until};
 
 /// The checkpoint offsets of a log, with the index of its data directory.
 fn checkpoint_offsets_of<S: ShardSys>(start: &StartFacts, log: &PartitionLog<S>) -> CheckpointOffsets {
@@ -47,8 +47,9 @@ pub(crate) struct Partitions<S: ShardSys> {
     pub(crate) role_changes: InProgress<PartitionKey>,
     /// Deleted logs whose directories are not renamed yet.
     pub(crate) deletions: InProgress<PartitionKey>,
-    /// The number of logs that must still be opened for the metadata update in progress.
-    pub(crate) unopened_logs: Cell<usize>,
+    /// Partitions whose logs are being opened, and are still wanted. The value is the log once it is open.
+    openings: RefCell<BTreeMap<PartitionKey, Option<Rc<PartitionLog<S>>>>>,
+    opening_ended: Signal,
 }
 
 impl<S: ShardSys> Default for Partitions<S> {
@@ -58,7 +59,8 @@ impl<S: ShardSys> Default for Partitions<S> {
             unopened: RefCell::default(),
             role_changes: InProgress::default(),
             deletions: InProgress::default(),
-            unopened_logs: Cell::new(0),
+            openings: RefCell::default(),
+            opening_ended: Signal::default(),
         }
     }
 }
@@ -73,6 +75,7 @@ impl<S: ShardSys> Partitions<S> {
     pub(crate) fn served(&self, key: PartitionKey) -> Result<Rc<PartitionLog<S>>, ErrorCode> {
         self.get(key).ok_or_else(|| match self.unopened.borrow().contains_key(&key) {
             true => ErrorCode::KAFKA_STORAGE_ERROR,
+            false if self.is_being_opened(key) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
             false => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         })
     }
@@ -80,6 +83,51 @@ impl<S: ShardSys> Partitions<S> {
     /// All logs that are open.
     pub(crate) fn all(&self) -> Vec<Rc<PartitionLog<S>>> {
         self.logs.borrow().values().cloned().collect()
+    }
+
+    pub(crate) fn begin_opening(&self, key: PartitionKey) {
+        self.openings.borrow_mut().insert(key, None);
+    }
+
+    /// Notes a log that is open and not served yet, so that checkpoints get its offsets.
+    pub(crate) fn note_unserved(&self, log: &Rc<PartitionLog<S>>) {
+        if let Some(opening) = self.openings.borrow_mut().get_mut(&log.key) {
+            *opening = Some(Rc::clone(log));
+        }
+    }
+
+    /// Returns whether the log was being opened.
+    pub(crate) fn end_opening(&self, key: PartitionKey) -> bool {
+        let was_begun = self.openings.borrow_mut().remove(&key).is_some();
+        if was_begun {
+            self.opening_ended.raise();
+        }
+        was_begun
+    }
+
+    pub(crate) fn is_being_opened(&self, key: PartitionKey) -> bool {
+        self.openings.borrow().contains_key(&key)
+    }
+
+    pub(crate) fn opening_count(&self) -> usize {
+        self.openings.borrow().len()
+    }
+
+    /// Waits until no log is being opened.
+    pub(crate) async fn openings_ended(&self) {
+        while self.opening_count() > 0 {
+            self.opening_ended.next().await;
+        }
+    }
+
+    /// Waits for those of these logs that are being opened, and counts the logs that are not open then.
+    pub(crate) async fn count_failed_openings(&self, keys: &[PartitionKey]) -> usize {
+        for key in keys {
+            while self.is_being_opened(*key) {
+                self.opening_ended.next().await;
+            }
+        }
+        keys.iter().filter(|key| self.get(**key).is_none()).count()
     }
 
     /// Adds a log that was opened. Returns whether an earlier attempt had failed.
@@ -119,8 +167,9 @@ impl<S: ShardSys> Partitions<S> {
     /// start, because entries that are not written again are lost.
     pub(crate) fn checkpoint_offsets(&self, catalog: &Catalog) -> Vec<CheckpointOffsets> {
         let start = &catalog.start;
-        let unopened = self.unopened.borrow();
-        let unopened = unopened.iter().filter_map(|(key, log)| {
+        let (logs, openings, unopened) = (self.logs.borrow(), self.openings.borrow(), self.unopened.borrow());
+        let unopened = unopened.iter().filter(|(key, _)| !matches!(openings.get(key), Some(Some(_))));
+        let unopened = unopened.filter_map(|(key, log)| {
             let name = &catalog.topic_by_id(key.topic)?.image.name;
             let mut known = start.directories.of_partitions().filter(|(_, it)| it.checkpoints.has(name, key.index));
             let (directory, availability) = match log.cause {
@@ -131,7 +180,8 @@ impl<S: ShardSys> Partitions<S> {
                 start.directories.0.get(directory)?.checkpoints.checkpoint_offsets(name, key.index, availability);
             Some(CheckpointOffsets { directory, ..checkpoint_offsets })
         });
-        self.logs.borrow().values().map(|log| checkpoint_offsets_of(start, log)).chain(unopened).collect()
+        let open = logs.values().chain(openings.values().flatten());
+        open.map(|log| checkpoint_offsets_of(start, log)).chain(unopened).collect()
     }
 
     /// Appends batches, and returns one result for each. The first poll puts them into the queues of their partitions.

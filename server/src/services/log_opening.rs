@@ -1,0 +1,287 @@
+//! Opens or creates the logs that a shard gets.
+//!
+//! The start waits for every log. Any later publication of metadata waits only [a while](super::slow_logs). A log that
+//! takes longer is opened late, in the background:
+//!
+//! | the log is | on disk | requests for it | newer metadata |
+//! | --- | --- | --- | --- |
+//! | being opened | any part of a new directory, which a start completes | get NOT_LEADER_OR_FOLLOWER | passes it by |
+//! | deleted meanwhile | the same | do not find it | opens no other log of its name |
+//! | open | its directory | are served once it has the settings and the role of the newest metadata | |
+//! | open, and deleted meanwhile | its directory, until that is renamed | do not find it | gets the name after the rename |
+
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use corelane_core::limits::LOGS_AT_ONCE_MAX;
+use corelane_core::protocol::ErrorCode;
+
+use super::Services;
+use super::checkpoint_writer::lower_entries;
+use super::slow_logs::{for_each_log, while_progressing};
+use crate::catalog::{Catalog, Topic};
+use crate::error_hints::{WithRemedy, lacks_descriptors};
+use crate::metadata::publication;
+use crate::shard::ShardSys;
+use crate::shard::calls::LowerCheckpoints;
+use crate::shard::partitions::{OpenFailure, UnopenedLog};
+use crate::shard::topology::CONTROLLER_SHARD;
+use crate::storage::recovery::open::{self, OpenOptions};
+use crate::storage::recovery::refusal::{self, is_refusal, log_refusal};
+use crate::storage::transactions::verification::VerifyWithCoordinator;
+use crate::storage::{OnProgress, PartitionKey, PartitionLog};
+use crate::task_sync::all_of;
+
+const LOGGER: &str = "corelane_server::shard::metadata_updates";
+
+/// A log, or the index of its data directory and why it could not be opened.
+pub(super) type Opened<S> = Result<Rc<PartitionLog<S>>, (usize, io::Error)>;
+
+/// The logs that one state of the metadata brings.
+struct NewLogs<S: ShardSys> {
+    catalog: Arc<Catalog>,
+    /// Attempts that have ended. They are completed together, because each may have to rewrite the checkpoint files.
+    ended: RefCell<Vec<Attempt<S>>>,
+    /// The publication no longer waits.
+    is_late: Cell<bool>,
+}
+
+struct Attempt<S: ShardSys> {
+    key: PartitionKey,
+    topic: Arc<Topic>,
+    opened: Opened<S>,
+}
+
+impl<S: ShardSys> Services<S> {
+    /// Opens or creates the logs of partitions, and serves them. Requests for a log that cannot be opened are refused,
+    /// and the broker logs the cause. The caller holds the mutex of publications, and gives the logs their roles.
+    pub(super) async fn open_logs(self: &Rc<Self>, catalog: &Arc<Catalog>, partitions: &[(PartitionKey, Arc<Topic>)]) {
+        let wanted: Vec<_> =
+            partitions.iter().filter(|(key, topic)| self.begin_opening(catalog, *key, topic)).collect();
+        if wanted.is_empty() {
+            return;
+        }
+        let new =
+            Rc::new(NewLogs { catalog: Arc::clone(catalog), ended: RefCell::default(), is_late: Cell::new(false) });
+        let (sys, items) = (&self.shard.sys, wanted.iter().copied().cloned().collect());
+        let (this, shared) = (Rc::clone(self), Rc::clone(&new));
+        let are_awaited = Rc::new(Cell::new(true));
+        let gathers = Rc::clone(&are_awaited);
+        let open = move |(key, topic): (PartitionKey, Arc<Topic>)| {
+            let (this, new, gathers) = (Rc::clone(&this), Rc::clone(&shared), Rc::clone(&gathers));
+            async move {
+                let opened = this.open_log(&new.catalog, key, &topic).await;
+                opened.iter().for_each(|log| this.shard.partitions.note_unserved(log));
+                new.ended.borrow_mut().push(Attempt { key, topic, opened });
+                if !gathers.get() || new.ended.borrow().len() >= LOGS_AT_ONCE_MAX {
+                    this.complete(new).await;
+                }
+            }
+        };
+        if publication::is_first(&self.shard) {
+            for_each_log(items, open).await;
+            return Rc::clone(self).complete(new).await;
+        }
+        while_progressing(sys, "openings", items, open).await;
+        are_awaited.set(false);
+        let this = Rc::clone(self);
+        while_progressing(sys, "openings", vec![Rc::clone(&new)], move |new| Rc::clone(&this).complete(new)).await;
+        new.is_late.set(true);
+        let mut late = wanted.iter().filter(|(key, _)| self.shard.partitions.is_being_opened(*key));
+        if let Some((key, topic)) = late.next() {
+            let (partition, others) = (topic.partition_name(key.index), late.count());
+            tracing::warn!(target: LOGGER, %partition, others, "log is slow to open; it is served once it is open");
+        }
+    }
+
+    /// Returns false if the log of a deleted topic still has the name.
+    fn begin_opening(&self, catalog: &Catalog, key: PartitionKey, topic: &Topic) -> bool {
+        let name = topic.partition_name(key.index);
+        if catalog.start.names_in_deletion.contains(&name) {
+            let message = "the log of a deleted topic still has this name; the broker tries again each second";
+            self.log_not_opened(key, &name, 0, &io::Error::new(io::ErrorKind::ResourceBusy, message));
+            return false;
+        }
+        self.shard.partitions.begin_opening(key);
+        true
+    }
+
+    /// Serves the logs whose attempts have ended.
+    async fn complete(self: Rc<Self>, new: Rc<NewLogs<S>>) {
+        let attempts = new.ended.take();
+        self.lower_checkpoints(attempts.iter().filter_map(|attempt| attempt.opened.as_ref().ok()).collect()).await;
+        if !new.is_late.get() {
+            return attempts.iter().for_each(|attempt| self.note_attempt(attempt));
+        }
+        let guard = self.publishing.lock().await;
+        let (catalog, mut kept) = (self.shard.catalog(), Vec::new());
+        for attempt in attempts {
+            let key = attempt.key;
+            match catalog.topic_by_id(key.topic).filter(|_| self.shard.partitions.is_being_opened(key)) {
+                Some(topic) => {
+                    self.note_attempt(&attempt);
+                    attempt.opened.iter().for_each(|log| self.apply_topic_settings(&catalog, topic, log));
+                    kept.push((key, Arc::clone(topic)));
+                }
+                None => self.delete_late(key, &attempt.topic, attempt.opened),
+            }
+        }
+        drop(guard);
+        self.take_first_roles(&kept).await;
+    }
+
+    async fn lower_checkpoints(&self, logs: Vec<&Rc<PartitionLog<S>>>) {
+        let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
+        let ends = logs.iter().map(|log| ((log.topic.clone(), log.key.index), end_of(log))).collect();
+        // One call for all of them is enough, unless it fails.
+        if !logs.is_empty() && self.shard.call(CONTROLLER_SHARD, LowerCheckpoints(ends)).await.is_err() {
+            all_of(logs.into_iter().map(PartitionLog::lower_checkpoints_or_pause).collect()).await;
+        }
+    }
+
+    fn note_attempt(&self, Attempt { key, topic, opened }: &Attempt<S>) {
+        self.shard.partitions.end_opening(*key);
+        match opened {
+            Ok(log) if self.shard.partitions.opened(Rc::clone(log)) => {
+                tracing::warn!(target: LOGGER, partition = %log.name, "log opened after all");
+            }
+            Ok(_) => {}
+            Err((directory_index, error)) => {
+                self.log_not_opened(*key, &topic.partition_name(key.index), *directory_index, error);
+            }
+        }
+    }
+
+    /// Gives logs their roles after the publication that brought them has ended.
+    async fn take_first_roles(self: &Rc<Self>, partitions: &[(PartitionKey, Arc<Topic>)]) {
+        if partitions.iter().any(|(key, _)| self.shard.partitions.get(*key).is_some()) {
+            self.shard.catalog().start.late_openings.fetch_add(1, Ordering::Release);
+        }
+        if self.shard.is_in_cluster() {
+            self.change_roles(&partitions.iter().map(|(key, _)| *key).collect::<Vec<_>>()).await;
+        } else if !self.shard.stopping.get() {
+            partitions.iter().for_each(|(key, topic)| self.start_coordinator(*key, topic));
+        }
+    }
+
+    /// Retries the logs that could not be opened.
+    pub(crate) async fn open_unopened(self: &Rc<Self>) {
+        let partitions = &self.shard.partitions;
+        if partitions.open_failures().iter().all(|log| log.cause == OpenFailure::Content) {
+            return;
+        }
+        for key in partitions.unopened() {
+            // The mutex is released after each log, so that a publication waits for one slow log at most.
+            let guard = self.publishing.lock().await;
+            let catalog = self.shard.catalog();
+            let is_due = partitions.open_failure(key).is_some_and(|cause| cause != OpenFailure::Content)
+                && !partitions.is_being_opened(key)
+                && !self.shard.stopping.get();
+            let Some(topic) = catalog.topic_by_id(key.topic).filter(|_| is_due) else { continue };
+            let one = [(key, Arc::clone(topic))];
+            self.open_logs(&catalog, &one).await;
+            drop(guard);
+            self.take_first_roles(&one).await;
+        }
+    }
+
+    async fn open_log(self: &Rc<Self>, catalog: &Catalog, key: PartitionKey, topic: &Topic) -> Opened<S> {
+        let node = self.shard.settings.config.node_id;
+        let wanted = topic.image.partition(key.index).and_then(|partition| {
+            let replica = partition.replicas.iter().position(|id| *id == node)?;
+            partition.directories.get(replica).copied()
+        });
+        let (directories, name) = (&catalog.start.directories, topic.partition_name(key.index));
+        let directory_index = directories.choose(&self.shard.sys, &self.shard.directories, &name, wanted).await?;
+        if topic.settings.is_tiered {
+            return Err((directory_index, refusal::tiered_storage()));
+        }
+        let (directory, of_shard) = (&directories.0[directory_index], &self.shard.directories[directory_index]);
+        let (root, root_syncs) = (&directory.path, &of_shard.syncs);
+        let was_tried = self.shard.partitions.open_failure(key).is_some();
+        // The last attempt may have failed to sync the new directory's name, and `open` assumes that an existing one is
+        // durable.
+        if was_tried {
+            root_syncs
+                .share(|| self.shard.sys.sync_directory(root.clone()))
+                .await
+                .map_err(|error| (directory_index, error))?;
+        }
+        of_shard.add_log();
+        let weak = Rc::downgrade(&self.fetches);
+        let notify = Rc::new(move |watch| {
+            if let Some(fetches) = weak.upgrade() {
+                fetches.log_changed(watch);
+            }
+        });
+        let weak = Rc::downgrade(&self.coordination);
+        let verify_with_coordinator: VerifyWithCoordinator = Rc::new(move |verification, partition| {
+            let coordination = weak.upgrade();
+            Box::pin(async move {
+                match coordination {
+                    Some(coordination) => coordination.verify_partition(verification, partition).await,
+                    None => Err(ErrorCode::NOT_COORDINATOR),
+                }
+            })
+        });
+        let options = OpenOptions {
+            root,
+            root_syncs,
+            topic: &topic.image.name,
+            key,
+            settings: topic.settings.log.clone(),
+            leadership: catalog.leadership(key),
+            node: self.shard.settings.config.node_id,
+            checkpoints: &directory.checkpoints,
+            is_cache: false,
+            lower_entries: lower_entries(&self.shard),
+            stages: Rc::clone(&self.shard.counters.stages),
+            traffic: self.shard.counters.traffic.of(key.topic),
+            may_use_direct_io: self.shard.settings.config.append_engine.goes_past_the_cache(),
+            write_batcher: Rc::clone(&self.shard.write_batcher),
+            open_files: Rc::clone(&self.shard.open_files),
+            notify,
+            verify_with_coordinator,
+            on_progress: self.shard.is_in_cluster().then(|| self.on_progress()),
+        };
+        open::open(&self.shard.sys, options)
+            .await
+            .inspect_err(|_| of_shard.remove_log())
+            .map_err(|error| (directory_index, error))
+    }
+
+    /// Records the failure and logs it once. The open is retried every second, unless the log's content is refused.
+    fn log_not_opened(&self, key: PartitionKey, name: &str, directory_index: usize, error: &io::Error) {
+        self.shard.open_files.close_files_after(error);
+        let cause = match error {
+            error if is_refusal(error) => OpenFailure::Content,
+            error if lacks_descriptors(error) => OpenFailure::Busy,
+            // Our own error for a name in deletion. EBUSY from the system is a failure of the device.
+            error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
+            _ => OpenFailure::Device,
+        };
+        let is_first = self.shard.partitions.not_opened(key, UnopenedLog { directory_index, cause });
+        if cause == OpenFailure::Content {
+            log_refusal(name, error);
+            self.shard.catalog().start.refused_logs.add(key);
+        } else if is_first {
+            let error = WithRemedy(error);
+            tracing::error!(target: LOGGER, partition = %name, %error, "log could not be opened");
+        }
+    }
+
+    /// Returns the callback that a log calls when its local end advances.
+    fn on_progress(self: &Rc<Self>) -> OnProgress {
+        let weak: Weak<Self> = Rc::downgrade(self);
+        Rc::new(move |key| {
+            if let Some(this) = weak.upgrade()
+                && let Some(log) = this.shard.partitions.get(key)
+            {
+                this.leading.advance(&log);
+            }
+        })
+    }
+}
