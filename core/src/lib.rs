@@ -4,6 +4,7 @@
 //! random bits come in as arguments. Dependencies point one way: this crate decides, and the server performs.
 
 pub mod config;
+pub mod controller;
 pub mod coordinator;
 pub mod group;
 pub mod limits;

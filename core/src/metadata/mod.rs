@@ -4,11 +4,9 @@
 //! one direction: a decision reads an image and returns records, the records are appended and synced, and applying them
 //! gives the next image. There is no I/O here; the server performs the appends that [`MetadataLog`] returns.
 
-mod acls;
 mod apply;
 mod batches;
 mod broker;
-mod configs;
 mod control;
 mod delta;
 mod features;
@@ -16,7 +14,6 @@ mod follower;
 mod image;
 mod kept;
 mod metadata_log;
-mod placement;
 mod quorum_state;
 mod quotas;
 mod record_codec;
@@ -28,22 +25,20 @@ mod snapshot;
 mod snapshot_rules;
 mod tokens;
 mod topic_name;
-mod topics;
 mod usable_replicas;
 
-pub use acls::{create_acls, delete_acls};
 pub use apply::{ApplyError, apply};
 pub use batches::EncodeBatchError;
+pub(crate) use broker::METADATA_VERSION_WITH_ADDRESS_RANGES;
 pub use broker::{
     METADATA_VERSION, METADATA_VERSION_LEVEL, ProducerIdBlock, StartingBroker, allocate_producer_ids,
     bootstrap_records, formatted_records, register_broker,
 };
-pub use configs::{ConfigAlteration, ConfigOperation, alter_configs};
 pub use control::{ControlRecord, ControlRecordError, KRAFT_VERSION_DYNAMIC, Voter, VoterEndpoint};
 pub use delta::{MetadataDelta, TopicChange, Touched};
 pub use features::{
-    FeatureUpdate, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL,
-    UpgradeType, supported_features, unserved_groups, update_features,
+    GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL,
+    supported_features, unserved_groups,
 };
 pub use follower::{
     Followed, FollowerIdentity, LogChange, METADATA_VERSIONS, MetadataFollower, MetadataRequest, cluster_features,
@@ -54,17 +49,14 @@ pub use image::{
 };
 pub use metadata_log::{Append, LeadError, MetadataLog, NodeIdentity, ProposeError};
 pub use quorum_state::{QuorumState, QuorumStateError};
-pub use quotas::{AlteredQuotas, alter_client_quotas, named_address};
+pub use quotas::named_address;
+pub(crate) use quotas::quota_record;
 pub use record_codec::{MetadataRecordError, decode_record, encode_record};
 pub use records::{BrokerId, MetadataRecord};
 pub use replay::{RecoveredMetadata, Replay, ReplayError, ReplayFault, ReplayedSegment};
-pub use scram::{alter_scram_credentials, scram_record};
+pub use scram::scram_record;
 pub use shared_map::SharedMap;
 pub use snapshot::{bootstrap_checkpoint, encode_snapshot, image_records, last_contained_timestamp, voters_snapshot};
 pub use snapshot_rules::{SinceSnapshot, SnapshotFile, SnapshotRules, SnapshottedSegment};
-pub use tokens::{TokenChange, change_token, may_renew};
+pub use tokens::may_renew;
 pub use topic_name::{METADATA_TOPIC_NAME, TopicNameError, check_topic_name, is_internal_topic};
-pub use topics::{
-    CreatedTopic, Decision, NewPartitions, NewTopic, TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete,
-    ValidateConfigs, auto_create_topics, create_partitions, create_topics, delete_topics,
-};

@@ -1,7 +1,7 @@
 //! Assigns the replicas and the first leader of a new partition.
 
-use super::image::{BrokerRegistration, MetadataImage, Partition, PartitionEpoch, directory};
 use crate::base::{LeaderEpoch, NodeId, Uuid};
+use crate::metadata::{BrokerRegistration, MetadataImage, Partition, PartitionEpoch, directory};
 use crate::protocol::{ApiError, ErrorCode};
 
 pub(super) struct Placement<'a> {

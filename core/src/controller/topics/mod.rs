@@ -8,13 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_protocol::records::RemoveTopicRecord;
 
-use super::image::{ConfigResource, ConfigResourceKind, MetadataImage, Partition, Topic};
 use super::placement::Placement;
-use super::records::MetadataRecord;
-use super::topic_name::{METADATA_TOPIC_NAME, check_topic_name};
 use crate::base::{PartitionIndex, TopicId, Uuid};
 use crate::config::InvalidTopicConfig;
 use crate::limits::{CONFIG_TEXT_BYTES_MAX, CREATE_TOPICS_PARTITIONS_MAX, METADATA_CHANGE_RECORDS_MAX};
+use crate::metadata::{
+    ConfigResource, ConfigResourceKind, METADATA_TOPIC_NAME, MetadataImage, MetadataRecord, Partition, Topic,
+    check_topic_name,
+};
 use crate::protocol::{ApiError, ErrorCode};
 
 // Clients match Kafka's error texts ("already exists"), so ours begin with the same words.

@@ -6,9 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::image::{ConfigOverrides, ConfigResource, ConfigResourceKind, MetadataImage};
-use super::records::MetadataRecord;
-use super::topic_name::check_topic_name;
 use super::topics::{Decision, repeated, too_many_records};
 use crate::base::NodeId;
 use crate::config::{
@@ -16,6 +13,9 @@ use crate::config::{
     validate_broker_config, validate_group_configs, validate_topic_config, validate_topic_configs,
 };
 use crate::limits::CONFIG_TEXT_BYTES_MAX;
+use crate::metadata::{
+    ConfigOverrides, ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, check_topic_name,
+};
 use crate::protocol::{ApiError, ErrorCode};
 use crate::telemetry::Subscription;
 

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::image::MetadataImage;
-use super::records::MetadataRecord;
 use super::topics::Decision;
 use crate::base::Uuid;
 use crate::limits::METADATA_CHANGE_RECORDS_MAX;
+use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::records::RemoveAccessControlEntryRecord;
 use crate::protocol::{ApiError, ErrorCode};
 use crate::security::acl::{Acl, AclFilter};
