@@ -16,7 +16,7 @@ from harness.java import QUICK_START
 from harness.machine import SmallDisk, without_io_uring
 from harness.paths import WORK
 from harness.secured import SECURED, WAYS
-from harness.tiers import CORELANE_KINDS, alternate_shards, default_cases
+from harness.tiers import CONTROLLER_KINDS, CORELANE_KINDS, alternate_shards, default_cases, has_chosen_controller
 from harness.toolbox import Toolbox
 
 
@@ -26,6 +26,7 @@ def pytest_addoption(parser):
     parser.addoption("--without-io-uring", action="store_true", help="forbid it to the brokers, as container engines do")
     parser.addoption("--security", choices=WAYS, help="have clients use a listener with TLS, and with such logins")
     parser.addoption("--broker", action="append", choices=KINDS, help="run against these brokers only")
+    parser.addoption("--controller", choices=CONTROLLER_KINDS, help="run clusters under this controller only")
 
 
 def pytest_configure(config):
@@ -73,6 +74,9 @@ def pytest_generate_tests(metafunc):
         if metafunc.definition.get_closest_marker("many_shards") and not metafunc.config.option.broker:
             kinds = [*kinds, "corelane-16"]
         metafunc.parametrize("broker_kind", kinds, scope="session")
+    if "controller_kind" in metafunc.fixturenames:
+        # Every test gets both in the same order, because pytest groups tests by the position of a value.
+        metafunc.parametrize("controller_kind", CONTROLLER_KINDS, ids="under-{}".format, scope="session")
     if "client" in metafunc.fixturenames:
         metafunc.parametrize("client", CLIENTS, indirect=True, scope="session")
     if "admin" in metafunc.fixturenames:
@@ -81,7 +85,7 @@ def pytest_generate_tests(metafunc):
 
 
 def pytest_itemcollected(item):
-    if item.nodeid.startswith("cluster/"):
+    if item.nodeid.startswith(("cluster/", "controller/")):
         item.add_marker("cluster")
     # Two shards do all that one does, and more.
     if item.nodeid.startswith("protocol/"):
@@ -91,12 +95,12 @@ def pytest_itemcollected(item):
 def pytest_collection_modifyitems(config, items):
     """Without --full, deselects the repetitions; see harness/tiers.py."""
     option = config.option
-    if option.full or option.broker:
-        return
-    # Parts of `tests/run --full` use these options, and need every client.
-    needs_all = option.security or option.without_io_uring or option.reference
-    chosen = items if needs_all else default_cases(items)
-    kept = set(alternate_shards(chosen))
+    chosen = [item for item in items if has_chosen_controller(item, option.controller, option.full)]
+    if not (option.full or option.broker):
+        # Parts of `tests/run --full` use these options, and need every client.
+        needs_all = option.security or option.without_io_uring or option.reference
+        chosen = alternate_shards(chosen if needs_all else default_cases(chosen))
+    kept = set(chosen)
     config.hook.pytest_deselected(items=[item for item in items if item not in kept])
     items[:] = [item for item in items if item in kept]
 
@@ -107,8 +111,9 @@ class ByBroker(LoadScopeScheduling):
 
     def _split_scope(self, nodeid: str) -> str:
         file, _, test = nodeid.partition("::")
-        if file.startswith("cluster/") and (cluster := re.search(r"mixed|corelane|reference", test.partition("[")[2])):
-            return f"cluster {cluster[0]}"
+        case = test.partition("[")[2]
+        if file.startswith("cluster/") and (cluster := re.search(r"(?<!under-)(mixed|corelane|reference)", case)):
+            return f"cluster {cluster[0]} {'under-kafka' in case}"
         kind = re.search(rf"\[({'|'.join(sorted(KINDS, reverse=True))})", test)
         # What Kafka prints is played once for all.
         return file if kind is None or file.endswith("test_kafka_tools_diff.py") else f"{file} {kind[1]}"

@@ -36,9 +36,10 @@ def cluster_toolbox():
 
 
 @pytest.fixture(scope="session")
-def shared_cluster(cluster_kind, cluster_toolbox, tmp_path_factory):
+def shared_cluster(cluster_kind, controller_kind, cluster_toolbox, tmp_path_factory):
     """For fixtures that break something for several tests. They repair it."""
-    cluster = Cluster(tmp_path_factory.mktemp(cluster_kind), CLUSTERS[cluster_kind], cluster_toolbox)
+    directory = tmp_path_factory.mktemp(cluster_kind)
+    cluster = Cluster(directory, CLUSTERS[cluster_kind], cluster_toolbox, controller=controller_kind)
     try:
         yield cluster.start()
     finally:
@@ -52,8 +53,8 @@ def cluster(shared_cluster):
 
 
 @pytest.fixture(scope="session")
-def shared_patient_cluster(cluster_toolbox, tmp_path_factory):
-    cluster = PatientCluster(tmp_path_factory.mktemp("patient"), cluster_toolbox)
+def shared_patient_cluster(controller_kind, cluster_toolbox, tmp_path_factory):
+    cluster = PatientCluster(tmp_path_factory.mktemp("patient"), cluster_toolbox, controller_kind)
     try:
         yield cluster.start()
     finally:

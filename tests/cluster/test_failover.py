@@ -77,6 +77,7 @@ def life(death):
     return death
 
 
+@pytest.mark.default_controllers("corelane", "kafka")
 def test_the_follower_leads(death):
     assert death.visible(death.led) == [b"on both"]
     assert death.produce(death.led, b"after") == 0
@@ -117,6 +118,7 @@ def test_a_topic_is_renewed_meanwhile(death):
     assert death.visible(death.renewed) == [b"after"]
 
 
+@pytest.mark.default_controllers("corelane", "kafka")
 def test_replicas_agree_in_the_end(life):
     """Whatever only the victim had is gone: a record of its own, and the log of a topic that was deleted."""
     for topic in life.topics:

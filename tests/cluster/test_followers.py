@@ -43,8 +43,9 @@ class UnequalCluster(Cluster):
 
 
 @pytest.fixture(scope="module")
-def shared_cluster(cluster_kind, cluster_toolbox, tmp_path_factory):
-    cluster = UnequalCluster(tmp_path_factory.mktemp("followers"), [cluster_kind] * 3, cluster_toolbox)
+def shared_cluster(cluster_kind, controller_kind, cluster_toolbox, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("followers")
+    cluster = UnequalCluster(directory, [cluster_kind] * 3, cluster_toolbox, controller=controller_kind)
     try:
         yield cluster.start()
     finally:

@@ -15,8 +15,8 @@ PARTITIONS = range(24)
 
 
 @pytest.fixture
-def wide_cluster(cluster_toolbox, tmp_path):
-    cluster = Cluster(tmp_path, ["corelane"] * 3, cluster_toolbox)
+def wide_cluster(controller_kind, cluster_toolbox, tmp_path):
+    cluster = Cluster(tmp_path, ["corelane"] * 3, cluster_toolbox, controller=controller_kind)
     for number, shards in SHARDS.items():
         cluster.brokers[number].start_options = ["--shards", str(shards)]
     try:

@@ -2,12 +2,15 @@
 
 import re
 
+import pytest
+
 from harness.nodes import CONTROLLER_ID
 from harness.waiting import until
 
 OURS = 2
 
 
+@pytest.mark.default_controllers("corelane", "kafka")
 def test_every_broker_follows_the_metadata_log(cluster):
     status = cluster.tool("kafka-metadata-quorum", "describe", "--status")
     assert re.search(rf"LeaderId: +{CONTROLLER_ID}\n", status)
@@ -41,6 +44,7 @@ def test_a_paused_broker_is_fenced_until_it_goes_on(cluster):
     until("it is unfenced", lambda: cluster.unfenced() == {1, 2, 3})
 
 
+@pytest.mark.default_controllers("corelane", "kafka")
 def test_a_stop_hands_leadership_over_first(cluster):
     cluster.create_topic("handed-over", [OURS, 1, 3])
     cluster.brokers[OURS].stop()

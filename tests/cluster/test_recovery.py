@@ -3,6 +3,8 @@
 import shutil
 import time
 
+import pytest
+
 from harness.batch import decode_all, small
 from harness.message_set import GZIP, Message, wrap
 from harness.nodes import CONTROLLER_ID
@@ -101,6 +103,7 @@ def test_a_refused_log_is_handed_over_alone(cluster):
         cluster.delete_topic(topic)
 
 
+@pytest.mark.only_controller("kafka")
 def test_tiered_topics_are_neither_led_nor_followed(cluster):
     """One is created so, and one becomes tiered while it is in use."""
     tiered = {"name": "remote.storage.enable", "value": "true"}

@@ -3,6 +3,8 @@
 import re
 import subprocess
 
+import pytest
+
 from harness.batch import decode_all
 from harness.drivers import CODECS, Confluent
 from harness.paths import KAFKA
@@ -27,6 +29,7 @@ def test_one_broker_has_a_partition_alone(cluster):
         assert_same(expected, client.consume(cluster.brokers[THEIRS].address, "alone", 0))
 
 
+@pytest.mark.default_controllers("kafka")
 def test_replicas_are_equal_byte_by_byte(cluster):
     """Each broker leads one partition and follows in two, with all codecs and shapes of records."""
     cluster.create_topic("equal", [1, 2, 3], [2, 3, 1], [3, 1, 2], segment_bytes=1 << 20)

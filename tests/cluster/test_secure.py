@@ -17,8 +17,9 @@ RECORDS = 300
 
 
 @pytest.fixture(scope="module")
-def secure_cluster(cluster_toolbox, tmp_path_factory):
-    cluster = SecureCluster(tmp_path_factory.mktemp("secure"), ["kafka", "corelane", "corelane"], cluster_toolbox)
+def secure_cluster(controller_kind, cluster_toolbox, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("secure")
+    cluster = SecureCluster(directory, ["kafka", "corelane", "corelane"], cluster_toolbox, controller=controller_kind)
     try:
         yield cluster.start()
     finally:
@@ -144,8 +145,8 @@ class OtherProtocols(Security):
 
 
 @pytest.mark.full_only
-def test_nodes_are_reached_by_every_protocol(cluster_toolbox, tmp_path):
-    cluster = SecureCluster(tmp_path, ["corelane", "corelane"], cluster_toolbox, OtherProtocols)
+def test_nodes_are_reached_by_every_protocol(controller_kind, cluster_toolbox, tmp_path):
+    cluster = SecureCluster(tmp_path, ["corelane", "corelane"], cluster_toolbox, OtherProtocols, controller_kind)
     try:
         cluster.start()
         cluster.create_topic("replicated", [1, 2], [2, 1])
@@ -169,8 +170,8 @@ class Certificates(Security):
         }
 
 
-def test_new_connections_to_other_nodes_use_renewed_stores(cluster_toolbox, tmp_path):
-    cluster = SecureCluster(tmp_path, ["corelane", "corelane"], cluster_toolbox, Certificates)
+def test_new_connections_to_other_nodes_use_renewed_stores(controller_kind, cluster_toolbox, tmp_path):
+    cluster = SecureCluster(tmp_path, ["corelane", "corelane"], cluster_toolbox, Certificates, controller_kind)
     try:
         cluster.start()
         renewed = Authority(tmp_path / "new").issue("nodes")

@@ -1,4 +1,4 @@
-"""A KRaft cluster on loopback: one controller, brokers 1, 2, 3 … of either kind, and what can go wrong between them."""
+"""A KRaft cluster on loopback: a controller and brokers 1, 2, 3 … of either kind, and faults between them."""
 
 import base64
 import os
@@ -14,7 +14,16 @@ from harness.broker import Corelane
 from harness.connection import Connection
 from harness.errors import ELECTION_NOT_NEEDED
 from harness.links import Links, NoLinks
-from harness.nodes import CONTROLLER_ID, ClusterBroker, CorelaneBroker, KafkaBroker, KafkaController, Node
+from harness.nodes import (
+    CONTROLLER_ID,
+    ClusterBroker,
+    Controller,
+    CorelaneBroker,
+    CorelaneController,
+    KafkaBroker,
+    KafkaController,
+    Node,
+)
 from harness.toolbox import Toolbox
 from harness.waiting import NotYet, until
 
@@ -23,10 +32,11 @@ MOVE_SECONDS_MAX = 120
 # Brokers hear from the controller this much later than a test does. A test that lacks a barrier then fails every time.
 METADATA_DELAY_SECONDS = 0.03
 KINDS: dict[str, type[ClusterBroker]] = {"kafka": KafkaBroker, "corelane": CorelaneBroker}
+CONTROLLERS: dict[str, type[Controller]] = {"kafka": KafkaController, "corelane": CorelaneController}
 
 
 class Cluster:
-    """`release`: one whose metadata.version the cluster has, the newest by default."""
+    """`release`: one whose metadata.version the cluster has, the newest by default. `controller`: its kind."""
 
     def __init__(
         self,
@@ -36,8 +46,10 @@ class Cluster:
         release: str = "",
         has_static_voters: bool = False,
         links: type[NoLinks] = Links,
+        controller: str = "kafka",
     ):
         self.toolbox = toolbox
+        self.controller_kind = controller
         self.id = base64.urlsafe_b64encode(b"test" + os.urandom(12)).decode().rstrip("=")
         self.links = links()
         self.links.delay(CONTROLLER_ID, METADATA_DELAY_SECONDS)
@@ -54,8 +66,8 @@ class Cluster:
         self.paused: set[int] = set()
         self.is_reference = all(broker.is_reference for broker in self.brokers.values())
 
-    def make_controller(self, directory: Path, has_static_voters: bool) -> KafkaController:
-        return KafkaController(directory, self.links, has_static_voters, {})
+    def make_controller(self, directory: Path, has_static_voters: bool) -> Controller:
+        return CONTROLLERS[self.controller_kind](directory, self.links, has_static_voters, {})
 
     def settings_of(self, _number: int) -> dict[str, object]:
         """What a broker is told beside its place in the cluster."""
@@ -120,6 +132,19 @@ class Cluster:
         self._place(number, kind)
         self.brokers[number].succeed(before)
         self.start_broker(number)
+
+    def change_controller(self, kind: str) -> None:
+        """The controller stops, and the other program starts on its directory and at its addresses."""
+        before, self.controller_kind = self.controller, kind
+        before.stop()
+        self.controller = self.make_controller(before.directory, "controller.quorum.voters" in before.quorum)
+        self.controller.succeed(before)
+        self.restart_controller()
+
+    def restart_controller(self) -> None:
+        self.spawn(self.controller)
+        self.controller.wait_until_ready()
+        self.settle()
 
     def start_broker(self, number: int) -> None:
         self.spawn(self.brokers[number])

@@ -1,4 +1,4 @@
-"""Nodes of a KRaft cluster as processes: Apache Kafka's controller, and brokers of both kinds.
+"""Nodes of a KRaft cluster as processes: controllers and brokers, Apache Kafka's and ours.
 
 A node runs on a properties file like those that administrators write. That of a broker is the same for both kinds.
 """
@@ -9,12 +9,14 @@ import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 
-from harness.broker import Broker, Corelane, free_port
+from harness.broker import READY_SECONDS_MAX, Broker, Corelane, free_port
+from harness.connection import Connection
 from harness.java import QUICK_START
 from harness.links import NoLinks
 from harness.machine import SmallDisk
 from harness.paths import KAFKA, WORK
 from harness.toolbox import Toolbox
+from harness.waiting import until
 
 CONTROLLER_ID = 100
 # A broker that is killed or paused is fenced after this time, 9 s by default. The other times are as much shorter.
@@ -31,8 +33,6 @@ CONTROLLER_SETTINGS = {
     "broker.session.timeout.ms": SESSION_SECONDS * 1_000,
     # Tests say themselves when a preferred leader takes over.
     "auto.leader.rebalance.enable": "false",
-    # Topics can be marked as tiered. No broker has a remote store.
-    "remote.log.storage.system.enable": "true",
     # ACLs can be created, and everybody may do everything.
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
@@ -65,10 +65,13 @@ class Node(Broker):
     def format(self, cluster_id: str, toolbox: Toolbox) -> None:
         """Empties the directory and prepares it for a start."""
         shutil.rmtree(self.directory, ignore_errors=True)
+        self.write_properties()
+        self.format_directory(["format", "-t", cluster_id, "-c", str(self.properties_path)], toolbox)
+
+    def write_properties(self) -> None:
         self.properties_path.parent.mkdir(parents=True, exist_ok=True)
         settings = {"node.id": self.node_id, "log.dirs": self.directory, **self.settings}
         self.properties_path.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
-        self.format_directory(["format", "-t", cluster_id, "-c", str(self.properties_path)], toolbox)
 
     def format_directory(self, arguments: list[str], toolbox: Toolbox) -> None:
         status, output, errors = toolbox.run("kafka-storage", *arguments, *self.format_options)
@@ -93,13 +96,36 @@ class KafkaNode(Node):
         ]
 
 
-class KafkaController(KafkaNode):
+class CorelaneNode(Node):
+    """`corelane start`, with an admin port."""
+
+    is_reference = False
+    binary = Corelane.binary
+
+    def prepare(self, shards: int) -> None:
+        self.admin_port = free_port()
+        self.settings["corelane.admin.address"] = f"localhost:{self.admin_port}"
+        self.shards = shards
+        self.kind = f"corelane-{shards}"
+        self.cores = sorted(os.sched_getaffinity(0))[:shards]
+        self.start_options: list[str] = []
+
+    def format_directory(self, arguments: list[str], toolbox: Toolbox) -> None:
+        line = [*self.before, str(self.binary), *arguments, *self.format_options]
+        subprocess.run(line, check=True, stdout=subprocess.DEVNULL)
+
+    def command(self) -> list[str]:
+        cores = ",".join(map(str, self.cores))
+        return [str(self.binary), "start", "--config", str(self.properties_path), "--cores", cores, *self.start_options]
+
+
+class Controller(Node):
     """The only voter of its cluster. `quorum` is how every node is told of it. Addresses of static voters are in that
     setting only, those of others in the metadata log."""
 
     def __init__(self, directory: Path, links: NoLinks, has_static_voters: bool, settings: dict[str, object]):
         super().__init__(directory, CONTROLLER_ID, settings)
-        advertised_address = self.listen(links)
+        advertised_address = f"127.0.0.1:{links.relay(CONTROLLER_ID, self.port)}"
         if has_static_voters:
             self.quorum = {"controller.quorum.voters": f"{CONTROLLER_ID}@{advertised_address}"}
         else:
@@ -107,20 +133,38 @@ class KafkaController(KafkaNode):
             self.format_options = ("--standalone",)
         self.settings = {
             **CONTROLLER_SETTINGS,
-            **self.listeners,
+            "listeners": f"CONTROLLER://{self.address}",
+            "advertised.listeners": f"CONTROLLER://{advertised_address}",
+            "controller.listener.names": "CONTROLLER",
             **self.quorum,
             **settings,
         }
 
-    def listen(self, links: NoLinks) -> str:
-        """Sets `listeners`, and gives the address at which brokers reach it."""
-        advertised_address = f"127.0.0.1:{links.relay(CONTROLLER_ID, self.port)}"
-        self.listeners = {
-            "listeners": f"CONTROLLER://{self.address}",
-            "advertised.listeners": f"CONTROLLER://{advertised_address}",
-            "controller.listener.names": "CONTROLLER",
-        }
-        return advertised_address
+    def is_active(self) -> bool:
+        assert self.is_alive(), f"the controller has ended:\n{self.output_tail()}"
+        with Connection(self.address) as connection:
+            return bool(connection.call("ListPartitionReassignments", 0, topics=[]).error == 0)
+
+    def wait_until_ready(self) -> None:
+        until("the controller is active", self.is_active, READY_SECONDS_MAX)
+
+    def succeed(self, before: "Controller") -> None:
+        """Takes over the addresses of one that has stopped."""
+        self.port, self.quorum = before.port, before.quorum
+        self.settings |= {name: before.settings[name] for name in ("listeners", "advertised.listeners", *self.quorum)}
+        self.write_properties()
+
+
+class KafkaController(KafkaNode, Controller):
+    def __init__(self, directory: Path, links: NoLinks, has_static_voters: bool, settings: dict[str, object]):
+        # Topics can be marked as tiered. No broker has a remote store.
+        super().__init__(directory, links, has_static_voters, {"remote.log.storage.system.enable": "true", **settings})
+
+
+class CorelaneController(CorelaneNode, Controller):
+    def __init__(self, directory: Path, links: NoLinks, has_static_voters: bool, settings: dict[str, object]):
+        super().__init__(directory, links, has_static_voters, settings)
+        self.prepare(shards=1)
 
 
 class ClusterBroker(Node):
@@ -164,24 +208,9 @@ class KafkaBroker(KafkaNode, ClusterBroker):
     pass
 
 
-class CorelaneBroker(ClusterBroker):
-    """`corelane start`. One with an even id has one shard, another has two."""
-
-    is_reference = False
-    binary = Corelane.binary
+class CorelaneBroker(CorelaneNode, ClusterBroker):
+    """One with an even id has one shard, another has two."""
 
     def __init__(self, directory: Path, node_id: int, links: NoLinks, settings: dict[str, object]):
         super().__init__(directory, node_id, links, settings)
-        self.admin_port = free_port()
-        self.settings["corelane.admin.address"] = f"localhost:{self.admin_port}"
-        self.shards = 1 + node_id % 2
-        self.kind = f"corelane-{self.shards}"
-        self.cores = sorted(os.sched_getaffinity(0))[: self.shards]
-        self.start_options: list[str] = []
-
-    def format_directory(self, arguments: list[str], toolbox: Toolbox) -> None:
-        subprocess.run([*self.before, self.binary, *arguments], check=True, stdout=subprocess.DEVNULL)
-
-    def command(self) -> list[str]:
-        cores = ",".join(map(str, self.cores))
-        return [str(self.binary), "start", "--config", str(self.properties_path), "--cores", cores, *self.start_options]
+        self.prepare(shards=1 + node_id % 2)

@@ -4,7 +4,6 @@ from pathlib import Path
 
 from harness.cluster import Cluster
 from harness.connection import Connection
-from harness.nodes import KafkaController
 from harness.toolbox import Toolbox
 
 HOUR_MS = 3_600_000
@@ -16,11 +15,9 @@ GROUP_REPLICAS = [1, 2, 3]
 class PatientCluster(Cluster):
     """Four of our brokers. Sessions last for an hour, and so long a follower stays in sync without a fetch."""
 
-    def __init__(self, directory: Path, toolbox: Toolbox):
-        super().__init__(directory, ["corelane"] * 4, toolbox)
-
-    def make_controller(self, directory: Path, has_static_voters: bool) -> KafkaController:
-        return KafkaController(directory, self.links, has_static_voters, {"broker.session.timeout.ms": HOUR_MS})
+    def __init__(self, directory: Path, toolbox: Toolbox, controller: str):
+        super().__init__(directory, ["corelane"] * 4, toolbox, controller=controller)
+        self.controller.settings["broker.session.timeout.ms"] = HOUR_MS
 
     def settings_of(self, _number: int) -> dict[str, object]:
         return {"replica.lag.time.max.ms": HOUR_MS}

@@ -11,8 +11,7 @@ from pathlib import Path
 from harness.broker import Corelane, free_port
 from harness.cluster import MOVE_SECONDS_MAX, Cluster
 from harness.connection import Connection
-from harness.links import NoLinks
-from harness.nodes import KafkaController
+from harness.nodes import Controller
 from harness.toolbox import Toolbox
 from harness.waiting import until
 from security.certificates import Authority
@@ -89,39 +88,34 @@ class Security:
         }
 
 
-class SecureController(KafkaController):
-    def __init__(self, directory: Path, links: NoLinks, settings: dict[str, object]):
-        super().__init__(directory, links, False, settings)
-        for name, password in PASSWORDS.items():
-            self.format_options += ("--add-scram", f"{MECHANISM}=[name={name},password={password}]")
-
-    def listen(self, links: NoLinks) -> str:
-        port = free_port()
-        advertised = f"127.0.0.1:{links.relay(self.node_id, port)}"
-        self.listeners = {
-            "listeners": f"CONTROLLER://127.0.0.1:{port},ASKED://{self.address}",
-            "advertised.listeners": f"CONTROLLER://{advertised},ASKED://{self.address}",
-            "controller.listener.names": "CONTROLLER,ASKED",
-        }
-        return advertised
-
-
 class SecureCluster(Cluster):
     def __init__(
-        self, directory: Path, kinds: Sequence[str], toolbox: Toolbox, security: type[Security] = Security
+        self,
+        directory: Path,
+        kinds: Sequence[str],
+        toolbox: Toolbox,
+        security: type[Security] = Security,
+        controller: str = "kafka",
     ):
         self.security = security(directory / "certificates")
         # Where clients reach each broker.
         self.client_ports: dict[int, int] = {}
-        super().__init__(directory, kinds, toolbox)
+        super().__init__(directory, kinds, toolbox, controller=controller)
         self.admin = self.security.properties("admin", directory / "admin.properties")
         self.client_properties = self.security.properties(
             "alice", directory / "alice.properties", bootstrap_servers=self.client_address
         )
 
-    def make_controller(self, directory: Path, has_static_voters: bool) -> KafkaController:
+    def make_controller(self, directory: Path, has_static_voters: bool) -> Controller:
         assert not has_static_voters, "they are told of in the metadata log"
-        return SecureController(directory, self.links, self.security.of_all)
+        controller = super().make_controller(directory, has_static_voters)
+        self.secure_controller_address, controller.port = controller.address, free_port()
+        controller.settings |= self.security.of_all | {"controller.listener.names": "CONTROLLER,ASKED"}
+        for name in ("listeners", "advertised.listeners"):
+            controller.settings[name] = f"{controller.settings[name]},ASKED://{controller.address}"
+        for name, password in PASSWORDS.items():
+            controller.format_options += ("--add-scram", f"{MECHANISM}=[name={name},password={password}]")
+        return controller
 
     def settings_of(self, number: int) -> dict[str, object]:
         return self.security.of_brokers

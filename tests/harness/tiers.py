@@ -7,6 +7,23 @@ from typing import Any
 import pytest
 
 CORELANE_KINDS = ["corelane-1", "corelane-2"]
+CONTROLLER_KINDS = ["corelane", "kafka"]
+
+
+def has_chosen_controller(item: pytest.Function, forced: str | None, is_full: bool) -> bool:
+    """Applies `--controller`, `only_controller` and `default_controllers`."""
+    values = parameters(item)
+    if (kind := values.get("controller_kind")) is None:
+        return True
+    if only := item.get_closest_marker("only_controller"):
+        return kind in only.args and forced in (None, kind)
+    if forced:
+        return bool(kind == forced)
+    # The reference is Apache Kafka throughout.
+    if values.get("cluster_kind") == "reference":
+        return bool(kind == "kafka")
+    mark = item.get_closest_marker("default_controllers")
+    return is_full or kind in (mark.args if mark else ["corelane"])
 
 
 def default_cases(items: list[pytest.Function]) -> list[pytest.Function]:

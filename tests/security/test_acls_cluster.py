@@ -20,11 +20,11 @@ class GuardedCluster(Cluster):
 
 
 @pytest.fixture
-def guarded(toolbox, tmp_path, broker_kind):
+def guarded(toolbox, tmp_path, broker_kind, controller_kind):
     """Two brokers for whom nobody who connects without a login is a super user. For the controller everybody is."""
     if broker_kind != "corelane-1":
         pytest.skip("a cluster has brokers with one shard and with two")
-    made = GuardedCluster(tmp_path, ["corelane", "corelane"], toolbox)
+    made = GuardedCluster(tmp_path, ["corelane", "corelane"], toolbox, controller=controller_kind)
     for broker in made.brokers.values():
         broker.settings |= {"authorizer.class.name": AUTHORIZER, "super.users": "User:admin"}
     try:

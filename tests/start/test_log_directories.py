@@ -111,11 +111,11 @@ def test_a_copy_of_a_directory_is_refused(broker, disks):
 
 @pytest.mark.cluster
 @pytest.mark.full_only
-def test_a_broker_of_a_cluster_has_them_too(tmp_path, broker_kind, disks):
+def test_a_broker_of_a_cluster_has_them_too(tmp_path, broker_kind, controller_kind, disks):
     if broker_kind != "corelane-2":
         pytest.skip("one cluster is enough")
     toolbox = Toolbox()
-    cluster = Cluster(tmp_path, ["corelane"], toolbox)
+    cluster = Cluster(tmp_path, ["corelane"], toolbox, controller=controller_kind)
     broker = cluster.brokers[1]
     broker.settings |= {"log.dirs": ",".join(map(str, disks)), "metadata.log.dir": tmp_path / "metadata"}
     try:
