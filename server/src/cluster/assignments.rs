@@ -32,7 +32,7 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
     let mut looked_at: Option<(Arc<MetadataImage>, usize)> = None;
     let start = Arc::clone(&shard.catalog().start);
     while !shard.stopping.get() {
-        let published = cluster.published.next();
+        let published = cluster.quorum.published.next();
         let image = Arc::clone(&shard.catalog().image);
         let refused_changes = start.refused_logs.changes();
         let changes = refused_changes + start.late_openings.load(Ordering::Acquire);
@@ -52,7 +52,7 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
             continue;
         }
         let request = request(&shard, &cluster, misplaced);
-        let response = cluster.requests.call(&request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
+        let response = cluster.requests.decide(&shard, &request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
         match response.map(|response| response.error_code) {
             Ok(ErrorCode::NONE) => {}
             Ok(error) => tracing::info!(%error, "the controllers do not take the data directories of partitions yet"),

@@ -1,8 +1,8 @@
 //! Requests to the active controller.
 //!
-//! Each kind of request has its own connection, so that a slow one delays no heartbeat. A request is retried until its
-//! deadline if it gets no response or NOT_CONTROLLER. So it may be executed twice. Its epochs, or the controller's own
-//! state, make that harmless.
+//! The controller of this process gets them by a call. For any other, each kind of request has its own connection, so
+//! that a slow one delays no heartbeat. A request is retried until its deadline if it gets no response or
+//! NOT_CONTROLLER. So it may be executed twice. Its epochs, or the controller's own state, make that harmless.
 //!
 //! The deadline includes the wait behind other requests, so none is sent long after its client has given up. A request
 //! in flight is aborted when the active controller changes, because an unresponsive one closes no connection.
@@ -14,58 +14,21 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use corelane_core::base::NodeId;
+use corelane_core::controller::{self, Sender};
 use corelane_core::limits::{
     CONTROLLER_BACKOFF_MS_MAX, CONTROLLER_BACKOFF_MS_MIN, CONTROLLER_LOGIN_MS_MIN, CONTROLLER_TIMEOUT_MS,
 };
 use corelane_core::protocol::{ErrorCode, KafkaString, Request};
+use corelane_core::typed_request::TypedRequest;
 
 use crate::inter_node::access::NodeAccess;
 use crate::inter_node::channel::{Channel, within};
+use crate::quorum::{ActiveController, QuorumLeader};
+use crate::shard::calls::Decide;
+use crate::shard::errors::{ChangeError, Changed};
+use crate::shard::{Shard, ShardSys};
 use crate::sys::Sys;
-use crate::task_sync::{Either, Mutex, Signal, first_of};
-
-/// The active controller, according to the responses to metadata fetches.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ActiveController {
-    pub(crate) id: NodeId,
-    pub(crate) host: KafkaString,
-    pub(crate) port: u16,
-}
-
-/// The leader of the controller quorum, as far as the metadata follower knows it.
-#[derive(Default)]
-pub(crate) struct QuorumLeader {
-    active: RefCell<Option<ActiveController>>,
-    /// Why the last attempt to follow the metadata log has failed.
-    pub(super) trouble: RefCell<Option<String>>,
-    /// Raised after each attempt.
-    updated: Signal,
-}
-
-impl QuorumLeader {
-    pub(super) fn set(&self, active: Option<ActiveController>) {
-        self.active.replace(active);
-        self.updated.raise();
-    }
-
-    pub(super) fn is_known(&self) -> bool {
-        self.active.borrow().is_some()
-    }
-
-    fn get(&self) -> io::Result<ActiveController> {
-        self.active.borrow().clone().ok_or_else(|| match &*self.trouble.borrow() {
-            Some(trouble) => io::Error::other(format!("no controller is known to lead: {trouble}")),
-            None => io::Error::other("no controller is known to lead"),
-        })
-    }
-
-    /// Resolves when a controller other than `previous` is active.
-    async fn replaced(&self, previous: &ActiveController) {
-        while self.active.borrow().as_ref().is_none_or(|active| active == previous) {
-            self.updated.next().await;
-        }
-    }
-}
+use crate::task_sync::{Either, Mutex, first_of};
 
 /// One connection that follows the active controller.
 pub(crate) struct ControllerChannel<S: Sys> {
@@ -161,6 +124,27 @@ impl<S: Sys> ControllerChannel<S> {
         let response = channel.call(request).await?;
         *self.open.borrow_mut() = Some((leader.clone(), channel));
         Ok(response)
+    }
+}
+
+impl<S: ShardSys> ControllerChannel<S> {
+    /// As [`call`](Self::call), for the requests that a broker also sends to the controller of its own process.
+    pub(crate) async fn decide<R>(
+        &self,
+        shard: &Shard<S>,
+        request: &R,
+        patience_ms: u64,
+        error_of: impl Fn(&R::Response) -> ErrorCode,
+    ) -> Changed<R::Response>
+    where
+        R: Request + Clone + TypedRequest<controller::Request, controller::Response, Answer = <R as Request>::Response>,
+    {
+        if !shard.has_controller() {
+            let answered = self.call(request, patience_ms, error_of).await;
+            return answered.map_err(|error| ChangeError::Unanswered(error.into()));
+        }
+        let decide = Decide(Box::new(request.clone().into_request()), *R::API.versions().end(), Sender::OwnProcess);
+        shard.call(shard.sys.control(), decide).await.map(|response| R::response_from(*response))
     }
 }
 

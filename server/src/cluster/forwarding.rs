@@ -40,8 +40,7 @@ impl<S: ShardSys> Cluster<S> {
             broker_id: shard.settings.config.node_id,
             broker_epoch: self.broker_epoch.get(),
         };
-        let answered = self.producer_ids.call(&request, FORWARDED_MS_MAX, |response| response.error_code).await;
-        let response = answered.map_err(|error| ChangeError::Unanswered(error.into()))?;
+        let response = self.producer_ids.decide(shard, &request, FORWARDED_MS_MAX, |it| it.error_code).await?;
         match response.error_code {
             ErrorCode::NONE => {
                 Ok(ProducerIdBlock::new(response.producer_id_start, i64::from(response.producer_id_len)))

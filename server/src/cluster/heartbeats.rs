@@ -8,13 +8,19 @@ use corelane_core::metadata::METADATA_VERSION;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 
-use super::controllers::ControllerChannel;
 use super::membership::{Cluster, DesiredState};
+use super::shard_pulse::ShardPulse;
+use super::unusable_log;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::first_of;
 
 /// First `metadata.version` with log directories that get no new partitions (`cordoned.log.dirs`).
 const VERSION_WITH_CORDONS: i16 = 30;
+
+/// Kafka's controllers expect an empty list if they know the field. Ours would only write a record for it.
+fn knows_cordons<S: ShardSys>(shard: &Shard<S>) -> bool {
+    !shard.has_controller() && shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS
+}
 
 /// Sends heartbeats until the node stops.
 pub(super) async fn send<S: ShardSys>(
@@ -22,13 +28,17 @@ pub(super) async fn send<S: ShardSys>(
     cluster: Rc<Cluster<S>>,
     registration: BrokerRegistrationRequest,
 ) {
-    let interval_ms = cluster.config.heartbeat_interval_ms;
-    // Its own connection: nothing else may delay a heartbeat.
-    let channel = ControllerChannel::new(&shard.sys, shard.settings.config.node_id, &cluster.leader, &cluster.access);
+    let (interval_ms, channel) = (shard.settings.config.cluster.heartbeat_interval_ms, &cluster.heartbeats);
+    let pulse = Rc::new(ShardPulse::default());
+    // The controller of this process never fences its broker for silence.
+    if !shard.has_controller() {
+        shard.sys.spawn("pulse of the shards", Rc::clone(&pulse).take(Rc::clone(&shard), interval_ms));
+    }
     let mut is_unregistered = false;
     // Data directories that the controllers consider offline.
     let mut known_offline = BTreeSet::new();
     while !shard.stopping.get() {
+        pulse.all_run(&shard).await;
         let changed = cluster.lifecycle.changed.next();
         let desired = cluster.lifecycle.desired.get();
         let offline = cluster.offline.borrow().clone();
@@ -36,15 +46,13 @@ pub(super) async fn send<S: ShardSys>(
             broker_id: shard.settings.config.node_id,
             broker_epoch: cluster.broker_epoch.get(),
             // The last offset that every shard has applied. Unfencing and controlled shutdown wait for it.
-            current_metadata_offset: cluster.published_end.get().0 - 1,
+            current_metadata_offset: cluster.quorum.published_end().0 - 1,
             want_fence: desired == DesiredState::Fenced,
             want_shut_down: desired == DesiredState::ShutDown,
             offline_log_dirs: offline.iter().copied().collect(),
-            // Controllers that know the field expect an empty list.
-            cordoned_log_dirs: (shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS)
-                .then(Vec::new),
+            cordoned_log_dirs: knows_cordons(&shard).then(Vec::new),
         };
-        match channel.call(&request, interval_ms, |response| response.error_code).await {
+        match channel.decide(&shard, &request, interval_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
                 ErrorCode::NONE => {
                     cluster.lifecycle.on_heartbeat_response(desired, &response);
@@ -56,13 +64,18 @@ pub(super) async fn send<S: ShardSys>(
                 ),
                 error => tracing::debug!(%error, "heartbeat refused"),
             },
+            Err(error) if shard.has_controller() && desired == DesiredState::Unfenced && !cluster.lifecycle.is_granted.get() => {
+                return cluster.quorum.fail(unusable_log(&shard, &error).0);
+            }
+            // The controller of this process has logged the cause.
+            Err(_) if shard.has_controller() => {}
             Err(error) => tracing::warn!(%error, "heartbeat not answered"),
         }
         if !known_offline.is_subset(&offline) {
             // A heartbeat cannot say that a directory works again. The new registration keeps the epoch of the old one.
             let mut working = registration.clone();
             working.log_dirs.retain(|id| !offline.contains(id));
-            match channel.call(&working, interval_ms, |response| response.error_code).await {
+            match channel.decide(&shard, &working, interval_ms, |response| response.error_code).await {
                 Ok(response) if response.error_code.is_none() => {
                     tracing::info!("a data directory that had failed takes records again");
                     known_offline = offline;

@@ -4,78 +4,64 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use corelane_core::base::{BrokerEpoch, NodeId, Offset, Uuid};
-use corelane_core::config::ClusterConfig;
-use corelane_core::limits::{CONTROLLER_TIMEOUT_MS, METADATA_WARNINGS_MAX};
-use corelane_core::protocol::KafkaString;
+use corelane_core::base::{BrokerEpoch, Uuid};
+use corelane_core::limits::CONTROLLER_TIMEOUT_MS;
 use corelane_core::protocol::messages::{AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatResponse};
 
-use super::controllers::{ControllerChannel, QuorumLeader};
+use super::controllers::ControllerChannel;
 use super::isr_changes::IsrChanges;
 use super::topic_creation::TopicCreations;
-use crate::inter_node::access::NodeAccess;
-use crate::shard::errors::{ChangeError, Changed};
+use crate::quorum::Quorum;
+use crate::shard::errors::Changed;
+use crate::shard::{Shard, ShardSys};
 use crate::storage::files::log_directories::LogDirectories;
-use crate::sys::Sys;
 use crate::task_sync::Signal;
 
-/// The membership state and the channels to the controllers, on shard 0.
-pub(crate) struct Cluster<S: Sys> {
-    pub(super) config: ClusterConfig,
-    pub(super) leader: Rc<QuorumLeader>,
-    /// The certificates and the login for new connections to the controllers.
-    pub(crate) access: Rc<RefCell<NodeAccess>>,
+/// The membership state and the channels to the controllers, on the control thread.
+pub(crate) struct Cluster<S: ShardSys> {
+    pub(super) quorum: Rc<Quorum<S>>,
     /// Epoch of this broker's registration; −1 before there is one.
     pub(super) broker_epoch: Cell<BrokerEpoch>,
-    /// First offset of the metadata log that not every shard has applied.
-    pub(super) published_end: Cell<Offset>,
-    /// Raised when `published_end` moves.
-    pub(super) published: Signal,
     pub(super) lifecycle: Lifecycle,
     /// Failed data directories. The controllers elect no leader in them.
     pub(super) offline: RefCell<BTreeSet<Uuid>>,
     /// For forwarded requests, and for this broker's requests that have no channel of their own.
     pub(super) requests: ControllerChannel<S>,
+    /// For heartbeats, which nothing else may delay.
+    pub(super) heartbeats: ControllerChannel<S>,
     /// For changes of in-sync replicas, which producers wait for.
     alter_partition: ControllerChannel<S>,
     isr_changes: IsrChanges,
     /// For blocks of producer ids, which new producers wait for.
     pub(super) producer_ids: ControllerChannel<S>,
     pub(super) creations: TopicCreations,
-    /// The reasons that were logged since the metadata log was last followed.
-    warned: RefCell<BTreeSet<String>>,
-    fault: RefCell<Option<String>>,
-    failed: Signal,
 }
 
-impl<S: Sys> Cluster<S> {
-    pub(crate) fn new(sys: &S, node: NodeId, config: ClusterConfig, access: &NodeAccess) -> Rc<Self> {
-        let (leader, access) = (Rc::default(), Rc::new(RefCell::new(access.clone())));
+impl<S: ShardSys> Cluster<S> {
+    pub(crate) fn new(shard: &Shard<S>, quorum: &Rc<Quorum<S>>) -> Rc<Self> {
+        let channel = || ControllerChannel::new(&shard.sys, shard.settings.config.node_id, &quorum.leader, &quorum.access);
         Rc::new(Self {
-            config,
-            broker_epoch: Cell::new(BrokerEpoch(-1)),
-            published_end: Cell::new(Offset(0)),
-            published: Signal::default(),
+            quorum: Rc::clone(quorum),
+            broker_epoch: Cell::new(BrokerEpoch::NONE),
             lifecycle: Lifecycle::default(),
             offline: RefCell::default(),
-            requests: ControllerChannel::new(sys, node, &leader, &access),
-            alter_partition: ControllerChannel::new(sys, node, &leader, &access),
+            requests: channel(),
+            heartbeats: channel(),
+            alter_partition: channel(),
             isr_changes: IsrChanges::default(),
-            producer_ids: ControllerChannel::new(sys, node, &leader, &access),
+            producer_ids: channel(),
             creations: TopicCreations::default(),
-            warned: RefCell::default(),
-            fault: RefCell::default(),
-            failed: Signal::default(),
-            leader,
-            access,
         })
     }
 
     /// Sends ISR changes to the controllers.
-    pub(crate) async fn alter_partition(&self, request: AlterPartitionRequest) -> Changed<AlterPartitionResponse> {
+    pub(crate) async fn alter_partition(
+        &self,
+        shard: &Shard<S>,
+        request: AlterPartitionRequest,
+    ) -> Changed<AlterPartitionResponse> {
         let send = async |request: &AlterPartitionRequest| {
-            let answered = self.alter_partition.call(request, CONTROLLER_TIMEOUT_MS, |response| response.error_code);
-            answered.await.map_err(|error| ChangeError::Unanswered(error.into()))
+            self.alter_partition.decide(shard, request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await
         };
         self.isr_changes.call(request, send).await
     }
@@ -97,63 +83,6 @@ impl<S: Sys> Cluster<S> {
     /// Epoch of this broker's registration.
     pub(crate) fn broker_epoch(&self) -> BrokerEpoch {
         self.broker_epoch.get()
-    }
-
-    pub(super) fn bootstrap_address(&self, nth: usize) -> (KafkaString, u16) {
-        let servers = &self.config.bootstrap_servers;
-        let (host, port) = &servers[nth % servers.len()];
-        (KafkaString::copied(host), *port)
-    }
-
-    /// Ends the membership after an error that needs an operator.
-    pub(crate) fn fail(&self, why: String) {
-        tracing::error!(%why, "this broker leaves the cluster");
-        *self.fault.borrow_mut() = Some(why);
-        self.failed.raise();
-    }
-
-    /// Resolves with the reason once [`fail`](Self::fail) was called.
-    pub(crate) async fn failure(&self) -> String {
-        loop {
-            let failed = self.failed.next();
-            if let Some(why) = self.fault.borrow().clone() {
-                return why;
-            }
-            failed.await;
-        }
-    }
-
-    /// Warns that the metadata log cannot be followed, once for each reason.
-    pub(super) fn note_not_followed(&self, what: &str, why: String) {
-        let mut warned = self.warned.borrow_mut();
-        if warned.len() < METADATA_WARNINGS_MAX && warned.insert(why.clone()) {
-            tracing::warn!(error = %why, "{what}; trying again");
-        }
-        self.leader.trouble.replace(Some(why));
-    }
-
-    pub(super) fn note_followed(&self) {
-        if self.leader.trouble.take().is_some() {
-            self.warned.borrow_mut().clear();
-            tracing::info!("the controllers can be reached");
-        }
-    }
-
-    pub(super) fn note_published(&self, end: Offset) {
-        if self.published_end.replace(end) != end {
-            self.published.raise();
-        }
-    }
-
-    /// Resolves when every shard knows the metadata up to that offset.
-    pub(super) async fn published_beyond(&self, offset: Offset) {
-        loop {
-            let published = self.published.next();
-            if self.published_end.get() > offset {
-                return;
-            }
-            published.await;
-        }
     }
 }
 

@@ -1,7 +1,7 @@
-//! Membership in a cluster: the broker registers with the controllers, follows their metadata log and sends heartbeats.
+//! Membership in a cluster: the broker registers with the active controller, and sends it heartbeats.
 //!
-//! All of this runs on shard 0. A single node has none of it. Connections to other brokers are in
-//! [`crate::inter_node`].
+//! All of this runs on the control thread. The controller may be that of this process, as on a single node. Connections
+//! to other brokers are in [`crate::inter_node`].
 //!
 //! | state | this broker | the controllers |
 //! | --- | --- | --- |
@@ -21,8 +21,7 @@ pub(crate) mod forwarding;
 mod heartbeats;
 mod isr_changes;
 pub(crate) mod membership;
-mod metadata_log;
-pub(crate) mod metadata_store;
+mod shard_pulse;
 mod topic_creation;
 
 use std::rc::Rc;
@@ -30,17 +29,16 @@ use std::rc::Rc;
 use corelane_core::base::{BrokerEpoch, Offset, Uuid};
 use corelane_core::limits::CONTROLLED_SHUTDOWN_MS_MAX;
 use corelane_core::log::MetaProperties;
-use corelane_core::metadata::METADATA_TOPIC_NAME;
-use corelane_core::metadata::{FollowerIdentity, MetadataFollower, cluster_features};
+use corelane_core::metadata::{METADATA_TOPIC_NAME, cluster_features};
 use corelane_core::protocol::messages::BrokerRegistrationRequest;
 use corelane_core::protocol::messages::broker_registration_request::{Feature, Listener};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 
 use self::membership::{Cluster, DesiredState};
-use self::metadata_store::MetadataStore;
 use crate::error_hints::{StartError, WithRemedy};
 use crate::inter_node::access::RIGHTS;
 use crate::inter_node::access::lacks_right;
+use crate::shard::errors::ChangeError;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, first_of};
 
@@ -55,55 +53,61 @@ pub(crate) async fn join<S: ShardSys>(
     cluster: Rc<Cluster<S>>,
     meta: &MetaProperties,
     cleanly_stopped: Option<BrokerEpoch>,
-) -> Result<Rc<MetadataStore<S>>, StartError> {
-    let directory_id = meta.directory_id.unwrap_or(Uuid::ZERO);
-    let cluster_id = KafkaString::copied(&meta.cluster_id);
-    let identity = FollowerIdentity { node: shard.settings.config.node_id, directory_id, cluster_id };
-    let mut follower = MetadataFollower::new(identity);
-    let store = MetadataStore::open(shard, &mut follower).await;
-    let store = Rc::new(store.map_err(|error| {
-        StartError(format!(
-            "the copy of the cluster's metadata log in {} cannot be used: {}; the controllers have it, so the folder \
-             {METADATA_TOPIC_NAME}-0 can be removed",
-            shard.settings.data_directory.display(),
-            WithRemedy(&error)
-        ))
-    })?);
-    let followed = metadata_log::follow(Rc::clone(shard), Rc::clone(&cluster), follower, Rc::clone(&store));
-    shard.sys.spawn("metadata log", followed);
-
+) -> Result<(), StartError> {
+    let quorum = &cluster.quorum;
     let begun = async {
         let registration = registration(shard, meta, cleanly_stopped);
         let epoch = register(shard, &cluster, &registration).await?;
         cluster.broker_epoch.set(epoch);
-        if let Some(versions) = cluster.requests.versions() {
+        if shard.has_controller() {
+            // Order: the first image has the registration, so the logs are opened in their roles.
+            quorum.start_publishing();
+        } else if let Some(versions) = cluster.requests.versions() {
             shard.catalog().start.controller_versions.get_or_init(|| versions);
         }
         // Only a heartbeat opens the session.
         shard.sys.spawn("heartbeats", heartbeats::send(Rc::clone(shard), Rc::clone(&cluster), registration));
-        // The registration is a record of the metadata log, at the offset that is its epoch.
-        cluster.published_beyond(Offset(epoch.0)).await;
+        // The registration is a record of the metadata log, at the offset that is its epoch or after it.
+        quorum.published_beyond(Offset(epoch.0)).await;
         cluster.lifecycle.request(DesiredState::Unfenced);
         cluster.lifecycle.granted().await;
+        if shard.has_controller() {
+            // The first client finds this broker in the metadata.
+            quorum.published_beyond(quorum.committed().position.end_offset.plus(-1)).await;
+        }
         Ok(())
     };
-    match first_of(begun, cluster.failure()).await {
-        Either::First(joined) => {
-            joined?;
-            shard.sys.spawn("directories", assignments::report(Rc::clone(shard), Rc::clone(&cluster)));
-            Ok(store)
-        }
-        Either::Second(why) => Err(StartError(why)),
+    match first_of(begun, quorum.failure()).await {
+        Either::First(joined) => joined?,
+        Either::Second(why) => return Err(StartError(why)),
     }
+    if shard.settings.config.takes_members() {
+        shard.sys.spawn("directories", assignments::report(Rc::clone(shard), Rc::clone(&cluster)));
+    }
+    Ok(())
 }
 
 /// Performs a controlled shutdown: waits until the controllers have moved this broker's leaderships to others.
 pub(crate) async fn leave<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
+    // Nobody could take over. Kafka's rule would write two records for each partition, and raise every leader epoch.
+    if shard.has_controller() && (!shard.settings.config.takes_members() || shard.catalog().is_only_broker()) {
+        return;
+    }
     cluster.lifecycle.request(DesiredState::ShutDown);
     let deadline = shard.sys.now().plus_ms(CONTROLLED_SHUTDOWN_MS_MAX);
     if let Either::Second(()) = first_of(cluster.lifecycle.granted(), shard.sys.sleep_until(deadline)).await {
         tracing::warn!("the controllers did not let this broker go in time; it stops all the same");
     }
+}
+
+/// The error of a start whose own controller cannot record a decision.
+pub(crate) fn unusable_log<S: ShardSys>(shard: &Shard<S>, error: &ChangeError) -> StartError {
+    let directory = shard.settings.data_directory.join(format!("{METADATA_TOPIC_NAME}-0"));
+    let why = match error {
+        ChangeError::NotRecorded(cause) => WithRemedy(cause).to_string(),
+        other => other.to_string(),
+    };
+    StartError(format!("the metadata log in {} cannot be used: {why}", directory.display()))
 }
 
 fn registration<S: ShardSys>(
@@ -112,7 +116,8 @@ fn registration<S: ShardSys>(
     cleanly_stopped: Option<BrokerEpoch>,
 ) -> BrokerRegistrationRequest {
     let settings = &shard.settings;
-    let listeners = settings.config.listeners.iter().enumerate().filter_map(|(index, listener)| {
+    let listeners = settings.config.broker_listeners().filter_map(|index| {
+        let listener = settings.config.listeners.get(index)?;
         let (host, port) = shard.catalog().advertised(settings, index, 0)?;
         let security_protocol = settings.config.security.get(index)?.protocol.number();
         Some(Listener { name: listener.name.clone().into(), host: host.into(), port, security_protocol })
@@ -141,7 +146,7 @@ async fn register<S: ShardSys>(
     cluster: &Cluster<S>,
     registration: &BrokerRegistrationRequest,
 ) -> Result<BrokerEpoch, StartError> {
-    let (node, config) = (registration.broker_id, &cluster.config);
+    let (node, config) = (registration.broker_id, &shard.settings.config.cluster);
     let deadline = shard.sys.now().plus_ms(config.registration_timeout_ms);
     let mut last_reason = None;
     loop {
@@ -153,7 +158,7 @@ async fn register<S: ShardSys>(
                 last_reason.unwrap_or_else(|| "none of them answered".to_owned())
             )));
         }
-        let why = match cluster.requests.call(registration, left_ms, |response| response.error_code).await {
+        let why = match cluster.requests.decide(shard, registration, left_ms, |response| response.error_code).await {
             Ok(response) => match response.error_code {
                 ErrorCode::NONE => return Ok(response.broker_epoch),
                 ErrorCode::DUPLICATE_BROKER_REGISTRATION => format!(
@@ -183,6 +188,7 @@ async fn register<S: ShardSys>(
                 }
                 error => format!("the controllers refuse broker {node}: {error}"),
             },
+            Err(error) if shard.has_controller() => return Err(unusable_log(shard, &error)),
             Err(error) => error.to_string(),
         };
         if last_reason.as_ref() != Some(&why) {

@@ -9,8 +9,9 @@ use std::rc::Rc;
 
 use corelane_core::base::Monotonic;
 use corelane_core::config::BrokerConfig;
+use corelane_core::controller::{CreatedTopic, TopicAnswer};
 use corelane_core::limits::{CONTROLLER_WAIT_MS_MAX, FORWARDED_MS_MAX, TOPIC_CREATIONS_MAX};
-use corelane_core::metadata::{CreatedTopic, TopicAnswer, check_topic_name};
+use corelane_core::metadata::check_topic_name;
 use corelane_core::protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use corelane_core::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
@@ -48,7 +49,7 @@ impl<S: ShardSys> Cluster<S> {
         let deadline_of = |name| Some((name, *self.creations.0.borrow().get(name)?));
         let mut awaited: BTreeMap<&String, Monotonic> = names.iter().filter_map(deadline_of).collect();
         let answered = (!new.is_empty()).then(|| self.request_topics(shard, new));
-        if !self.leader.is_known() {
+        if !self.quorum.leader.is_known() {
             return Vec::new();
         }
         let mut answers = Vec::new();
@@ -62,7 +63,7 @@ impl<S: ShardSys> Cluster<S> {
         }
         for (name, deadline) in awaited {
             while shard.catalog().topic_by_name(name).is_none() && shard.sys.now() < deadline {
-                first_of(self.published.next(), shard.sys.sleep_until(deadline)).await;
+                first_of(self.quorum.published.next(), shard.sys.sleep_until(deadline)).await;
             }
         }
         answers

@@ -32,7 +32,7 @@ use crate::request::peer::{LoginSession, Peer};
 use crate::request::response::{Piece, Response};
 use crate::request::{Request, ServeError};
 use crate::shard::calls::RenewTokenKeys;
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardCatalog, ShardSys};
 use crate::transport::Transport;
 
@@ -183,7 +183,7 @@ impl<S: ShardSys> Login<'_, S> {
             let mut outcome = exchange.step(&token, &users);
             if users.lacks_key.get() {
                 // The identity provider may have rotated its keys.
-                self.shard.call(CONTROLLER_SHARD, RenewTokenKeys(self.peer.origin.listener)).await;
+                self.shard.call(FIRST_SHARD, RenewTokenKeys(self.peer.origin.listener)).await;
                 exchange = Exchange::new(mechanism, self.shard.random_bits());
                 outcome = exchange.step(&token, &self.users());
             }
@@ -309,7 +309,7 @@ impl<S: ShardSys> Login<'_, S> {
 
     async fn request(&self, buffer: &mut BytesMut) -> Result<Request, End<S>> {
         let frame = self.frame(buffer).await?;
-        match api::parse(frame, self.peer, self.shard.is_in_cluster()) {
+        match api::parse(frame, self.peer, self.shard) {
             Ok(request) => Ok(request),
             Err(error) => Err(self.refuse(error.to_string()).await),
         }

@@ -27,7 +27,7 @@ use self::table::Connections;
 use crate::request::handover::Handover;
 use crate::request::peer::{Origin, Peer};
 use crate::shard::calls::Mail;
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::transport::Transport;
 
@@ -41,7 +41,7 @@ enum End<S: ShardSys> {
     Moves(ShardId, Box<Handover<S::Socket>>),
 }
 
-/// Serves a connection that shard 0 hands to this shard, until it ends or moves on.
+/// Serves a connection on this thread, until it ends or moves on.
 pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Handover<S::Socket>) {
     let this = Rc::clone(connections);
     connections.shard.sys.spawn("connection", async move {
@@ -78,14 +78,15 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
             Err(error) => tracing::warn!(%error, "connection could not be taken over"),
         }
         match moves {
-            Some((to, handover)) if this.shard.sys.shard() == CONTROLLER_SHARD => {
-                this.connection_moves(CONTROLLER_SHARD, to, handover);
+            Some((to, handover)) if this.shard.sys.shard() == FIRST_SHARD => {
+                this.connection_moves(FIRST_SHARD, to, handover);
             }
-            Some((to, handover)) => this.shard.outbox.post(CONTROLLER_SHARD, Mail::Moves(to, handover)),
-            None if this.shard.sys.shard() == CONTROLLER_SHARD => {
-                this.services.node().connection_ended(CONTROLLER_SHARD, origin)
+            Some((to, handover)) => this.shard.outbox.post(FIRST_SHARD, Mail::Moves(to, handover)),
+            None if this.shard.is_control() => this.services.control().connection_quotas.connection_left(origin),
+            None if this.shard.sys.shard() == FIRST_SHARD => {
+                this.services.node().connection_ended(FIRST_SHARD, origin)
             }
-            None => this.shard.outbox.post(CONTROLLER_SHARD, Mail::Ended(origin)),
+            None => this.shard.outbox.post(FIRST_SHARD, Mail::Ended(origin)),
         }
     });
 }

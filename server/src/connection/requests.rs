@@ -243,7 +243,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let ReceivedFrame { frame, mut memory, is_more_at_hand } = received;
         let is_large = frame.len() >= EXACT_RECEIVE_BYTES_MIN;
         let request =
-            api::parse(frame, self.peer, shard.is_in_cluster()).map_err(|error| End::Broker(error.to_string()))?;
+            api::parse(frame, self.peer, shard).map_err(|error| End::Broker(error.to_string()))?;
         if let Some(session) = self.peer.login.get() {
             if request.key == ApiKey::SaslHandshake && session.is_renewable(self.now) {
                 return Box::pin(self.reauthenticate(request)).await;
@@ -370,7 +370,10 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
             responses.all_sent().await;
         }
         responses.wait_for_capacity().await;
-        shard.outbox.wait_for_capacity().await;
+        // The requests of the control thread need no shard, so a full ring must not hold them.
+        if !shard.is_control() {
+            shard.outbox.wait_for_capacity().await;
+        }
         self.now = shard.sys.now();
     }
 }

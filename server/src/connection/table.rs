@@ -57,12 +57,13 @@ pub(crate) struct Connections<S: ShardSys> {
 impl<S: ShardSys> Connections<S> {
     pub(crate) fn new(services: &Rc<Services<S>>) -> Rc<Self> {
         let Shard { sys, settings, .. } = &*services.shard;
+        let may_move = settings.config.connections_move && !services.shard.is_control();
         Rc::new(Self {
             shard: Rc::clone(&services.shard),
             services: Rc::clone(services),
             request_budget: RequestBudget::new(settings.request_memory_bytes_max),
             login_budget: RequestBudget::new(LOGIN_MEMORY_BYTES_MAX),
-            placement: Placement::new(sys.shard(), sys.shards(), settings.config.connections_move, sys.now()),
+            placement: Placement::new(sys.shard(), sys.shards(), may_move, sys.now()),
             serving: RefCell::default(),
             by_listener: RefCell::new(vec![0; settings.config.listeners.len()]),
             next_number: Cell::new(0),
@@ -112,13 +113,17 @@ impl<S: ShardSys> Connections<S> {
         }
     }
 
-    /// Closes idle and slow connections, and notifies the other shards when this one becomes busy or stops being busy.
-    pub(crate) fn check_load(&self) {
+    pub(crate) fn close_idle_and_slow(&self) {
         let now = self.shard.sys.now();
         self.close_idle(now);
         if self.request_budget.is_awaited() {
             self.close_slow(now);
         }
+    }
+
+    /// Notifies the other shards when this one becomes busy or stops being busy.
+    pub(crate) fn check_load(&self) {
+        let now = self.shard.sys.now();
         let used_ns = || {
             let Activity { cpu_ns, spun_ns, .. } = self.shard.sys.activity();
             cpu_ns.saturating_sub(spun_ns)

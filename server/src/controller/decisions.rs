@@ -5,11 +5,11 @@ use std::rc::Rc;
 
 use corelane_core::config::InvalidTopicConfig;
 use corelane_core::config::{BrokerConfig, validate_topic_config, validate_topic_configs};
-use corelane_core::metadata::{
-    self, AlteredQuotas, BrokerId, ConfigAlteration, ConfigOperation, ConfigResource, ConfigResourceKind, CreatedTopic,
-    Decision, MetadataImage, MetadataRecord, NewPartitions, NewTopic, ProducerIdBlock, TopicAnswer, TopicDefaults,
-    TopicDeletion, TopicToDelete,
+use corelane_core::controller::{
+    self, AlteredQuotas, ConfigAlteration, ConfigOperation, CreatedTopic, Decision, NewPartitions, NewTopic,
+    TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete,
 };
+use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord};
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
 use corelane_core::protocol::records::DelegationTokenRecord;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};
@@ -18,7 +18,7 @@ use corelane_core::security::acl::Acl;
 use crate::cluster::membership::Cluster;
 use crate::metadata::internal_topics;
 use crate::shard::calls::{
-    AllocateProducerIds, AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken,
+    AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken,
     CreateAcls, CreateInternalTopic, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, IncrementalAlterConfigs,
     UpdateFeatures,
 };
@@ -26,7 +26,7 @@ use crate::shard::errors::ChangeError;
 use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 
-/// A metadata change that shard 0 handles.
+/// A metadata change that the control thread handles.
 pub(crate) trait Change<S: ShardSys> {
     /// The result for the caller, once the change is recorded.
     type Outcome;
@@ -39,7 +39,7 @@ pub(crate) trait Change<S: ShardSys> {
     /// The change is rejected as a whole.
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>>;
 
-    /// Sends the change to the controllers of the cluster. Only changes that the broker itself starts override this.
+    /// Sends the change to controllers in other processes. Only changes that the broker itself starts override this.
     /// Clients' requests are forwarded earlier, and never get here.
     async fn send_to_controllers(&self, _: &Rc<Cluster<S>>, _: &Shard<S>) -> Changed<Self::Outcome> {
         Err(ChangeError::NotController)
@@ -68,11 +68,11 @@ impl<S: ShardSys> Change<S> for CreateTopics {
 
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let (Self(request), config) = (self, &shard.settings.config);
-        let wanted = request.topics.iter().map(|topic| internal_topics::complete(config, new_topic(topic)));
+        let wanted = request.topics.iter().map(|topic| as_requested(config, new_topic(topic)));
         let wanted: Vec<NewTopic<'_>> = wanted.collect();
         let (defaults, validate) = (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate(config, configs));
         let mut random = || shard.random_bits();
-        decided(metadata::create_topics(image, &wanted, request.validate_only, defaults, &validate, &mut random))
+        decided(controller::create_topics(image, &wanted, request.validate_only, defaults, &validate, &mut random))
     }
 }
 
@@ -83,12 +83,9 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
         let (Self(names), config) = (self, &shard.settings.config);
         // Another client may have created a topic since this call was sent.
         let missing = names.iter().filter(|name| image.topic(name).is_none());
-        let wanted: Vec<NewTopic<'_>> = missing
-            .map(|name| NewTopic { name, partition_count: -1, replication_factor: -1, ..NewTopic::default() })
-            .map(|topic| internal_topics::complete(config, topic))
-            .collect();
+        let wanted: Vec<NewTopic<'_>> = missing.map(|name| with_defaults(config, name, -1)).collect();
         let (defaults, validate) = (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate(config, configs));
-        decided(metadata::auto_create_topics(image, &wanted, defaults, &validate, &mut || shard.random_bits()))
+        decided(controller::auto_create_topics(image, &wanted, defaults, &validate, &mut || shard.random_bits()))
     }
 
     async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<Self::Outcome> {
@@ -103,12 +100,12 @@ impl<S: ShardSys> Change<S> for CreateInternalTopic {
         let (Self(name), config) = (self, &shard.settings.config);
         let mut random = || shard.random_bits();
         let Decision { records, answers } = match image.topic(name) {
+            Some(_) if config.takes_members() => return Ok((Vec::new(), ())),
             Some(topic) => internal_topics::mend(config, image, topic, &mut random),
             None => {
-                let topic = NewTopic { name, partition_count: -1, replication_factor: 1, ..NewTopic::default() };
-                let topic = internal_topics::complete(config, topic);
+                let topic = with_defaults(config, name, 1);
                 let anything = |_: &BTreeMap<&str, &str>| Ok(());
-                metadata::create_topics(image, &[topic], false, topic_defaults(config), &anything, &mut random)
+                controller::create_topics(image, &[topic], false, topic_defaults(config), &anything, &mut random)
             }
         };
         match answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
@@ -135,7 +132,7 @@ impl<S: ShardSys> Change<S> for DeleteTopics {
 
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let unwanted = self.0.iter().map(|(name, id)| TopicToDelete { name: name.as_deref(), id: *id });
-        decided(metadata::delete_topics(image, &unwanted.collect::<Vec<_>>()))
+        decided(controller::delete_topics(image, &unwanted.collect::<Vec<_>>()))
     }
 }
 
@@ -153,7 +150,7 @@ impl<S: ShardSys> Change<S> for CreatePartitions {
                 .map(|assignments| assignments.iter().map(|assignment| assignment.broker_ids.clone()).collect()),
         });
         let wanted: Vec<NewPartitions<'_>> = wanted.collect();
-        decided(metadata::create_partitions(image, &wanted, request.validate_only, &mut || shard.random_bits()))
+        decided(controller::create_partitions(image, &wanted, request.validate_only, &mut || shard.random_bits()))
     }
 }
 
@@ -173,7 +170,7 @@ impl<S: ShardSys> Change<S> for AlterConfigs {
             incremental: false,
         });
         let wanted: Vec<_> = wanted.collect();
-        decided(metadata::alter_configs(image, &wanted, request.validate_only, &shard.catalog().broker))
+        decided(controller::alter_configs(image, &wanted, request.validate_only, &shard.catalog().broker))
     }
 }
 
@@ -196,7 +193,7 @@ impl<S: ShardSys> Change<S> for IncrementalAlterConfigs {
             incremental: true,
         });
         let wanted: Vec<_> = wanted.collect();
-        decided(metadata::alter_configs(image, &wanted, request.validate_only, &shard.catalog().broker))
+        decided(controller::alter_configs(image, &wanted, request.validate_only, &shard.catalog().broker))
     }
 }
 
@@ -204,7 +201,7 @@ impl<S: ShardSys> Change<S> for CreateAcls {
     type Outcome = Vec<Result<(), ApiError>>;
 
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        decided(metadata::create_acls(image, &self.0, &mut || shard.random_bits()))
+        decided(controller::create_acls(image, &self.0, &mut || shard.random_bits()))
     }
 }
 
@@ -212,7 +209,7 @@ impl<S: ShardSys> Change<S> for DeleteAcls {
     type Outcome = Vec<Result<Vec<Acl>, ApiError>>;
 
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        decided(metadata::delete_acls(image, &self.0))
+        decided(controller::delete_acls(image, &self.0))
     }
 }
 
@@ -220,7 +217,7 @@ impl<S: ShardSys> Change<S> for UpdateFeatures {
     type Outcome = Vec<Result<(), ApiError>>;
 
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        decided(metadata::update_features(image, &self.0))
+        decided(controller::update_features(image, &self.0))
     }
 }
 
@@ -228,7 +225,7 @@ impl<S: ShardSys> Change<S> for AlterScramCredentials {
     type Outcome = Vec<(KafkaString, Result<(), ApiError>)>;
 
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        decided(metadata::alter_scram_credentials(image, &self.0))
+        decided(controller::alter_scram_credentials(image, &self.0))
     }
 }
 
@@ -237,7 +234,7 @@ impl<S: ShardSys> Change<S> for AlterClientQuotas {
 
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let Self(request) = self;
-        let (records, answers) = decided(metadata::alter_client_quotas(image, &request.entries))?;
+        let (records, answers) = decided(controller::alter_client_quotas(image, &request.entries))?;
         Ok((if request.validate_only { Vec::new() } else { records }, answers))
     }
 }
@@ -248,24 +245,25 @@ impl<S: ShardSys> Change<S> for ChangeToken {
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let rules = shard.settings.config.token_rules().ok_or(ChangeError::TokensDisabled)?;
         let mut random = || shard.random_bits();
-        Ok(metadata::change_token(image, &self.0, &rules, shard.sys.wall(), &mut random))
+        Ok(controller::change_token(image, &self.0, &rules, shard.sys.wall(), &mut random))
     }
 }
 
-impl<S: ShardSys> Change<S> for AllocateProducerIds {
-    type Outcome = ProducerIdBlock;
+/// A topic that a client asks for. A single node gives an internal topic the settings that the client omits.
+fn as_requested<'a>(config: &'a BrokerConfig, topic: NewTopic<'a>) -> NewTopic<'a> {
+    if config.takes_members() { topic } else { internal_topics::complete(config, topic) }
+}
 
-    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<ProducerIdBlock>> {
-        let id = shard.settings.config.node_id;
-        let broker_epoch = image.broker(id).map(|broker| broker.broker_epoch).unwrap_or_default();
-        match metadata::allocate_producer_ids(image, BrokerId { id, broker_epoch }) {
-            Some((record, block)) => Ok((vec![record], block)),
-            None => Err(ChangeError::ProducerIdsExhausted),
+/// A topic that the broker of this process asks for. In a cluster, an internal topic has a replication factor of its
+/// own.
+fn with_defaults<'a>(config: &'a BrokerConfig, name: &'a str, replication_factor: i16) -> NewTopic<'a> {
+    let topic = NewTopic { name, partition_count: -1, replication_factor, ..NewTopic::default() };
+    match internal_topics::of_cluster(config, name).filter(|_| config.takes_members()) {
+        Some((partition_count, replication_factor, configs)) => {
+            let configs = configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
+            NewTopic { partition_count, replication_factor, configs, ..topic }
         }
-    }
-
-    async fn send_to_controllers(&self, cluster: &Rc<Cluster<S>>, shard: &Shard<S>) -> Changed<ProducerIdBlock> {
-        cluster.allocate_producer_ids(shard).await
+        None => as_requested(config, topic),
     }
 }
 

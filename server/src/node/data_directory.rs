@@ -88,12 +88,12 @@ pub(super) async fn acquire_others<S: ShardSys>(
 /// Locks a data directory, and checks that it fits this node's id and role.
 pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<AcquiredDirectory<S>, StartError> {
     let sys = &shard.sys;
-    let is_of_cluster = shard.settings.config.cluster.is_some();
+    let (config, is_of_cluster) = (&shard.settings.config, !shard.has_controller());
     let broken = |error: &io::Error| {
         StartError(format!("the data directory {} cannot be used: {}", root.display(), WithRemedy(error)))
     };
     // An empty directory may be the mount point of a missing disk, whose logs would then be created again elsewhere.
-    if is_of_cluster || shard.settings.directories().count() > 1 {
+    if is_of_cluster || !config.is_broker || shard.settings.directories().count() > 1 {
         refuse_unformatted(sys, root).await?;
     }
     for ancestor in root.ancestors().collect::<Vec<_>>().into_iter().rev().filter(|path| path.parent().is_some()) {
@@ -102,7 +102,7 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
     let mut run = RunFile::read(sys, root).await.map_err(|error| broken(&error))?;
     refuse_other_role(shard, root, &run).await?;
     if !is_of_cluster && root == shard.settings.data_directory {
-        refuse_foreign(sys, root).await?;
+        refuse_foreign(sys, root, config.is_broker).await?;
     }
     let lock = match sys.lock(root.join(LOCK)).await {
         Ok(lock) => lock,
@@ -128,7 +128,7 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
     let checkpoints = Checkpoints::read(sys, root, previous).await.map_err(|error| broken(&error))?;
 
     // Only existing single nodes can have coordinator records that need relocation.
-    run.is_relocated |= is_new || is_of_cluster;
+    run.is_relocated |= is_new || config.takes_members();
     run.is_of_cluster = is_of_cluster;
     let recovers_from_power_loss = previous == PreviousRun::OtherBoot;
     if !recovers_from_power_loss {
@@ -178,15 +178,22 @@ async fn refuse_other_role<S: ShardSys>(shard: &Shard<S>, root: &Path, run: &Run
     let state = QuorumState::parse(&read_text(&shard.sys, quorum_state).await?);
     let leader = state.ok().and_then(|state| state.leader);
     let led_itself = leader == Some(meta.node_id);
-    let root = root.display();
-    match shard.settings.config.cluster {
-        Some(_) if led_itself => Err(StartError(format!(
+    let (is_first, root) = (root == shard.settings.data_directory, root.display());
+    let config = &shard.settings.config;
+    // Kafka writes no run file, and its directories need no relocation.
+    let needs_relocation = is_first && !run.boot_id.is_empty() && !run.is_relocated;
+    match config.controller {
+        None if led_itself => Err(StartError(format!(
             "{root} holds the cluster of a single node, whose topics another cluster cannot take over; name an empty \
              directory with log.dirs and run `corelane format`, or go on as a single node with process.roles=broker,controller"
         ))),
-        None if run.is_of_cluster || (leader.is_some() && !led_itself) => Err(StartError(format!(
+        Some(_) if run.is_of_cluster || (leader.is_some() && !led_itself) => Err(StartError(format!(
             "{root} belongs to a broker of the cluster {}; set process.roles=broker, or name another directory with log.dirs",
             meta.cluster_id
+        ))),
+        Some(_) if needs_relocation && config.takes_members() => Err(StartError(format!(
+            "{root} has the first data format, whose groups and transactions must be moved before other brokers join; \
+             start it once as a single node, with process.roles=broker,controller and without corelane.controller.listen"
         ))),
         _ => Ok(()),
     }
@@ -200,7 +207,7 @@ async fn read_text<S: ShardSys>(sys: &S, path: PathBuf) -> Result<String, StartE
 
 /// Rejects a directory that has files but no broker identity, or topics but no metadata log. Runs before anything is
 /// written to it.
-async fn refuse_foreign<S: ShardSys>(sys: &S, root: &Path) -> Result<(), StartError> {
+async fn refuse_foreign<S: ShardSys>(sys: &S, root: &Path, is_broker: bool) -> Result<(), StartError> {
     let entries = sys.list(root.to_owned()).await.map_err(|error| failed(root, "cannot be listed", &error))?;
     if entries.iter().any(|entry| entry.name == META_PROPERTIES) {
         let partitions = entries.iter().filter(|entry| entry.is_directory);
@@ -208,7 +215,14 @@ async fn refuse_foreign<S: ShardSys>(sys: &S, root: &Path) -> Result<(), StartEr
         let live: Vec<_> = partitions.filter(|directory| directory.stage == DirectoryStage::Live).collect();
         // Without the metadata every topic would be unknown and its directories put aside, as if their data were lost.
         let is_metadata = |directory: &PartitionDirectory| directory.topic == METADATA_TOPIC_NAME;
-        return match live.first() {
+        return match live.iter().find(|directory| !is_metadata(directory)) {
+            // Its checkpoints would drop the offsets of these logs.
+            Some(topic) if !is_broker => Err(StartError(format!(
+                "{} has partitions (as {}), and this node is only a controller; set process.roles=broker,controller, or \
+                 move the partitions to other brokers first",
+                root.display(),
+                topic.name()
+            ))),
             Some(topic) if !live.iter().any(is_metadata) => Err(StartError(format!(
                 "{} has topics (as {}) and no metadata log ({METADATA_TOPIC_NAME}-0), so nobody knows what they are; if a \
                  Kafka with ZooKeeper wrote them, migrate it to KRaft first; if its metadata.log.dir was another directory, \
@@ -249,7 +263,7 @@ async fn load_or_create_identity<S: ShardSys>(shard: &Shard<S>, root: &Path) -> 
                 meta.node_id
             )));
         }
-        if meta.directory_id.is_some_and(is_reserved_directory_id) && shard.settings.config.cluster.is_some() {
+        if meta.directory_id.is_some_and(is_reserved_directory_id) && shard.settings.config.takes_members() {
             return Err(StartError(format!(
                 "{}: Kafka reserves this directory.id; remove the line, and the next start draws another",
                 path.display()

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::rc::Rc;
 
 use corelane_core::base::ShardId;
@@ -19,6 +20,8 @@ use crate::shard::{Shard, ShardSys};
 
 /// A listener that is open.
 pub(super) struct OpenListener<S: ShardSys> {
+    /// Its index in the settings.
+    pub(super) index: usize,
     pub(super) name: String,
     /// One, or on a core-direct listener one for each shard.
     pub(super) ports: Vec<ListenerPort<S>>,
@@ -48,10 +51,12 @@ impl<S: ShardSys> OpenListener<S> {
     }
 }
 
-pub(super) async fn listen<S: ShardSys>(shard: &Shard<S>) -> Result<Vec<OpenListener<S>>, StartError> {
+/// Opens the listeners that have these indexes in the settings.
+pub(super) async fn listen<S: ShardSys>(shard: &Shard<S>, indexes: Range<usize>) -> Result<Vec<OpenListener<S>>, StartError> {
     let settings = &shard.settings;
     let mut all = Vec::new();
-    for (index, (listener, addresses)) in settings.config.listeners.iter().zip(&settings.addresses).enumerate() {
+    for index in indexes {
+        let (listener, addresses) = (&settings.config.listeners[index], &settings.addresses[index]);
         let ports = if settings.config.is_core_direct(index) {
             let last = listener.port.checked_add(shard.sys.shards() - 1);
             if listener.port != 0 && last.is_none() {
@@ -70,7 +75,7 @@ pub(super) async fn listen<S: ShardSys>(shard: &Shard<S>) -> Result<Vec<OpenList
         } else {
             vec![open_port(shard, &listener.name, addresses, None).await?]
         };
-        all.push(OpenListener { name: listener.name.clone(), ports });
+        all.push(OpenListener { index, name: listener.name.clone(), ports });
     }
     Ok(all)
 }
@@ -128,14 +133,27 @@ async fn listen_at<S: ShardSys>(shard: &Shard<S>, address: SocketAddr) -> io::Re
     }
 }
 
-/// Accepts connections and hands each to shard `to`, or to the one that has the fewest.
-pub(super) async fn accept<S: ShardSys>(
+/// Starts the tasks that accept connections.
+pub(super) fn accept_all<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<OpenListener<S>>) {
+    for OpenListener { index, ports, .. } in listeners {
+        for ListenerPort { to, sockets } in ports {
+            for socket in sockets {
+                connections.shard.sys.spawn("accept", accept(Rc::clone(connections), socket, index, to));
+            }
+        }
+    }
+}
+
+/// Accepts connections and hands each to shard `to`, or to the one that has the fewest. The control thread
+/// keeps its own.
+async fn accept<S: ShardSys>(
     connections: Rc<Connections<S>>,
     listener: S::Listener,
     index: usize,
     to: Option<ShardId>,
 ) {
-    let (shard, node) = (&connections.shard, connections.services.node());
+    let (shard, services) = (&connections.shard, &connections.services);
+    let quotas = services.connection_quotas().expect("only threads with listeners accept");
     loop {
         let (socket, peer) = match shard.sys.accept(&listener).await {
             Ok(accepted) => accepted,
@@ -148,7 +166,7 @@ pub(super) async fn accept<S: ShardSys>(
             }
         };
         let origin = Origin { listener: index, peer: peer.ip(), port: peer.port() };
-        let admission = node.connection_quotas.admit(index, origin.peer).await;
+        let admission = quotas.admit(index, origin.peer).await;
         if shard.stopping.get() {
             return;
         }
@@ -156,14 +174,20 @@ pub(super) async fn accept<S: ShardSys>(
             Admission::Admitted => {}
             Admission::TooMany => continue,
             Admission::TooFast(wait_ms) => {
-                node.connection_quotas.hold(socket, wait_ms);
+                quotas.hold(socket, wait_ms);
                 continue;
             }
         }
-        let to = to.unwrap_or_else(|| node.connection_counts.least_connected());
-        if !node.connection_counts.accepted_for(to) {
+        let (to, has_capacity) = match &services.node {
+            Some(node) => {
+                let to = to.unwrap_or_else(|| node.connection_counts.least_connected());
+                (to, node.connection_counts.accepted_for(to))
+            }
+            None => (shard.sys.shard(), connections.count() < CONNECTIONS_MAX),
+        };
+        if !has_capacity {
             tracing::warn!(%peer, "connection refused: shard {} has {CONNECTIONS_MAX}, and none has fewer that may take it", to.0);
-            node.connection_quotas.connection_left(origin);
+            quotas.connection_left(origin);
             continue;
         }
         let handover = Handover::new(socket, origin, shard.sys.now());

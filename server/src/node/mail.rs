@@ -8,14 +8,14 @@ use crate::connection;
 use crate::connection::table::Connections;
 use crate::shard::ShardSys;
 use crate::shard::calls::{Call, Mail};
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::task_sync::Slot;
 
 /// Serves the messages of other shards, for ever. Appends that come one after the other are written together.
 pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: Rc<Slot<()>>) {
     let (shard, services) = (&connections.shard, &connections.services);
-    if shard.sys.shard() == CONTROLLER_SHARD {
-        for other in shard.all_shards().filter(|other| *other != CONTROLLER_SHARD) {
+    if shard.sys.shard() == FIRST_SHARD {
+        for other in shard.all_shards().filter(|other| *other != FIRST_SHARD) {
             shard.outbox.post(other, Mail::RequestPool(connections.request_budget.pool()));
         }
     }
@@ -31,7 +31,6 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             Mail::Busy(is_busy) => connections.placement.set_busy(from, is_busy),
             Mail::CloseFiles => shard.open_files.close_unneeded(),
             Mail::RequestPool(pool) => connections.request_budget.share(pool),
-            Mail::StartFacts(facts) => shard.set_start_facts(facts),
             Mail::Reply(ticket, reply) => shard.calls.replied(ticket, reply),
             Mail::Subscribe(subscribe) => services.fetches.subscribe(from, subscribe),
             Mail::Notice(notice) => services.fetches.subscriptions.noticed(from, notice),
@@ -39,7 +38,7 @@ pub(crate) async fn deliver<S: ShardSys>(connections: Rc<Connections<S>>, exit: 
             Mail::Exit => exit.fill(()),
             Mail::Call(ticket, call) => {
                 let is_append = matches!(call, Call::Append(..));
-                let mut serving = serve(Rc::clone(&connections), call);
+                let mut serving = serve(Rc::clone(&connections), from, call);
                 // Calls begin in the order of their arrival. One that cannot finish at once goes on as a task.
                 shard.write_batcher.set_enabled(is_append && shard.sys.holds_mail());
                 let first_poll = serving.as_mut().poll(&mut Context::from_waker(Waker::noop()));

@@ -1,20 +1,21 @@
 //! The life of a node: start, serve, stop.
 //!
-//! Shard 0 starts first: it locks the data directories, reads the metadata log and publishes the catalog. Each shard
-//! then opens its partitions. The first connection is accepted only when all shards are done. A stop reverses this
-//! order. The files change in this order:
+//! Shard 0 starts first, and locks the data directories. The [control thread](control) reads the metadata log and
+//! publishes the catalog. Each shard then opens its partitions. The first client is accepted only when all shards are
+//! done. A stop reverses this order. The files change in this order:
 //!
 //! | moment | on disk | a crash here is seen as |
 //! | --- | --- | --- |
 //! | start, before anything is written | `.kafka_cleanshutdown` still there | a clean stop: nothing has changed since |
 //! | after a clean stop: run file replaced | names this boot; the clean file still there | a clean stop |
-//! | a broker of a cluster waits for the controllers | only its copy of the metadata log changes, which every start checks | a clean stop |
+//! | a broker without a controller waits for the controllers | only its copy of the metadata log changes, which every start checks | a clean stop |
 //! | before the first log is opened: clean file removed, directory synced | | an unclean stop on this boot: everything written is there |
 //! | after a loss of power: logs are recovered | the run file still names the older boot | a loss of power once more: what is not recovered yet may be anything |
 //! | every log recovered, run file replaced | names this boot | an unclean stop on this boot |
 //! | stop, logs and indexes synced, checkpoints replaced | | an unclean stop; recovery finds everything in order |
 //! | clean file written, directory synced | | a clean stop |
 
+mod control;
 mod data_directory;
 mod listeners;
 pub(crate) mod log_stats;
@@ -33,30 +34,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use corelane_core::base::{ShardId, Uuid};
+use corelane_core::base::{BrokerEpoch, ShardId, Uuid};
 use corelane_core::limits::{CHECKPOINT_INTERVAL_MS, HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS, STOP_WAIT_MS_MAX};
 use corelane_core::log::CleanShutdown;
-use corelane_core::metadata::TokenChange;
 
 use self::data_directory::{acquire, acquire_others, note_recovered, remove_deleted};
-use self::listeners::{ListenerPort, OpenListener, accept, listen};
+use self::listeners::{OpenListener, accept_all, listen};
 use self::metrics_queries::answer_queries;
 use crate::catalog::StartFacts;
-use crate::cluster;
-use crate::cluster::membership::Cluster;
-use crate::cluster::metadata_store::MetadataStore;
 use crate::connection::table::Connections;
-use crate::controller::Controller;
 use crate::coordination::relocation;
 use crate::error_hints::failed;
-use crate::metadata::first_publication::forget_clean_stop;
 use crate::metrics::queries::{MetricsInbox, Phase};
 use crate::services::node::NodeServices;
 use crate::services::{Services, housekeeping};
 use crate::settings::Settings;
-use crate::shard::calls::{ChangeToken, CloseLogs, LogStats, Mail, StopServing};
+use crate::shard::calls::{AwaitFailure, CloseLogs, CloseMetadataLog, Join, Leave, LogStats, Mail, StopServing, TakeStartFacts};
 use crate::shard::partitions::OpenFailure;
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
 use crate::storage::files::checkpoints::CheckpointOffsets;
@@ -90,7 +85,7 @@ pub struct Ready {
     pub partitions: usize,
 }
 
-/// Runs one shard of a node until the node has stopped.
+/// Runs one shard of a node, or its control thread, until the node has stopped.
 ///
 /// On shard 0, `stop` resolving begins the stop, and `ready` is called once connections are accepted; on the others
 /// neither is used.
@@ -107,14 +102,19 @@ pub async fn run<S: ShardSys>(
     let shard = Shard::new(sys.clone(), settings);
     let services = Services::new(Rc::clone(&shard), queries);
     let connections = Connections::new(&services);
-    let weak = Rc::downgrade(&connections);
+    let (weak, own) = (Rc::downgrade(&connections), sys.shard());
     shard.calls.serve_locally_with(move |call| match weak.upgrade() {
-        Some(connections) => serve::serve(connections, call),
+        Some(connections) => serve::serve(connections, own, call),
         // The shard's tasks are being dropped.
         None => Box::pin(std::future::pending()),
     });
     let exit = Rc::new(Slot::default());
     sys.spawn("mail", mail::deliver(Rc::clone(&connections), Rc::clone(&exit)));
+    if shard.is_control() {
+        // It starts at the call `Join`.
+        exit.take().await;
+        return Ok(());
+    }
     sys.spawn("feeds", Rc::clone(&services.fetches).keep_feeding());
     sys.spawn("housekeeping", run_housekeeping(Rc::clone(&connections)));
     if let Some(queries) = services.metrics.take_queries(sys.shard()) {
@@ -123,15 +123,15 @@ pub async fn run<S: ShardSys>(
     sys.spawn("unopened logs", open_unopened(Rc::clone(&services)));
     sys.spawn("retention", housekeeping::retain(Rc::clone(&services)));
     sys.spawn("cleaner", housekeeping::clean(Rc::clone(&services)));
-    if shard.is_in_cluster() {
+    if shard.settings.config.takes_members() {
         sys.spawn("in-sync replicas", Rc::clone(&services.leading).keep_isr());
     }
-    if sys.shard() != CONTROLLER_SHARD {
+    if sys.shard() != FIRST_SHARD {
         exit.take().await;
         return Ok(());
     }
     let result = lead(&connections, stop, ready).await;
-    for other in (1..sys.shards()).map(ShardId) {
+    for other in (1..=sys.control().0).map(ShardId) {
         shard.outbox.post(other, Mail::Exit);
         shard.outbox.flushed(other).await;
     }
@@ -144,52 +144,43 @@ async fn lead<S: ShardSys>(
     ready: impl FnOnce(Ready),
 ) -> Result<(), StartError> {
     let (shard, node) = (&connections.shard, connections.services.node());
-    let root = shard.settings.data_directory.clone();
+    let (root, config, control) = (shard.settings.data_directory.clone(), &shard.settings.config, shard.sys.control());
     let mut stopped = pin!(first_of(stop, stop_requested(shard)));
     let mut first = acquire(shard, &root).await?;
     let mut others = acquire_others(shard, &mut first).await?;
-    let listeners = listen(shard).await?;
+    let listeners = listen(shard, config.broker_listeners()).await?;
     let directories = once(&mut first).chain(&mut others).map(|one| one.take_directory(&shard.settings));
     let directories = LogDirectories(directories.collect());
     let facts = StartFacts {
         directories,
         cluster_id: first.meta.cluster_id.clone(),
         controller_versions: Arc::default(),
-        cluster_node: shard.is_in_cluster().then_some(shard.settings.config.node_id),
-        incarnation_id: shard.is_in_cluster().then(|| Uuid::from_random(shard.random_bits())),
+        cluster_node: config.is_broker.then_some(config.node_id),
+        incarnation_id: config.is_broker.then(|| Uuid::from_random(shard.random_bits())),
         ports: listeners.iter().map(|listener| listener.port_numbers(shard)).collect(),
         throttles: Arc::default(),
         cleaning_permits: Arc::default(),
         refused_logs: Arc::default(),
         late_openings: Arc::default(),
         names_in_deletion: Arc::default(),
-        // A broker of a cluster never needs a relocation of coordinator records.
-        relocated: Arc::new(AtomicBool::new(first.run.is_relocated || shard.is_in_cluster())),
+        relocated: Arc::new(AtomicBool::new(first.run.is_relocated)),
     };
     node.checkpoint_writer.note(facts.directories.of_partitions().flat_map(|(_, it)| it.checkpoints.entries()));
     let facts = Arc::new(facts);
-    for other in shard.all_shards().filter(|other| *other != CONTROLLER_SHARD) {
-        shard.outbox.post(other, Mail::StartFacts(Arc::clone(&facts)));
-    }
-    shard.set_start_facts(facts);
+    // Order: the catalogs come from the control thread, so all threads have the facts before it starts.
+    all_of(shard.all_shards().chain([control]).map(|to| shard.call(to, TakeStartFacts(Arc::clone(&facts)))).collect()).await;
     for directory in shard.settings.directories() {
         remove_deleted(shard, directory).await.map_err(|error| failed(directory, "could not be tidied up", &error))?;
     }
 
-    let membership = match &node.cluster {
-        Some(cluster) => {
-            let joined = cluster::join(shard, Rc::clone(cluster), &first.meta, first.cleanly_stopped);
-            match first_of(joined, stopped.as_mut()).await {
-                Either::First(joined) => joined.map(|log| Membership::Broker(Rc::clone(cluster), log))?,
-                // No client has been served yet. The controllers may not answer for a long time.
-                Either::Second(_) => return Ok(()),
-            }
-        }
-        None => {
-            forget_clean_stop(shard).await?;
-            let controller = Controller::open(shard, &first.meta, first.cleanly_stopped).await?;
-            node.controller.get_or_init(|| Rc::clone(&controller));
-            Membership::Alone(controller)
+    let joined = shard.call(control, Join(first.meta.clone(), first.cleanly_stopped));
+    let controller_listeners = if shard.has_controller() {
+        joined.await?
+    } else {
+        match first_of(joined, stopped.as_mut()).await {
+            Either::First(joined) => joined?,
+            // No client has been served yet. The controllers may not answer for a long time.
+            Either::Second(_) => return Ok(()),
         }
     };
 
@@ -197,34 +188,33 @@ async fn lead<S: ShardSys>(
         let noted = note_recovered(shard, &one.path, &mut one.run).await;
         noted.map_err(|error| failed(&one.path, "cannot be written", &error))?;
     }
-    if !first.run.is_relocated && !shard.is_in_cluster() {
+    if !first.run.is_relocated {
         relocation::begin(shard, first.run).await;
     }
 
-    let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard))).collect();
+    let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard)));
+    let listening = listening.chain(controller_listeners).collect();
     start_tasks(connections, listeners);
-    crate::metadata::warn_of_unserved_groups(&shard.catalog().image);
+    if config.is_broker {
+        crate::metadata::warn_of_unserved_groups(&shard.catalog().image);
+    }
+    warn_of_absent_members(shard);
     let partitions = shard.catalog().held_partitions();
     node.phase.set(Phase::Running);
     ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions });
 
-    let failure = match &membership {
-        Membership::Alone(_) => {
-            stopped.await;
+    let failure = match first_of(stopped, shard.call(control, AwaitFailure)).await {
+        Either::First(_) if config.is_broker => {
+            node.phase.set(Phase::HandingOver);
+            // The leaderships move away first, so that clients never wait for a broker that is gone.
+            shard.call(control, Leave).await;
             None
         }
-        Membership::Broker(cluster, _) => match first_of(stopped, cluster.failure()).await {
-            Either::First(_) => {
-                node.phase.set(Phase::HandingOver);
-                // The leaderships move away first, so that clients never wait for a broker that is gone.
-                cluster::leave(shard, cluster).await;
-                None
-            }
-            Either::Second(why) => Some(StartError(why)),
-        },
+        Either::First(_) => None,
+        Either::Second(why) => Some(StartError(why)),
     };
     node.phase.set(Phase::Stopping);
-    let closed = close(shard, node, &membership).await;
+    let closed = close(shard, node).await;
     match failure {
         Some(failure) => Err(failure),
         None => closed.map_err(|error| failed(&root, "could not be closed cleanly", &error)),
@@ -234,13 +224,7 @@ async fn lead<S: ShardSys>(
 /// Starts the tasks that run until the node stops: those that accept connections, and the periodic ones.
 fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<OpenListener<S>>) {
     let (shard, services) = (&connections.shard, &connections.services);
-    for (index, listener) in listeners.into_iter().enumerate() {
-        for ListenerPort { to, sockets } in listener.ports {
-            for socket in sockets {
-                shard.sys.spawn("accept", accept(Rc::clone(connections), socket, index, to));
-            }
-        }
-    }
+    accept_all(connections, listeners);
     shard.sys.spawn("tell", log_stats_on_signal(Rc::clone(shard)));
     services.node().checkpoint_writer.note_logs_opened();
     shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services)));
@@ -248,17 +232,16 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     for listener in (0..config.listeners.len()).filter(|listener| config.key_source(*listener).is_some()) {
         shard.sys.spawn("token keys", Rc::clone(&services.node().key_renewal).keep(listener));
     }
-    if config.token_rules().is_some() && !shard.is_in_cluster() {
-        shard.sys.spawn("delegation tokens", remove_expired_tokens(Rc::clone(shard)));
-    }
 }
 
-/// The source of the metadata.
-enum Membership<S: ShardSys> {
-    /// A single node is its own controller.
-    Alone(Rc<Controller<S>>),
-    /// A broker of a cluster keeps a copy of the controllers' log.
-    Broker(Rc<Cluster<S>>, Rc<MetadataStore<S>>),
+/// Warns of registered brokers that cannot reach this node's controller.
+fn warn_of_absent_members<S: ShardSys>(shard: &Shard<S>) {
+    if !shard.settings.config.takes_members() && !shard.catalog().is_only_broker() {
+        tracing::warn!(
+            "other brokers are registered, and cannot reach this controller; set corelane.controller.listen=true, or \
+             remove them with kafka-cluster unregister"
+        );
+    }
 }
 
 /// Makes every shard log its statistics on each SIGUSR1.
@@ -283,16 +266,6 @@ async fn write_checkpoints<S: ShardSys>(services: Rc<Services<S>>) {
             && !shard.stopping.get()
         {
             tracing::warn!(%error, "checkpoints could not be written; a recovery will take longer");
-        }
-    }
-}
-
-/// Removes expired delegation tokens. In a cluster the controllers do that.
-async fn remove_expired_tokens<S: ShardSys>(shard: Rc<Shard<S>>) {
-    while !shard.stopping.get() {
-        shard.sys.sleep_until(shard.sys.now().plus_ms(shard.settings.config.token_check_ms())).await;
-        if let Err(why) = shard.call(CONTROLLER_SHARD, ChangeToken(TokenChange::RemoveExpired)).await {
-            tracing::warn!(%why, "delegation tokens that have ended could not be removed");
         }
     }
 }
@@ -323,9 +296,6 @@ fn check_directories<S: ShardSys>(services: &Services<S>, logs: &[Rc<PartitionLo
         failing[log.directory_index] += 1;
     }
     directories.note_failing(&shard.directories, &failing);
-    if let Some(cluster) = services.node.as_ref().and_then(|node| node.cluster.as_ref()) {
-        cluster.check_directories(directories);
-    }
 }
 
 /// Periodically syncs logs whose flush interval has passed, expires idle producers, and measures the shard's load.
@@ -340,25 +310,27 @@ async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
                 shard.catalog().start.refused_logs.add(log.key);
             }
         }
-        if shard.is_in_cluster() {
+        if shard.settings.config.takes_members() {
             check_directories(services, &logs);
         }
-        if let Some(controller) = services.node.as_ref().and_then(|node| node.controller.get()) {
-            controller.run_housekeeping();
-        }
+        connections.close_idle_and_slow();
         connections.check_load();
         shard.report_file_shortage();
     }
 }
 
 /// Stops: no new connections, no new requests, then everything made durable.
-async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>, membership: &Membership<S>) -> io::Result<()> {
+async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>) -> io::Result<()> {
     let all_shards: Vec<ShardId> = shard.all_shards().collect();
     let deadline = shard.sys.now().plus_ms(STOP_WAIT_MS_MAX);
     let stopped = all_of(all_shards.iter().map(|to| shard.call(*to, StopServing)).collect());
     if let Either::Second(()) = first_of(stopped, shard.sys.sleep_until(deadline)).await {
         tracing::warn!("requests were still in progress after {STOP_WAIT_MS_MAX} ms; they go unanswered");
     }
+    // Order: the requests of clients may need the controller, and no publication may follow the close of the logs.
+    let control = shard.sys.control();
+    first_of(shard.call(control, StopServing), shard.sys.sleep_until(deadline)).await;
+    let metadata_log = shard.call(control, CloseMetadataLog).await;
     let closed = all_of(all_shards.iter().map(|to| shard.call(*to, CloseLogs)).collect()).await;
     // Order: a shard first finishes the logs that it is opening, and those need this mutex.
     let _guard = node.checkpoint_writer.mutex.lock().await;
@@ -373,19 +345,11 @@ async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>, membership
         let message = format!("logs that could not be opened: {missing}; the next start checks all logs again");
         return Err(io::Error::other(message));
     }
-    let broker_epoch = match membership {
-        Membership::Alone(controller) => {
-            checkpoint_offsets.push(controller.close().await?);
-            controller.broker_epoch(shard.settings.config.node_id)
-        }
-        Membership::Broker(cluster, log) => {
-            checkpoint_offsets.push(log.close().await?);
-            cluster.broker_epoch()
-        }
-    };
+    let (metadata_offsets, BrokerEpoch(broker_epoch)) = metadata_log?;
+    checkpoint_offsets.push(metadata_offsets);
     let start = Arc::clone(&shard.catalog().start);
     start.directories.write_checkpoints(&shard.sys, &shard.open_files, checkpoint_offsets).await?;
-    let clean = CleanShutdown { broker_epoch: broker_epoch.0 };
+    let clean = CleanShutdown { broker_epoch };
     for directory in shard.settings.directories() {
         let path = directory.join(CLEAN_SHUTDOWN);
         shard.open_files.retry(&shard.sys, || shard.sys.replace_file(&path, Bytes::from(clean.to_text()))).await?;

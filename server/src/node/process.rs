@@ -74,6 +74,7 @@ struct Node {
 fn run_shards(cores: &[usize], node: &Arc<Node>) -> Result<(), StartError> {
     let config = &node.settings.config;
     let options = ShardOptions {
+        has_control_thread: true,
         spin: Duration::from_micros(config.spin_us.into()),
         // A timeout of 0 would select the system's default.
         peer_timeout: node.settings.connection_idle_ms_max().map(|ms| Duration::from_millis(ms.max(1))),

@@ -2,17 +2,18 @@
 
 use std::rc::Rc;
 
-use corelane_core::protocol::ErrorCode;
+use corelane_core::base::ShardId;
 
+use super::control;
 use super::log_stats::log_stats;
+use crate::cluster;
 use crate::connection::table::Connections;
 use crate::shard::ShardSys;
 use crate::shard::calls::{
-    AlterPartition, AwaitLogs, Call, Charge, DeleteLogs, DeleteRecords, EpochEnds, Group, List, ListGroups,
+    AlterPartition, AwaitLogs, Call, Charge, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, TakeStartFacts, List, ListGroups,
     ListTransactions, LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys, Reply, Segments, ServingCall,
     TakeTokenKeys, Transaction, WriteMarkers,
 };
-use crate::shard::errors::ChangeError;
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
 use crate::storage::read::segment_times::{SegmentsItem, segment_offsets};
@@ -34,7 +35,7 @@ macro_rules! route {
 }
 
 /// Serves a call of another shard, or of this one. Nothing happens before the first poll.
-pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, call: Call) -> ServingCall<S::File> {
+pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId, call: Call) -> ServingCall<S::File> {
     route! { call, connections, |services, shard|
         Append(append) => services.append(append).await,
         Read(Read(item)) => Box::new(read::find(shard.partitions.served(item.partition), &item).await),
@@ -62,35 +63,44 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, call: Call) ->
         Transaction(Transaction(call)) => services.coordination.serve_transaction(*call).await,
         ListTransactions(ListTransactions(filter)) => services.coordination.list_transactions(filter).await,
 
-        CreateTopics(change) => services.node().change(change).await,
-        AutoCreateTopics(change) => services.node().change(change).await,
-        CreateInternalTopic(change) => services.node().change(change).await,
-        DeleteTopics(change) => services.node().change(change).await,
-        CreatePartitions(change) => services.node().change(change).await,
-        AlterConfigs(change) => services.node().change(change).await,
-        IncrementalAlterConfigs(change) => services.node().change(change).await,
-        CreateAcls(change) => services.node().change(change).await,
-        DeleteAcls(change) => services.node().change(change).await,
-        UpdateFeatures(change) => services.node().change(change).await,
-        AlterScramCredentials(change) => services.node().change(change).await,
-        AlterClientQuotas(change) => services.node().change(change).await,
-        ChangeToken(change) => services.node().change(change).await,
-        AllocateProducerIds(change) => services.node().change(change).await,
-        Forward(forward) => match &services.node().cluster {
-            Some(cluster) => cluster.forward(forward).await,
-            None => Err(ErrorCode::NOT_CONTROLLER),
-        },
-        AlterPartition(AlterPartition(request)) => match &services.node().cluster {
-            Some(cluster) => cluster.alter_partition(request).await,
-            None => Err(ChangeError::NoCluster),
-        },
+        CreateTopics(change) => services.control().change(change, from).await,
+        AutoCreateTopics(change) => services.control().change(change, from).await,
+        CreateInternalTopic(change) => services.control().change(change, from).await,
+        DeleteTopics(change) => services.control().change(change, from).await,
+        CreatePartitions(change) => services.control().change(change, from).await,
+        AlterConfigs(change) => services.control().change(change, from).await,
+        IncrementalAlterConfigs(change) => services.control().change(change, from).await,
+        CreateAcls(change) => services.control().change(change, from).await,
+        DeleteAcls(change) => services.control().change(change, from).await,
+        UpdateFeatures(change) => services.control().change(change, from).await,
+        AlterScramCredentials(change) => services.control().change(change, from).await,
+        AlterClientQuotas(change) => services.control().change(change, from).await,
+        ChangeToken(change) => services.control().change(change, from).await,
+        Decide(decide) => services.control().decide(decide, from).await,
+        DescribeQuorum(DescribeQuorum(request, version)) => services.control().quorum.describe(&request, version),
+        AllocateProducerIds(_) => services.control().cluster.allocate_producer_ids(shard).await,
+        Forward(forward) => services.control().cluster.forward(forward).await,
+        AlterPartition(AlterPartition(request)) => services.control().cluster.alter_partition(shard, request).await,
         DeleteLogs(DeleteLogs(catalog, delta)) => services.delete_ahead(&catalog, &delta).await,
-        Publish(Publish(catalog, delta)) => services.apply(catalog, &delta).await,
+        Publish(Publish(catalog, delta)) => {
+            services.apply(catalog, &delta).await;
+            services.catalog_changed.raise();
+        },
 
         Charge(Charge(limit, amount)) => services.quotas.charge_account(&limit, amount),
         Permit(Permit(limit, changes, is_strict)) => services.quotas.permit_changes(&limit, &changes, is_strict),
         RenewTokenKeys(RenewTokenKeys(listener)) => services.node().key_renewal.renew_on_demand(listener).await,
         TakeTokenKeys(TakeTokenKeys(listener, keys)) => services.security.token_keys.borrow_mut().set(listener, keys),
+
+        TakeStartFacts(TakeStartFacts(facts)) => shard.set_start_facts(facts),
+        Join(Join(meta, cleanly_stopped)) => control::join(&connections, &meta, cleanly_stopped).await,
+        AwaitFailure(_) => services.control().quorum.failure().await,
+        Leave(_) => cluster::leave(shard, &services.control().cluster).await,
+        CloseMetadataLog(_) => {
+            let control = services.control();
+            control.quorum.close().await.map(|offsets| (offsets, control.cluster.broker_epoch()))
+        },
+        Ping(_) => (),
 
         GetCheckpointOffsets(_) => shard.partitions.checkpoint_offsets(&shard.catalog()),
         WriteCheckpoints(_) => services.node().checkpoint_writer.write().await,

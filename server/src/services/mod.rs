@@ -4,6 +4,7 @@
 //! coordinators in the right order. Request handlers get [`Services`], and use the parts that they need.
 
 pub(crate) mod checkpoint_writer;
+pub(crate) mod control;
 pub(crate) mod housekeeping;
 mod log_deletion;
 mod log_opening;
@@ -17,19 +18,20 @@ use std::sync::Arc;
 
 use corelane_core::base::ShardId;
 
+use self::control::ControlServices;
 use self::node::NodeServices;
 use crate::coordination::Coordination;
 use crate::metrics::Metrics;
 use crate::metrics::queries::MetricsInbox;
-use crate::quota::state::Quotas;
+use crate::quota::state::{ConnectionQuotas, Quotas};
 use crate::replication::roles::{Following, Leading};
 use crate::security::Security;
 use crate::shard::calls::Append;
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::append::AppendResult;
 use crate::subscription::state::Fetches;
-use crate::task_sync::Mutex;
+use crate::task_sync::{Mutex, Signal};
 
 /// The services of one shard.
 pub(crate) struct Services<S: ShardSys> {
@@ -43,6 +45,10 @@ pub(crate) struct Services<S: ShardSys> {
     pub(crate) metrics: Metrics,
     /// Only shard 0 has these.
     pub(crate) node: Option<NodeServices<S>>,
+    /// Only the control thread has these.
+    pub(crate) control: Option<ControlServices<S>>,
+    /// Raised when this thread has a new catalog.
+    pub(crate) catalog_changed: Signal,
     /// Images of the metadata are applied one after the other.
     publishing: Mutex,
 }
@@ -56,7 +62,9 @@ impl<S: ShardSys> Services<S> {
             coordination: Coordination::new(&shard, &leading),
             quotas: Quotas::new(&shard),
             metrics: Metrics::new(&shard.settings.config, queries),
-            node: (shard.sys.shard() == CONTROLLER_SHARD).then(|| NodeServices::new(&shard, &security)),
+            node: (shard.sys.shard() == FIRST_SHARD).then(|| NodeServices::new(&shard, &security)),
+            control: shard.is_control().then(|| ControlServices::new(&shard)),
+            catalog_changed: Signal::default(),
             publishing: Mutex::default(),
             leading,
             security,
@@ -67,6 +75,17 @@ impl<S: ShardSys> Services<S> {
     /// The services of the node, for code that runs on shard 0.
     pub(crate) fn node(&self) -> &NodeServices<S> {
         self.node.as_ref().expect("only shard 0 is asked for this")
+    }
+
+    /// The services of the control thread, for code that runs there.
+    pub(crate) fn control(&self) -> &ControlServices<S> {
+        self.control.as_ref().expect("only the control thread is asked for this")
+    }
+
+    /// The limits on connections, if this thread accepts some.
+    pub(crate) fn connection_quotas(&self) -> Option<&Rc<ConnectionQuotas<S>>> {
+        let of_control = self.control.as_ref().map(|control| &control.connection_quotas);
+        self.node.as_ref().map(|node| &node.connection_quotas).or(of_control)
     }
 
     /// Appends on the owner. Unlike other calls, this one allocates no future if the owner is this shard.
@@ -95,5 +114,8 @@ impl<S: ShardSys> Services<S> {
         self.fetches.subscriptions.wake_all();
         self.coordination.groups.resign();
         self.coordination.transactions.resign();
+        if let Some(control) = &self.control {
+            control.quorum.stop_waiting();
+        }
     }
 }

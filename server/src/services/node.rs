@@ -1,30 +1,21 @@
 //! The services that a node has once. They run on shard 0.
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use corelane_core::base::ShardId;
 use corelane_core::limits::CONNECTIONS_MAX;
 
 use super::checkpoint_writer::CheckpointWriter;
-use crate::cluster::membership::Cluster;
-use crate::controller::Controller;
-use crate::controller::decisions::Change;
 use crate::metrics::queries::Phase;
 use crate::quota::state::ConnectionQuotas;
 use crate::request::peer::Origin;
 use crate::security::Security;
 use crate::security::key_renewal::KeyRenewal;
-use crate::shard::errors::Changed;
 use crate::shard::{Shard, ShardSys};
 
 /// The services that only shard 0 has.
 pub(crate) struct NodeServices<S: ShardSys> {
-    shard: Rc<Shard<S>>,
-    /// The controller of a single node. Set once it has read the metadata log.
-    pub(crate) controller: OnceCell<Rc<Controller<S>>>,
-    /// The membership of a broker in a cluster.
-    pub(crate) cluster: Option<Rc<Cluster<S>>>,
     pub(crate) checkpoint_writer: CheckpointWriter<S>,
     pub(crate) key_renewal: Rc<KeyRenewal<S>>,
     pub(crate) connection_quotas: Rc<ConnectionQuotas<S>>,
@@ -34,26 +25,13 @@ pub(crate) struct NodeServices<S: ShardSys> {
 
 impl<S: ShardSys> NodeServices<S> {
     pub(super) fn new(shard: &Rc<Shard<S>>, security: &Rc<Security<S>>) -> Self {
-        let settings = &shard.settings;
-        let join = |config| Cluster::new(&shard.sys, settings.config.node_id, config, &settings.access.controllers);
         Self {
-            shard: Rc::clone(shard),
-            controller: OnceCell::new(),
-            cluster: settings.config.cluster.clone().map(join),
             checkpoint_writer: CheckpointWriter::new(shard),
             key_renewal: KeyRenewal::new(security),
             connection_quotas: ConnectionQuotas::new(shard),
             connection_counts: ConnectionsPerShard(RefCell::new(vec![0; shard.sys.shards().into()])),
             phase: Cell::default(),
         }
-    }
-
-    /// Changes the metadata, through the cluster's controllers or this node's own.
-    pub(crate) async fn change<C: Change<S>>(&self, change: C) -> Changed<C::Outcome> {
-        if let Some(cluster) = &self.cluster {
-            return change.send_to_controllers(cluster, &self.shard).await;
-        }
-        self.controller.get().expect("a single node has a controller").change(&self.shard, &change).await
     }
 
     /// Notes that a connection of a shard has ended.

@@ -12,21 +12,23 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use corelane_core::base::{Monotonic, Offset, PartitionIndex, ShardId, TopicId};
-use corelane_core::group::{self, RequestContext};
-use corelane_core::metadata::{
-    AlteredQuotas, CreatedTopic, FeatureUpdate, MetadataDelta, ProducerIdBlock, TokenChange, TopicAnswer, TopicDeletion,
+use corelane_core::base::{BrokerEpoch, Monotonic, Offset, PartitionIndex, ShardId, TopicId};
+use corelane_core::controller::{
+    self, AlteredQuotas, CreatedTopic, FeatureUpdate, Sender, TokenChange, TopicAnswer, TopicDeletion,
 };
+use corelane_core::group::{self, RequestContext};
+use corelane_core::log::MetaProperties;
+use corelane_core::metadata::{MetadataDelta, ProducerIdBlock};
 use corelane_core::protocol::messages::list_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{
     AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionRequest, AlterPartitionResponse,
-    AlterUserScramCredentialsRequest, CreatePartitionsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest,
+    AlterUserScramCredentialsRequest, CreatePartitionsRequest, CreateTopicsRequest, DescribeQuorumRequest, DescribeQuorumResponse, IncrementalAlterConfigsRequest,
     ListGroupsRequest, ListGroupsResponse,
 };
 use corelane_core::protocol::records::DelegationTokenRecord;
@@ -42,6 +44,7 @@ use super::ShardSys;
 use super::errors::{Changed, CheckpointError, CloseError};
 use super::notices::{Notice, Subscribe};
 use crate::catalog::{Catalog, StartFacts};
+use crate::error_hints::StartError;
 use crate::outbox::Outbox;
 use crate::request::handover::Handover;
 use crate::request::memory_budget::requests::RequestPool;
@@ -73,8 +76,6 @@ pub enum Mail<File, Socket> {
     CloseFiles,
     /// The memory for large requests that all shards share.
     RequestPool(Arc<RequestPool>),
-    /// The facts of the start. They come before the first catalog.
-    StartFacts(Arc<StartFacts>),
     /// A call, and the number that its reply will carry.
     Call(Ticket, Call),
     /// The reply to the call of that number.
@@ -167,7 +168,7 @@ calls! { <File>
     /// Lists the transactions of every coordinator. Fails if one of them is still loading.
     ListTransactions(ListFilter) -> Result<Vec<TransactionState>, ErrorCode>;
 
-    /// Creates topics. This call and the other metadata changes go to shard 0.
+    /// Creates topics. This call and the other metadata changes go to the control thread.
     CreateTopics(CreateTopicsRequest) -> Changed<Vec<TopicAnswer<CreatedTopic>>>;
     /// Creates topics with default settings because a client named them.
     AutoCreateTopics(Vec<String>) -> Changed<Vec<TopicAnswer<CreatedTopic>>>;
@@ -205,6 +206,10 @@ calls! { <File>
     Forward(Bytes, IpAddr, Arc<Principal>) -> Result<Bytes, ErrorCode>;
     /// Has the controllers change in-sync replicas.
     AlterPartition(AlterPartitionRequest) -> Changed<AlterPartitionResponse>;
+    /// Has the controller of this process decide on a request of this version about brokers or partitions.
+    Decide(Box<controller::Request>, i16, Sender) -> Changed<Box<controller::Response>>;
+    /// Describes the quorum that this node leads, in this version.
+    DescribeQuorum(DescribeQuorumRequest, i16) -> DescribeQuorumResponse;
     /// Deletes the logs that a new state of the metadata no longer has. [`Publish`] follows.
     DeleteLogs(Arc<Catalog>, Arc<MetadataDelta>) -> ();
     /// Applies a new catalog and its delta: opens the new partitions, and drops those that are gone.
@@ -215,6 +220,20 @@ calls! { <File>
     RenewTokenKeys(usize) -> ();
     /// Installs the keys that verify bearer tokens on a listener.
     TakeTokenKeys(usize, Arc<KeySet>) -> ();
+
+    /// Installs the facts of the start. They come before the first catalog.
+    TakeStartFacts(Arc<StartFacts>) -> ();
+    /// Has the control thread open the metadata log and start the roles of the node. The epoch is that of the last
+    /// registration, if the last run ended cleanly. Returns the names and addresses of the controller listeners.
+    Join(MetaProperties, Option<BrokerEpoch>) -> Result<Vec<(String, Vec<SocketAddr>)>, StartError>;
+    /// Waits for an error of the quorum or the membership that needs an operator.
+    AwaitFailure -> String;
+    /// Has the controllers move this broker's leaderships to others.
+    Leave -> ();
+    /// Closes the metadata log. Returns its offsets, and the epoch of this broker's registration.
+    CloseMetadataLog -> io::Result<(CheckpointOffsets, BrokerEpoch)>;
+    /// Shows that the shard runs.
+    Ping -> ();
 
     /// Returns the checkpoint offsets of the shard's logs.
     GetCheckpointOffsets -> Vec<CheckpointOffsets>;

@@ -13,12 +13,8 @@ pub type Changed<T> = Result<T, ChangeError>;
 pub enum ChangeError {
     #[error("the controllers of the cluster decide on this")]
     NotController,
-    #[error("this node is in no cluster")]
-    NoCluster,
     #[error("there are no delegation tokens")]
     TokensDisabled,
-    #[error("all producer ids are taken")]
-    ProducerIdsExhausted,
     #[error("the controllers gave no producer ids: {0}")]
     ProducerIdsDenied(ErrorCode),
     #[error("{0} is not there yet")]
@@ -35,6 +31,19 @@ pub enum ChangeError {
     Unanswered(Arc<io::Error>),
     #[error("the request was given up")]
     Abandoned,
+}
+
+impl ChangeError {
+    /// The error code for a request that has failed as a whole.
+    pub(crate) fn code(&self) -> ErrorCode {
+        match self {
+            Self::NotController => ErrorCode::NOT_CONTROLLER,
+            Self::TokensDisabled => ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED,
+            Self::ProducerIdsDenied(code) | Self::Rejected(ApiError { code, .. }) => *code,
+            Self::NotRecorded(_) => ErrorCode::KAFKA_STORAGE_ERROR,
+            Self::TopicPending(_) | Self::Unanswered(_) | Self::Abandoned => ErrorCode::REQUEST_TIMED_OUT,
+        }
+    }
 }
 
 /// The checkpoint files were not written.

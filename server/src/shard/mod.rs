@@ -15,10 +15,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::{NodeId, PartitionIndex, ShardId};
+use corelane_core::controller::{self, Sender};
 use corelane_core::coordinator::coordinator_partition;
 use corelane_core::typed_request::TypedRequest;
 
-use self::calls::{Call, Calls, GetCheckpointOffsets, Mail, Reply};
+use self::calls::{Call, Calls, Decide, GetCheckpointOffsets, Mail, Reply};
+use self::errors::Changed;
 use self::listener_view::ListenerView;
 use self::partitions::Partitions;
 use self::topology::owner_of;
@@ -113,9 +115,23 @@ impl<S: ShardSys> Shard<S> {
         u128::from(self.sys.random()) << 64 | u128::from(self.sys.random())
     }
 
-    /// Whether this node is one of several brokers.
-    pub(crate) fn is_in_cluster(&self) -> bool {
-        self.settings.config.cluster.is_some()
+    /// Whether this is the control thread, which owns no partition and serves no client of the broker.
+    pub(crate) fn is_control(&self) -> bool {
+        self.sys.shard() == self.sys.control()
+    }
+
+    /// Whether the active controller runs in this process.
+    pub(crate) fn has_controller(&self) -> bool {
+        self.settings.config.controller.is_some()
+    }
+
+    /// Has the controller of this process decide on a request that came over the network.
+    pub(crate) async fn decide<R>(&self, request: R, version: i16) -> Changed<R::Answer>
+    where
+        R: TypedRequest<controller::Request, controller::Response>,
+    {
+        let decide = Decide(Box::new(request.into_request()), version, Sender::Network);
+        self.call(self.sys.control(), decide).await.map(|response| R::response_from(*response))
     }
 
     /// The shard that owns a partition.
@@ -156,7 +172,7 @@ impl<S: ShardSys> Shard<S> {
         ListenerView::new(self, origin)
     }
 
-    /// All shards of the node.
+    /// All shards of the node, without the control thread.
     pub(crate) fn all_shards(&self) -> impl Iterator<Item = ShardId> + use<S> {
         (0..self.sys.shards()).map(ShardId)
     }
@@ -172,7 +188,7 @@ impl<S: ShardSys> Shard<S> {
     /// The address of a broker's inter-broker listener.
     pub(crate) fn inter_broker_address(&self, id: NodeId) -> io::Result<Address> {
         let config = &self.settings.config;
-        let listener = config.cluster.as_ref().and_then(|cluster| config.listeners.get(cluster.inter_broker_listener));
+        let listener = config.listeners.get(config.cluster.inter_broker_listener);
         let catalog = self.catalog();
         let broker = catalog.image.broker(id).filter(|broker| !broker.fenced);
         let endpoint = broker

@@ -8,8 +8,8 @@ use corelane_core::base::ShardId;
 use crate::catalog::Catalog;
 use crate::storage::PartitionKey;
 
-/// The shard that changes the metadata and runs the node's own services.
-pub(crate) const CONTROLLER_SHARD: ShardId = ShardId(0);
+/// The shard that starts and stops the node, accepts clients and writes the checkpoints.
+pub(crate) const FIRST_SHARD: ShardId = ShardId(0);
 
 /// The shard that owns a partition. Partitions with neighbouring [ranks](crate::catalog::ranks) lie on neighbouring
 /// shards, so that the load of a topic spreads evenly whatever its id is.

@@ -1,0 +1,68 @@
+//! The periodic work of the active controller.
+
+use std::rc::Rc;
+
+use corelane_core::controller::TokenChange;
+use corelane_core::limits::RESUME_INTERVAL_MS;
+use corelane_core::protocol::records::NoOpRecord;
+use corelane_core::quorum::Proposal;
+
+use super::Controller;
+use crate::shard::ShardSys;
+use crate::shard::calls::ChangeToken;
+
+impl<S: ShardSys> Controller<S> {
+    /// Starts the tasks. They end when the node stops.
+    pub(super) fn start_timers(self: &Rc<Self>) {
+        let (sys, config) = (&self.shard.sys, &self.shard.settings.config);
+        // Without other brokers, nobody is fenced and nobody else can lead.
+        if config.takes_members() {
+            sys.spawn("fencing and elections", Rc::clone(self).fence_and_elect());
+            if let Some(interval_ms) = config.controller.as_ref().and_then(|it| it.idle_interval_ms) {
+                sys.spawn("no-op records", Rc::clone(self).write_no_ops(interval_ms));
+            }
+        }
+        if config.token_rules().is_some() {
+            sys.spawn("delegation tokens", Rc::clone(self).remove_expired_tokens());
+        }
+    }
+
+    /// Returns false if the node stops.
+    async fn pause(&self, ms: u64) -> bool {
+        self.shard.sys.sleep_until(self.shard.sys.now().plus_ms(ms)).await;
+        !self.shard.stopping.get()
+    }
+
+    async fn fence_and_elect(self: Rc<Self>) {
+        while !self.shard.stopping.get() {
+            let records = self.on_proposed(|context| self.cluster.borrow_mut().tick(context));
+            if records.is_empty() {
+                let due = self.cluster.borrow().next_tick();
+                self.shard.sys.sleep_until(due).await;
+            } else if self.record(records, Proposal { is_atomic: false, may_use_reserve: true }).await.is_err() {
+                self.pause(RESUME_INTERVAL_MS).await;
+            }
+        }
+    }
+
+    /// Keeps the log moving while somebody follows it, so that their lag can be measured (KIP-835).
+    async fn write_no_ops(self: Rc<Self>, interval_ms: u64) {
+        while self.pause(interval_ms).await {
+            if self.quorum.has_observers() {
+                let how = Proposal { is_atomic: true, may_use_reserve: false };
+                // A full disk refuses these records, and nobody misses them.
+                if let Ok(commit) = self.quorum.propose(&[NoOpRecord::default().into()], how) {
+                    let _ = commit.await;
+                }
+            }
+        }
+    }
+
+    async fn remove_expired_tokens(self: Rc<Self>) {
+        while self.pause(self.shard.settings.config.token_check_ms()).await {
+            if let Err(why) = self.change(&ChangeToken(TokenChange::RemoveExpired)).await {
+                tracing::warn!(%why, "delegation tokens that have ended could not be removed");
+            }
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! The start of the control thread: the quorum replica first, then the controller, then the broker's membership.
+
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use corelane_core::base::{BrokerEpoch, Offset};
+use corelane_core::limits::{HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS};
+use corelane_core::log::MetaProperties;
+use corelane_core::metadata::{Endpoint, VoterEndpoint};
+
+use super::listeners::{OpenListener, accept_all, listen};
+use crate::cluster::{self, unusable_log};
+use crate::connection::table::Connections;
+use crate::controller::Controller;
+use crate::error_hints::StartError;
+use crate::metadata::first_publication::forget_clean_stop;
+use crate::metadata::publication;
+use crate::shard::{Shard, ShardSys};
+use crate::task_sync::{Either, first_of};
+
+/// Starts the roles of the node, and returns when it can serve. Returns the addresses of the controller listeners.
+pub(super) async fn join<S: ShardSys>(
+    connections: &Rc<Connections<S>>,
+    meta: &MetaProperties,
+    cleanly_stopped: Option<BrokerEpoch>,
+) -> Result<Vec<(String, Vec<SocketAddr>)>, StartError> {
+    let (shard, control) = (&connections.shard, connections.services.control());
+    let (config, quorum) = (&shard.settings.config, &control.quorum);
+    let listeners = listen(shard, config.controller.as_ref().map_or(0..0, |it| it.listeners.clone())).await?;
+    let listening = listeners.iter().map(|listener| (listener.name.clone(), listener.addresses(shard))).collect();
+    let endpoints: Vec<Endpoint> = listeners.iter().filter_map(|listener| endpoint(shard, listener)).collect();
+    if shard.has_controller() {
+        // Order: the next start must not trust the end of a log that this one writes to.
+        forget_clean_stop(shard).await?;
+    }
+    quorum.open(meta, endpoints.iter().map(voter_endpoint).collect()).await?;
+    shard.sys.spawn("housekeeping", run_housekeeping(Rc::clone(connections)));
+    if shard.has_controller() {
+        let controller = Controller::activate(shard, quorum, endpoints).await;
+        let controller = controller.map_err(|error| unusable_log(shard, &error))?;
+        control.controller.get_or_init(|| controller);
+        shard.sys.spawn("controller listeners", accept_with_metadata(Rc::clone(connections), listeners));
+    }
+    // A broker with a controller of its own registers first.
+    if !(config.is_broker && shard.has_controller()) {
+        quorum.start_publishing();
+    }
+    if config.is_broker {
+        cluster::join(shard, Rc::clone(&control.cluster), meta, cleanly_stopped).await?;
+    } else if let Either::Second(why) = first_of(quorum.published_beyond(Offset(0)), quorum.failure()).await {
+        return Err(StartError(why));
+    }
+    Ok(listening)
+}
+
+/// The advertised address of a controller listener.
+fn endpoint<S: ShardSys>(shard: &Shard<S>, listener: &OpenListener<S>) -> Option<Endpoint> {
+    let config = &shard.settings.config;
+    let advertised = config.advertised.get(listener.index)?;
+    let port = if advertised.port == 0 { *listener.port_numbers(shard).first()? } else { advertised.port };
+    let security_protocol = config.security.get(listener.index)?.protocol.number();
+    Some(Endpoint { name: listener.name.clone().into(), host: advertised.host.clone().into(), port, security_protocol })
+}
+
+fn voter_endpoint(endpoint: &Endpoint) -> VoterEndpoint {
+    VoterEndpoint { listener: endpoint.name.to_string(), host: endpoint.host.to_string(), port: endpoint.port }
+}
+
+/// Accepts connections once this thread knows the users and the ACLs. The shards may still be opening their logs.
+async fn accept_with_metadata<S: ShardSys>(connections: Rc<Connections<S>>, listeners: Vec<OpenListener<S>>) {
+    while publication::is_first(&connections.shard) {
+        connections.services.catalog_changed.next().await;
+    }
+    accept_all(&connections, listeners);
+}
+
+/// Looks after the metadata log, the connections and the data directories.
+async fn run_housekeeping<S: ShardSys>(connections: Rc<Connections<S>>) {
+    let (shard, control) = (&connections.shard, connections.services.control());
+    let takes_members = shard.settings.config.takes_members();
+    // A single node has only the log to look after.
+    let interval_ms = if takes_members { HOUSEKEEPING_INTERVAL_MS } else { RESUME_INTERVAL_MS };
+    loop {
+        shard.sys.sleep_until(shard.sys.now().plus_ms(interval_ms)).await;
+        control.quorum.run_housekeeping();
+        connections.close_idle_and_slow();
+        shard.report_file_shortage();
+        if takes_members {
+            control.cluster.check_directories(&shard.catalog().start.directories);
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! The services of the control thread: the quorum replica, the controller, and the broker's membership.
+
+use std::cell::OnceCell;
+use std::rc::Rc;
+
+use corelane_core::base::ShardId;
+use corelane_core::controller::Response;
+
+use crate::cluster::membership::Cluster;
+use crate::controller::Controller;
+use crate::controller::decisions::Change;
+use crate::quorum::Quorum;
+use crate::quota::state::ConnectionQuotas;
+use crate::shard::calls::Decide;
+use crate::shard::errors::{ChangeError, Changed};
+use crate::shard::{Shard, ShardSys};
+
+/// The services that only the control thread has.
+pub(crate) struct ControlServices<S: ShardSys> {
+    shard: Rc<Shard<S>>,
+    pub(crate) quorum: Rc<Quorum<S>>,
+    /// Set once this node leads the quorum.
+    pub(crate) controller: OnceCell<Rc<Controller<S>>>,
+    pub(crate) cluster: Rc<Cluster<S>>,
+    /// As in Kafka, the controller listeners count their connections apart from the broker's.
+    pub(crate) connection_quotas: Rc<ConnectionQuotas<S>>,
+}
+
+impl<S: ShardSys> ControlServices<S> {
+    pub(super) fn new(shard: &Rc<Shard<S>>) -> Self {
+        let quorum = Quorum::new(shard);
+        Self {
+            shard: Rc::clone(shard),
+            controller: OnceCell::new(),
+            cluster: Cluster::new(shard, &quorum),
+            connection_quotas: ConnectionQuotas::new(shard),
+            quorum,
+        }
+    }
+
+    /// Changes the metadata, through this node's controller or another.
+    pub(crate) async fn change<C: Change<S>>(&self, change: C, from: ShardId) -> Changed<C::Outcome> {
+        let Some(controller) = self.controller.get() else {
+            return change.send_to_controllers(&self.cluster, &self.shard).await;
+        };
+        let outcome = controller.change(&change).await?;
+        self.await_shards(from).await;
+        Ok(outcome)
+    }
+
+    /// Has this node's controller decide on a request about brokers or partitions.
+    pub(crate) async fn decide(&self, Decide(request, version, sender): Decide, from: ShardId) -> Changed<Box<Response>> {
+        let controller = self.controller.get().ok_or(ChangeError::NotController)?;
+        let response = controller.decide(*request, version, sender).await?;
+        self.await_shards(from).await;
+        Ok(Box::new(response))
+    }
+
+    /// A client of the broker sees its change on every shard. The control thread's own callers never wait for a shard.
+    async fn await_shards(&self, from: ShardId) {
+        if from != self.shard.sys.control() {
+            self.quorum.published_beyond(self.quorum.committed().position.end_offset.plus(-1)).await;
+        }
+    }
+}
