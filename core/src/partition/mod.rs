@@ -15,7 +15,7 @@
 //! first. Every guarantee in a response rests on these offsets alone. `docs/reference/durability.md` walks through a
 //! crash at each step.
 //!
-//! In a cluster, the other replicas also limit the high watermark, through
+//! If the partition has other replicas, they also limit the high watermark, through
 //! [`set_replicated`](Partition::set_replicated). A follower appends the leader's batches unchanged, and may have to
 //! truncate records that the leader lacks. The state is then rebuilt from the files.
 
@@ -178,7 +178,7 @@ struct Mark {
 pub struct Partition {
     settings: LogSettings,
     leadership: Leadership,
-    /// Records below it are on as many replicas as the cluster wants; `None` if this node is alone.
+    /// Records below it are on as many replicas as the cluster wants; `None` if this is the only replica.
     replicated: Option<Offset>,
     log_start: Offset,
     /// Ascending by base offset, the last one active; never empty.

@@ -59,6 +59,13 @@ impl Partition {
         has_moved
     }
 
+    /// The partition has no other replicas any more, so the high watermark rises to this node's
+    /// [own end](Self::own_end).
+    pub fn clear_replicated(&mut self) {
+        self.replicated = None;
+        self.forget_ended();
+    }
+
     /// Whether other replicas hold the high watermark below this node's [own end](Self::own_end).
     #[must_use]
     pub fn awaits_replicas(&self) -> bool {

@@ -119,6 +119,22 @@ fn a_fully_truncated_log_has_no_offset_below_its_segment() {
 }
 
 #[test]
+fn the_high_watermark_waits_for_other_replicas_only_while_there_are_some() {
+    let mut partition = empty(settings(i64::MAX));
+    let append = |partition: &mut Partition| {
+        admitted(partition, &batch(2));
+        partition.wrote();
+        (partition.high_watermark(), partition.acknowledged_by_all())
+    };
+    assert_eq!(append(&mut partition), (Offset(2), Offset(2)));
+    assert!(!partition.set_replicated(Offset(2)));
+    assert_eq!(append(&mut partition), (Offset(2), Offset(2)));
+    partition.clear_replicated();
+    assert_eq!(partition.high_watermark(), Offset(4));
+    assert_eq!(append(&mut partition), (Offset(6), Offset(6)));
+}
+
+#[test]
 fn a_plain_topic_shows_and_acknowledges_what_is_written() {
     let mut partition = empty(settings(i64::MAX));
     let first = admitted(&mut partition, &batch(3));

@@ -1,7 +1,7 @@
 //! The metadata as requests see it: the image, and the effective settings of each topic.
 //!
-//! Shard 0 builds one catalog for each new image, and all shards share it. Unchanged parts are shared with the previous
-//! catalog, so the cost of building or dropping one does not grow with the number of topics.
+//! The control thread builds one catalog for each new image, and all shards share it. Unchanged parts are shared with
+//! the previous catalog, so the cost of building or dropping one does not grow with the number of topics.
 
 pub(crate) mod ranks;
 
@@ -15,7 +15,7 @@ use corelane_core::config::{BrokerConfig, ThrottledReplicas, TopicConfig, TopicO
 use corelane_core::log::index::IndexOptions;
 use corelane_core::log::roll::RollRules;
 use corelane_core::metadata::{
-    ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, SharedMap, Topic as TopicImage,
+    ConfigResource, ConfigResourceKind, MetadataDelta, MetadataImage, Partition, SharedMap, Topic as TopicImage,
 };
 use corelane_core::partition::{Leadership, LogSettings};
 use corelane_core::record::{AppendRules, TimestampType};
@@ -65,9 +65,9 @@ pub(crate) type ApiRanges = BTreeMap<i16, RangeInclusive<i16>>;
 pub struct StartFacts {
     pub(crate) directories: LogDirectories,
     pub(crate) cluster_id: String,
-    /// This node, if it is a broker of a cluster: then it has only those partitions that name it as a replica.
+    /// This node, if it is a broker. It holds the partitions that name it as a replica; any other node holds none.
     pub(crate) cluster_node: Option<NodeId>,
-    /// Distinguishes this process from others with the same `node.id`, if it is a broker of a cluster.
+    /// Distinguishes this process from others with the same `node.id`.
     pub(crate) incarnation_id: Option<Uuid>,
     /// The API versions of the controllers, once known. They limit the advertised versions of forwarded requests.
     pub(crate) controller_versions: Arc<OnceLock<ApiRanges>>,
@@ -106,8 +106,7 @@ pub struct Catalog {
     pub(crate) tls: TlsListeners,
     /// The certificates and logins for new connections to other nodes.
     pub(crate) access: ClusterAccess,
-    /// Epoch of this process's own registration in a cluster, even after another process has replaced it; −1 before
-    /// there is one.
+    /// Epoch of this process's own registration, even after another process has replaced it; −1 before there is one.
     pub(crate) broker_epoch: BrokerEpoch,
     /// The settings of a topic that overrides nothing.
     defaults: Arc<TopicSettings>,
@@ -200,15 +199,24 @@ impl Catalog {
         self.image.topic_ids().filter_map(|id| self.topics.get(&id))
     }
 
+    fn partition(&self, key: PartitionKey) -> Option<&Partition> {
+        self.topics.get(&key.topic)?.image.partition(key.index)
+    }
+
     /// Whether a partition exists.
     pub(crate) fn has_partition(&self, key: PartitionKey) -> bool {
-        self.topics.get(&key.topic).is_some_and(|topic| topic.image.partition(key.index).is_some())
+        self.partition(key).is_some()
     }
 
     /// Whether this node has a replica of a partition.
     pub(crate) fn holds(&self, key: PartitionKey) -> bool {
-        let partition = self.topics.get(&key.topic).and_then(|topic| topic.image.partition(key.index));
-        partition.is_some_and(|partition| self.start.cluster_node.is_none_or(|node| partition.replicas.contains(&node)))
+        let node = self.start.cluster_node;
+        node.is_some_and(|node| self.partition(key).is_some_and(|partition| partition.replicas.contains(&node)))
+    }
+
+    /// Whether no other broker is registered.
+    pub(crate) fn is_only_broker(&self) -> bool {
+        self.image.brokers.keys().all(|id| Some(*id) == self.start.cluster_node)
     }
 
     /// Whether the cluster knows this broker by the registration of this process. Otherwise the roles of its `node.id`
@@ -224,21 +232,24 @@ impl Catalog {
 
     /// Whether this node leads a partition, and in which epoch.
     pub(crate) fn leadership(&self, key: PartitionKey) -> Leadership {
-        let partition = self.topics.get(&key.topic).and_then(|topic| topic.image.partition(key.index));
-        let epoch = partition.map_or(LeaderEpoch(0), |partition| partition.leader_epoch);
-        match self.start.cluster_node {
-            Some(node)
-                if !self.is_registered() || partition.is_some_and(|partition| partition.leader != Some(node)) =>
-            {
-                Leadership::Theirs(epoch)
-            }
-            _ => Leadership::Ours(epoch),
+        match self.partition(key) {
+            Some(partition) if self.leads(partition) => Leadership::Ours(partition.leader_epoch),
+            partition => Leadership::Theirs(partition.map_or(LeaderEpoch(0), |partition| partition.leader_epoch)),
         }
+    }
+
+    /// The leadership of a partition that this node leads, and of which it has the only replica.
+    pub(crate) fn sole_leadership(&self, partition: &Partition) -> Option<Leadership> {
+        (partition.replicas.len() == 1 && self.leads(partition)).then_some(Leadership::Ours(partition.leader_epoch))
+    }
+
+    fn leads(&self, partition: &Partition) -> bool {
+        partition.leader == self.start.cluster_node && self.is_registered()
     }
 
     /// Number of partitions of which this node has a replica.
     pub(crate) fn held_partitions(&self) -> usize {
-        let Some(node) = self.start.cluster_node else { return self.image.partition_count() };
+        let Some(node) = self.start.cluster_node else { return 0 };
         let partitions = self.image.topics().flat_map(|topic| topic.partitions());
         partitions.filter(|(_, partition)| partition.replicas.contains(&node)).count()
     }

@@ -306,9 +306,10 @@ impl<S: ShardSys, M: Machine<S>> Coordinator<S, M> {
     /// Handles a request, and resolves with its response. Some requests take minutes.
     pub(crate) async fn call(self: &Rc<Self>, context: &M::Context, request: M::Request) -> M::Answer {
         // Replication has no time limit. After a timeout the change stays pending, until it is replicated or this
-        // leadership ends.
-        let is_replicated = self.coordination.upgrade().is_some_and(|it| it.shard.is_in_cluster());
-        let unanswered = (is_replicated && !M::waits_for_clients(&request)).then(|| request.clone());
+        // leadership ends. A log that is alone may get followers during the request.
+        let may_be_replicated = !self.log.is_alone()
+            || self.coordination.upgrade().is_some_and(|it| it.shard.settings.config.takes_members());
+        let unanswered = (may_be_replicated && !M::waits_for_clients(&request)).then(|| request.clone());
         let (slot, effects) = {
             let mut stage = self.stage.borrow_mut();
             let machine = match &mut *stage {
@@ -469,11 +470,14 @@ impl<S: ShardSys, M: Machine<S>> Coordinators<S, M> {
     /// partition's log has applied it.
     pub(crate) fn are_all_started(&self, shard: &Shard<S>, topic: &str) -> bool {
         let catalog = shard.catalog();
-        let Some(topic) = catalog.topic_by_name(topic).filter(|_| shard.is_in_cluster()) else { return true };
+        let Some(topic) = catalog.topic_by_name(topic) else { return true };
         let keys = topic.image.partitions().map(|(index, _)| PartitionKey { topic: topic.image.id, index });
         let mut here = keys.filter(|key| shard.owner_of(*key) == shard.sys.shard());
         // A log that is offline never gets a coordinator. As in Kafka, it does not keep the others from being listed.
-        let is_offline = |key| shard.partitions.served(key).is_err_and(|error| error == ErrorCode::KAFKA_STORAGE_ERROR);
+        let is_offline = |key| match shard.partitions.served(key) {
+            Ok(log) => log.is_refused(),
+            Err(error) => error == ErrorCode::KAFKA_STORAGE_ERROR,
+        };
         here.all(|key| {
             matches!(catalog.leadership(key), Leadership::Theirs(_)) || self.get(key.index).is_some() || is_offline(key)
         })

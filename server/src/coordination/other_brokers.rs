@@ -118,10 +118,10 @@ fn marker_results(response: &WriteTxnMarkersResponse, producer: ProducerId) -> B
 impl<S: ShardSys> Coordination<S> {
     /// The broker that leads a partition, if it is not this one, and the replicas that a write there waits for.
     pub(super) fn other_leader(&self, key: PartitionKey) -> Option<(NodeId, Replicas)> {
-        if !self.shard.is_in_cluster() {
+        let catalog = self.shard.catalog();
+        if catalog.is_only_broker() {
             return None;
         }
-        let catalog = self.shard.catalog();
         let partition = catalog.topic_by_id(key.topic)?.image.partition(key.index)?;
         let leader = partition.leader.filter(|leader| *leader != self.shard.settings.config.node_id)?;
         let mut replicas = partition.isr.to_vec();

@@ -11,7 +11,6 @@ use corelane_core::limits::{CONTROLLER_WAIT_MS_MAX, PRODUCER_IDS_LOW};
 use corelane_core::metadata::ProducerIdBlock;
 
 use crate::shard::calls::AllocateProducerIds;
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::task_sync::{Either, Signal, first_of};
 
@@ -50,13 +49,13 @@ impl<S: ShardSys> ProducerIds<S> {
         self.take()
     }
 
-    /// Waits until an id is available or the fetch has failed. In a cluster the controllers may be down, so the wait
-    /// ends when the fetch is older than [`CONTROLLER_WAIT_MS_MAX`].
+    /// Waits until an id is available or the fetch has failed. Controllers in other processes may be down, so a wait
+    /// for them ends when the fetch is older than [`CONTROLLER_WAIT_MS_MAX`].
     pub(crate) async fn await_block(self: &Rc<Self>) {
         self.fetch_ahead();
         while let Some(since) = self.fetching_since.get().filter(|_| self.left() == 0) {
             let deadline = since.plus_ms(CONTROLLER_WAIT_MS_MAX);
-            if !self.shard.is_in_cluster() {
+            if self.shard.has_controller() {
                 self.fetched.next().await;
             } else if self.shard.sys.now() >= deadline
                 || matches!(
@@ -87,7 +86,7 @@ impl<S: ShardSys> ProducerIds<S> {
 async fn fetch<S: ShardSys>(ids: Rc<ProducerIds<S>>) {
     // A coordinator may have started this in the middle of a step.
     ids.shard.sys.yield_now().await;
-    match ids.shard.call(CONTROLLER_SHARD, AllocateProducerIds).await {
+    match ids.shard.call(ids.shard.sys.control(), AllocateProducerIds).await {
         Ok(block) => *ids.next.borrow_mut() = block,
         Err(error) => tracing::warn!(target: LOGGER, %error, "no block of producer ids"),
     }

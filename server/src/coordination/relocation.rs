@@ -14,7 +14,7 @@
 //! | run file replaced | the record of the completed move | the next start skips all this |
 //!
 //! No commit can interfere, because no coordinator is serving. Partitions are handled one at a time, so this needs the
-//! memory of two coordinators.
+//! memory of two coordinators. Only a node that takes no members relocates, because it must lead all these partitions.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -35,7 +35,6 @@ use corelane_core::record::{Batch, EndMarker, ValidBatch};
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 use crate::shard::calls::{Append, CreateInternalTopic, Read, WriteMarkers};
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::append::{Acks, AppendItem, Incoming, MarkerItem};
@@ -64,7 +63,7 @@ pub(crate) async fn begin<S: ShardSys>(shard: &Rc<Shard<S>>, run: RunFile) {
 async fn mend<S: ShardSys>(shard: &Rc<Shard<S>>, run: &RunFile) -> io::Result<()> {
     for topic in [OFFSETS_TOPIC_NAME, TRANSACTION_TOPIC_NAME] {
         if shard.catalog().topic_by_name(topic).is_some()
-            && let Err(error) = shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
+            && let Err(error) = shard.call(shard.sys.control(), CreateInternalTopic(topic)).await
         {
             return Err(io::Error::other(error));
         }

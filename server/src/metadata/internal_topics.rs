@@ -1,13 +1,14 @@
 //! The partition counts and settings of the internal topics. They apply no matter who requests the creation.
+//!
+//! Only a node that takes no members ignores their replication factors and minimum ISR ([`complete`]). Any other node
+//! keeps to its settings ([`of_cluster`]), and the creation fails until enough brokers have joined.
 
 use std::collections::BTreeMap;
 
 use corelane_core::config::BrokerConfig;
+use corelane_core::controller::{CreatedTopic, Decision, NewPartitions, NewTopic, TopicAnswer, create_partitions};
 use corelane_core::group::OFFSETS_TOPIC_NAME;
-use corelane_core::metadata::{
-    self, ConfigResource, ConfigResourceKind, CreatedTopic, Decision, MetadataImage, MetadataRecord, NewPartitions,
-    NewTopic, Topic, TopicAnswer,
-};
+use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord, Topic};
 use corelane_core::transaction::TRANSACTION_TOPIC_NAME;
 
 /// Every internal topic has this setting, unless it was created like an ordinary topic.
@@ -43,7 +44,7 @@ fn internal<'a>(config: &'a BrokerConfig, name: &str) -> Option<(i32, Vec<(&'a s
 /// Number of partitions, number of replicas, and settings.
 type Shape<'a> = (i32, i16, Vec<(&'a str, &'a str)>);
 
-/// The shape that a broker of a cluster requests for an internal topic; `None` for other topics.
+/// The shape of an internal topic where the node takes members; `None` for other topics.
 pub(crate) fn of_cluster<'a>(config: &'a BrokerConfig, name: &str) -> Option<Shape<'a>> {
     let (partitions, mut configs) = internal(config, name)?;
     let replicas = match name {
@@ -57,7 +58,7 @@ pub(crate) fn of_cluster<'a>(config: &'a BrokerConfig, name: &str) -> Option<Sha
     Some((partitions, config.value(replicas)?.parse().ok()?, configs))
 }
 
-/// Fills in the partition count and settings that the request for an internal topic omits.
+/// Fills in the partition count and settings that a request for an internal topic omits, on a node without members.
 pub(crate) fn complete<'a>(config: &'a BrokerConfig, mut topic: NewTopic<'a>) -> NewTopic<'a> {
     let Some((partitions, mut configs)) = internal(config, topic.name) else { return topic };
     if topic.partition_count == -1 && topic.assignments.is_empty() {
@@ -85,7 +86,7 @@ pub(crate) fn mend(
     }
     if usize::try_from(partitions).is_ok_and(|partitions| partitions > topic.partition_count()) {
         let wanted = NewPartitions { name: &topic.name, partition_count: partitions, assignments: None };
-        let grown = metadata::create_partitions(image, &[wanted], false, random);
+        let grown = create_partitions(image, &[wanted], false, random);
         if let Some(error) = grown.answers.into_iter().find_map(|(_, outcome)| outcome.err()) {
             decision.answers.push((topic.name.to_string(), Err(error)));
             return decision;

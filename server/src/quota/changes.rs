@@ -1,7 +1,7 @@
 //! The controller mutation quota (KIP-599), which limits the partitions that a client creates or deletes.
 //!
 //! Request versions that know the error get it for each topic over the quota. Older clients are granted everything, and
-//! are throttled afterwards. In a cluster the controllers enforce this quota.
+//! are throttled afterwards. The node with the controller enforces this quota.
 
 use std::collections::BTreeSet;
 

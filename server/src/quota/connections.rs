@@ -1,4 +1,4 @@
-//! Enforces connection limits on shard 0, which accepts all connections.
+//! Enforces connection limits where connections are accepted: on shard 0, and on the control thread.
 //!
 //! As in Kafka, a listener accepts nothing while the node or the listener has too many connections, or gets them too
 //! fast. An address that is over a limit of its own keeps nobody else waiting.

@@ -5,6 +5,9 @@
 //!
 //! A limit holds for the whole broker. One shard keeps each account, and the others call it after each request of a
 //! client with a quota. Without any quota, the only cost is one check.
+//!
+//! The control thread never waits for a shard. It keeps its own accounts of the controller mutation quota, and no other
+//! quota applies to its requests.
 
 pub(crate) mod changes;
 pub(crate) mod connections;
@@ -70,7 +73,7 @@ impl<S: ShardSys> Quotas<S> {
     /// Whether a byte rate quota applies to this Produce or Fetch request.
     pub(crate) fn is_limited(&self, request: &Request) -> bool {
         let kind = match request.key {
-            _ if !self.are_set() => return false,
+            _ if !self.are_set() || self.shard.is_control() => return false,
             ApiKey::Produce => QuotaKind::Produce,
             ApiKey::Fetch => QuotaKind::Fetch,
             _ => return false,
@@ -98,7 +101,7 @@ impl<S: ShardSys> Quotas<S> {
     /// Charges an amount to a client's quota, if it has one. Returns whether the amount is granted.
     async fn charge(&self, meter: &Meter, kind: QuotaKind, amount: f64) -> bool {
         let limit = self.shard.catalog().image.quotas.of_client(kind, &meter.user, &meter.client_id);
-        let Some(limit) = limit else { return true };
+        let Some(limit) = limit.filter(|_| !self.shard.is_control()) else { return true };
         let Granted { is_granted, wait_ms } = match self.keeper_of(&limit) {
             // A call would allocate.
             keeper if keeper == self.shard.sys.shard() => self.charge_account(&limit, amount),
@@ -110,6 +113,9 @@ impl<S: ShardSys> Quotas<S> {
 
     /// The shard that keeps an account.
     fn keeper_of(&self, limit: &ClientLimit) -> ShardId {
+        if self.shard.is_control() {
+            return self.shard.sys.shard();
+        }
         let shards = u32::from(self.shard.sys.shards().max(1));
         ShardId(u16::try_from(limit.account.spread() % shards).expect("less than the number of shards"))
     }

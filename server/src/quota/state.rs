@@ -20,7 +20,7 @@ pub(crate) struct Quotas<S: ShardSys> {
     pub(super) accounts: RefCell<Accounts>,
 }
 
-/// The limits on the connections of the node, on shard 0.
+/// The limits on the connections of the broker on shard 0, and on those of the controller on the control thread.
 pub(crate) struct ConnectionQuotas<S: ShardSys> {
     pub(super) shard: Rc<Shard<S>>,
     pub(super) counts: RefCell<ConnectionCounts>,

@@ -47,8 +47,7 @@ impl<S: ShardSys> Following<S> {
 
 pub(super) fn fetcher_settings<S: ShardSys>(shard: &Shard<S>) -> FetcherSettings {
     let (node, catalog) = (shard.settings.config.node_id, shard.catalog());
-    let config = shard.settings.config.cluster.as_ref().map(|cluster| cluster.replica_fetch);
-    let config = config.expect("only brokers of a cluster follow others");
+    let config = shard.settings.config.cluster.replica_fetch;
     let int = |value: u32| i32::try_from(value).unwrap_or(i32::MAX);
     let share = fetcher_share_bytes(shard.sys.shards(), catalog.image.brokers.len());
     FetcherSettings {

@@ -12,9 +12,8 @@ use corelane_core::replication::{FollowerFetch, LeaderLog, LeaderReplicas, Repli
 use super::roles::Leading;
 use crate::shard::ShardSys;
 use crate::shard::calls::AlterPartition;
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::storage::read::{self, ListItem, ListResult, ListTarget, ReadItem, ReadResult};
-use crate::storage::{PartitionKey, PartitionLog};
+use crate::storage::{OnProgress, PartitionKey, PartitionLog};
 use crate::task_sync::{Either, first_of};
 
 /// Version of AlterPartition between brokers and controllers from Kafka 3.5 on.
@@ -22,21 +21,46 @@ const ALTER_PARTITION_VERSION: i16 = 3;
 
 impl<S: ShardSys> Leading<S> {
     /// Starts or continues to lead a partition, in the state that the metadata gives.
-    pub(crate) fn lead(&self, log: &Rc<PartitionLog<S>>, partition: &Partition) {
+    pub(crate) fn lead(self: &Rc<Self>, log: &Rc<PartitionLog<S>>, partition: &Partition) {
         // Order: count followers under the state in which they fetched. After that they must report their progress
         // again.
         log.interrupt_readers();
-        let (end, high_watermark) = {
+        let (node, now) = (self.shard.settings.config.node_id, self.shard.sys.now());
+        if partition.replicas == [node] && log.check_leads().is_ok() {
+            self.resign(log.key);
+            return log.end_replication();
+        }
+        let (mut end, high_watermark) = {
             let machine = log.machine.borrow();
             (machine.log_end(), machine.high_watermark())
         };
-        let (node, now) = (self.shard.settings.config.node_id, self.shard.sys.now());
-        let before = self.replicas.borrow_mut().remove(&log.key);
-        let replicas = LeaderReplicas::lead(node, partition, LeaderLog { end, high_watermark }, before, now);
-        self.replicas.borrow_mut().insert(log.key, replicas);
+        if log.is_alone() {
+            // No earlier leader can have shown more than this log does.
+            end = high_watermark;
+            log.begin_replication(self.on_progress());
+        }
+        let mut all = self.replicas.borrow_mut();
+        if all.is_empty() {
+            self.changed.raise();
+        }
+        let before = all.remove(&log.key);
+        all.insert(log.key, LeaderReplicas::lead(node, partition, LeaderLog { end, high_watermark }, before, now));
+        drop(all);
         self.advance(log);
         // A follower that DeleteRecords waits for may be gone.
         self.fetched.raise();
+    }
+
+    /// Returns the callback that a replicated log calls when its own end advances.
+    pub(crate) fn on_progress(self: &Rc<Self>) -> OnProgress {
+        let weak = Rc::downgrade(self);
+        Rc::new(move |key| {
+            if let Some(this) = weak.upgrade()
+                && let Some(log) = this.shard.partitions.get(key)
+            {
+                this.advance(&log);
+            }
+        })
     }
 
     /// Raises the high watermark of a partition as far as its replicas allow.
@@ -56,7 +80,7 @@ impl<S: ShardSys> Leading<S> {
 
     fn replica_rules(&self, key: PartitionKey) -> Option<ReplicaRules> {
         let min_isr = self.shard.catalog().topic_by_id(key.topic)?.settings.min_insync_replicas;
-        let lag_ms_max = self.shard.settings.config.cluster.as_ref()?.replica_lag_ms_max;
+        let lag_ms_max = self.shard.settings.config.cluster.replica_lag_ms_max;
         Some(ReplicaRules { min_isr: usize::try_from(min_isr).unwrap_or(1), lag_ms_max })
     }
 
@@ -76,6 +100,13 @@ impl<S: ShardSys> Leading<S> {
             return false;
         }
         let Some(log) = self.shard.partitions.get(key) else { return false };
+        if log.is_alone() {
+            // A node without members has no followers to tell apart, and serves whoever has the right to follow.
+            if self.shard.settings.config.takes_members() {
+                *result = ReadResult::failed(ErrorCode::UNKNOWN_LEADER_EPOCH);
+            }
+            return false;
+        }
         let (log_end, catalog) = (log.machine.borrow().own_end(), self.shard.catalog());
         let (noted, is_setback) = {
             let mut all = self.replicas.borrow_mut();
@@ -116,10 +147,10 @@ impl<S: ShardSys> Leading<S> {
         start: Offset,
         deadline: Monotonic,
     ) -> Result<Offset, ErrorCode> {
-        if !self.shard.is_in_cluster() {
-            return Ok(start);
-        }
         loop {
+            if self.shard.partitions.get(key).is_some_and(|log| log.is_alone()) {
+                return Ok(start);
+            }
             let fetched = self.fetched.next();
             let low_watermark = {
                 let all = self.replicas.borrow();
@@ -169,7 +200,7 @@ impl<S: ShardSys> Leading<S> {
         catalog.image.replica_in_rack(partition, rack, |_| true).is_some()
     }
 
-    /// Sends ISR changes to the controllers until the node stops.
+    /// Sends ISR changes to the controllers until the node stops. It sets no timer while no partition has followers.
     pub(crate) async fn keep_isr(self: Rc<Self>) {
         let mut check_at = self.shard.sys.now().plus_ms(ISR_CHECK_INTERVAL_MS);
         while !self.shard.stopping.get() {
@@ -183,11 +214,16 @@ impl<S: ShardSys> Leading<S> {
             let request = self.requests.borrow_mut().next_request(node, broker_epoch, ALTER_PARTITION_VERSION, now);
             let Some(request) = request else {
                 let retry_at = self.requests.borrow().retry_at();
-                let until = retry_at.map_or(check_at, |retry_at| retry_at.min(check_at));
-                first_of(changed, self.shard.sys.sleep_until(until)).await;
+                let has_followers = !self.replicas.borrow().is_empty();
+                match retry_at.into_iter().chain(has_followers.then_some(check_at)).min() {
+                    Some(until) => {
+                        first_of(changed, self.shard.sys.sleep_until(until)).await;
+                    }
+                    None => changed.await,
+                }
                 continue;
             };
-            match self.shard.call(CONTROLLER_SHARD, AlterPartition(request)).await {
+            match self.shard.call(self.shard.sys.control(), AlterPartition(request)).await {
                 Ok(response) => self.take_answer(response),
                 Err(_) if self.shard.stopping.get() => return,
                 Err(error) => {

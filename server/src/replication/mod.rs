@@ -1,4 +1,4 @@
-//! Replicates partitions between the brokers of a cluster. The decisions are in `corelane_core::replication`.
+//! Replicates partitions between brokers. The decisions are in `corelane_core::replication`.
 //!
 //! | module | job |
 //! | --- | --- |
@@ -21,6 +21,18 @@
 //! | acknowledged | | the same | the same | the producer, and readers |
 //!
 //! With a strict topic "in the page cache" is "on the device", on both sides.
+//!
+//! A log is *alone* while this broker leads it and has its only replica. Nothing here knows such a log, and its appends
+//! call nothing here. A reassignment changes that in memory only, between two steps of the shard:
+//!
+//! | the partition | in memory | in the page cache and on the device | the next start |
+//! | --- | --- | --- | --- |
+//! | is alone | the high watermark is the log's own end | as in [`crate::storage::append`] | opens it alone if it leads it already, and else like any replica |
+//! | gains followers | the high watermark stays, and rises with the ISR, which only this broker can expand | unchanged | begins at the high watermark of the last checkpoint |
+//! | gets another leader, or none | the high watermark stays, until a leader names one | unchanged | the same |
+//! | loses its last follower | the high watermark rises to the log's own end, which acknowledges the waiting appends | unchanged | as in the first row |
+//!
+//! Only metadata with this process's own registration can make a log alone. Older metadata may lack a follower.
 
 mod following;
 pub(crate) mod leading;

@@ -24,10 +24,11 @@ pub struct IsrChanges {
 /// The state of the partitions that a shard leads.
 pub(crate) struct Leading<S: ShardSys> {
     pub(super) shard: Rc<Shard<S>>,
+    /// Logs that are alone have no entry.
     pub(super) replicas: RefCell<BTreeMap<PartitionKey, LeaderReplicas>>,
     /// Changes of ISRs that the controllers are to make.
     pub(super) requests: RefCell<IsrRequests>,
-    /// Raised when an ISR change is queued.
+    /// Raised when an ISR change is queued, and when the first partition gets followers.
     pub(super) changed: Signal,
     /// Raised when a follower has reported its progress, and when the followers of a partition have changed.
     pub(super) fetched: Signal,
@@ -65,7 +66,7 @@ impl<S: ShardSys> Leading<S> {
         }
     }
 
-    /// Forgets the followers of a partition that this broker no longer leads.
+    /// Forgets the followers of a partition that this broker no longer leads, or that has none any more.
     pub(crate) fn resign(&self, key: PartitionKey) {
         if self.replicas.borrow_mut().remove(&key).is_some() {
             self.fetched.raise();

@@ -1,4 +1,4 @@
-//! Reloads the keys that verify bearer tokens. Shard 0 does this for all shards.
+//! Reloads the keys that verify bearer tokens. Shard 0 does this for all shards and for the control thread.
 //!
 //! | the keys are read | notes |
 //! | --- | --- |
@@ -80,7 +80,7 @@ impl<S: ShardSys> KeyRenewal<S> {
                 if is_new {
                     tracing::info!(place = %source.location, ?keys, "the keys for tokens have changed");
                     let keys = Arc::new(keys);
-                    for to in shard.all_shards() {
+                    for to in shard.all_shards().chain([shard.sys.control()]) {
                         shard.call(to, TakeTokenKeys(listener, Arc::clone(&keys))).await;
                     }
                 }

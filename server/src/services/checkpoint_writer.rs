@@ -24,7 +24,7 @@ use corelane_core::base::Offset;
 
 use crate::shard::calls::LowerCheckpoints;
 use crate::shard::errors::CheckpointError;
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::files::checkpoints::{self, CheckpointOffsets, LogName, LowerEntries};
 use crate::task_sync::{GroupCommit, Mutex, Signal};
@@ -120,7 +120,7 @@ pub(crate) fn lower_entries<S: ShardSys>(shard: &Rc<Shard<S>>) -> LowerEntries {
         let shard = weak.upgrade();
         Box::pin(async move {
             let shard = shard.ok_or_else(|| io::Error::other("the broker has stopped"))?;
-            shard.call(CONTROLLER_SHARD, LowerCheckpoints(vec![(name, end)])).await
+            shard.call(FIRST_SHARD, LowerCheckpoints(vec![(name, end)])).await
         })
     })
 }

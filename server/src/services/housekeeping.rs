@@ -12,7 +12,7 @@ use corelane_core::limits::CLEANINGS_AT_ONCE_MAX;
 use super::Services;
 use crate::logging::loggers;
 use crate::shard::calls::WriteCheckpoints;
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
 use crate::storage::cleanup::cleaner::{CleaningLimits, DirtyLog};
@@ -59,7 +59,7 @@ async fn clean_dirtiest<S: ShardSys>(services: &Services<S>, config: &LogCleanup
     // The logs may have changed during the wait.
     let Some((log, dirty)) = dirtiest(shard).await else { return false };
     // Recovery treats offset gaps above the checkpointed recovery point as data loss, so checkpoint it first.
-    if let Err(error) = shard.call(CONTROLLER_SHARD, WriteCheckpoints).await {
+    if let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints).await {
         tracing::warn!(target: loggers::LOG_CLEANUP, partition = %log.name, %error, "log is not cleaned: its recovery point could not be written down");
         return false;
     }

@@ -12,7 +12,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -28,11 +28,11 @@ use crate::metadata::publication;
 use crate::shard::ShardSys;
 use crate::shard::calls::LowerCheckpoints;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::storage::recovery::open::{self, OpenOptions};
 use crate::storage::recovery::refusal::{self, is_refusal, log_refusal};
 use crate::storage::transactions::verification::VerifyWithCoordinator;
-use crate::storage::{OnProgress, PartitionKey, PartitionLog};
+use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::all_of;
 
 const LOGGER: &str = "corelane_server::shard::metadata_updates";
@@ -137,7 +137,7 @@ impl<S: ShardSys> Services<S> {
         let end_of = |log: &PartitionLog<S>| log.machine.borrow().log_end();
         let ends = logs.iter().map(|log| ((log.topic.clone(), log.key.index), end_of(log))).collect();
         // One call for all of them is enough, unless it fails.
-        if !logs.is_empty() && self.shard.call(CONTROLLER_SHARD, LowerCheckpoints(ends)).await.is_err() {
+        if !logs.is_empty() && self.shard.call(FIRST_SHARD, LowerCheckpoints(ends)).await.is_err() {
             all_of(logs.into_iter().map(PartitionLog::lower_checkpoints_or_pause).collect()).await;
         }
     }
@@ -157,14 +157,11 @@ impl<S: ShardSys> Services<S> {
 
     /// Gives logs their roles after the publication that brought them has ended.
     async fn take_first_roles(self: &Rc<Self>, partitions: &[(PartitionKey, Arc<Topic>)]) {
-        if partitions.iter().any(|(key, _)| self.shard.partitions.get(*key).is_some()) {
+        let logs = self.open_logs_of(partitions.iter().map(|(key, _)| *key));
+        if !logs.is_empty() {
             self.shard.catalog().start.late_openings.fetch_add(1, Ordering::Release);
         }
-        if self.shard.is_in_cluster() {
-            self.change_roles(&partitions.iter().map(|(key, _)| *key).collect::<Vec<_>>()).await;
-        } else if !self.shard.stopping.get() {
-            partitions.iter().for_each(|(key, topic)| self.start_coordinator(*key, topic));
-        }
+        self.change_roles(logs).await;
     }
 
     /// Retries the logs that could not be opened.
@@ -190,7 +187,9 @@ impl<S: ShardSys> Services<S> {
 
     async fn open_log(self: &Rc<Self>, catalog: &Catalog, key: PartitionKey, topic: &Topic) -> Opened<S> {
         let node = self.shard.settings.config.node_id;
-        let wanted = topic.image.partition(key.index).and_then(|partition| {
+        let partition = topic.image.partition(key.index);
+        let sole_leadership = partition.and_then(|partition| catalog.sole_leadership(partition));
+        let wanted = partition.and_then(|partition| {
             let replica = partition.replicas.iter().position(|id| *id == node)?;
             partition.directories.get(replica).copied()
         });
@@ -233,7 +232,7 @@ impl<S: ShardSys> Services<S> {
             topic: &topic.image.name,
             key,
             settings: topic.settings.log.clone(),
-            leadership: catalog.leadership(key),
+            leadership: sole_leadership.unwrap_or_else(|| catalog.leadership(key)),
             node: self.shard.settings.config.node_id,
             checkpoints: &directory.checkpoints,
             is_cache: false,
@@ -245,7 +244,7 @@ impl<S: ShardSys> Services<S> {
             open_files: Rc::clone(&self.shard.open_files),
             notify,
             verify_with_coordinator,
-            on_progress: self.shard.is_in_cluster().then(|| self.on_progress()),
+            on_progress: sole_leadership.is_none().then(|| self.leading.on_progress()),
         };
         open::open(&self.shard.sys, options)
             .await
@@ -271,17 +270,5 @@ impl<S: ShardSys> Services<S> {
             let error = WithRemedy(error);
             tracing::error!(target: LOGGER, partition = %name, %error, "log could not be opened");
         }
-    }
-
-    /// Returns the callback that a log calls when its local end advances.
-    fn on_progress(self: &Rc<Self>) -> OnProgress {
-        let weak: Weak<Self> = Rc::downgrade(self);
-        Rc::new(move |key| {
-            if let Some(this) = weak.upgrade()
-                && let Some(log) = this.shard.partitions.get(key)
-            {
-                this.leading.advance(&log);
-            }
-        })
     }
 }

@@ -30,7 +30,14 @@ impl<S: ShardSys> Services<S> {
 
     /// Applies new metadata: opens or creates new partitions, deletes removed ones, and only then publishes the catalog
     /// to requests. Handles only the changes in `delta`. A log on a slow disk is opened or deleted afterwards.
+    ///
+    /// The control thread has no partitions, and takes the catalog without a wait.
     pub(crate) async fn apply(self: &Rc<Self>, catalog: Arc<Catalog>, delta: &Arc<MetadataDelta>) {
+        if let Some(control) = &self.control {
+            self.quotas.set(!catalog.image.quotas.is_empty());
+            control.connection_quotas.limits_changed(&catalog);
+            return self.shard.set_catalog(catalog);
+        }
         let _guard = self.publishing.lock().await;
         let before = self.shard.catalog();
         // Delete first, so that a recreated topic finds its name free.
@@ -38,7 +45,6 @@ impl<S: ShardSys> Services<S> {
         self.delete_logs(&before, gone).await;
         self.apply_settings(&before, &catalog, delta);
         self.open_logs(&catalog, &new).await;
-        let roles = if self.shard.is_in_cluster() { self.changed_roles(&before, &catalog, delta) } else { Vec::new() };
         let may_have_settings =
             !Arc::ptr_eq(&before.broker, &catalog.broker) || before.image.features != catalog.image.features;
         self.quotas.set(!catalog.image.quotas.is_empty());
@@ -50,20 +56,17 @@ impl<S: ShardSys> Services<S> {
         if let Some(node) = &self.node {
             node.connection_quotas.limits_changed(&catalog);
         }
-        if self.shard.is_in_cluster() {
-            self.coordination.marker_peers.metadata_changed(&metadata);
-            self.coordination.verification_peers.metadata_changed(&metadata);
-            if catalog.is_registered()
-                && metadata.broker(self.shard.settings.config.node_id).is_some_and(|it| !it.fenced)
-            {
-                // New producers then get their ids even if the controllers go away.
-                self.coordination.producer_ids.fetch_ahead();
-            }
-            // Requests see the new leaders first, and are refused here until the logs have changed their roles.
-            self.change_roles(&roles).await;
-        } else {
-            new.iter().for_each(|(key, topic)| self.start_coordinator(*key, topic));
+        self.coordination.marker_peers.metadata_changed(&metadata);
+        self.coordination.verification_peers.metadata_changed(&metadata);
+        if !self.shard.has_controller()
+            && catalog.is_registered()
+            && metadata.broker(self.shard.settings.config.node_id).is_some_and(|it| !it.fenced)
+        {
+            // New producers then get their ids even if the controllers go away.
+            self.coordination.producer_ids.fetch_ahead();
         }
+        // Requests see the new leaders first, and are refused here until the logs have changed their roles.
+        self.change_roles(self.changed_roles(&before, &catalog, delta)).await;
         for coordinator in self.coordination.groups.all() {
             coordinator.metadata_changed(&metadata, delta);
         }

@@ -13,7 +13,6 @@
 
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use corelane_core::group::OFFSETS_TOPIC_NAME;
 use corelane_core::metadata::MetadataDelta;
@@ -24,48 +23,49 @@ use super::Services;
 use super::slow_logs::while_progressing;
 use crate::catalog::{Catalog, Topic};
 use crate::shard::ShardSys;
-use crate::shard::topology::owner_of;
 use crate::storage::{PartitionKey, PartitionLog};
 
 const LOGGER: &str = "corelane_server::shard::role_changes";
 
 impl<S: ShardSys> Services<S> {
-    /// Returns the partitions of this shard whose role may have changed, those that this node leads first.
-    pub(crate) fn changed_roles(
+    /// Returns the open logs of this shard whose role may have changed.
+    pub(super) fn changed_roles(
         &self,
         before: &Catalog,
         catalog: &Catalog,
         delta: &MetadataDelta,
-    ) -> Vec<PartitionKey> {
-        let mut changed = Vec::new();
-        let mut add = |topic: &Topic, index| {
-            let key = PartitionKey { topic: topic.image.id, index };
-            if owner_of(catalog, key, self.shard.sys.shards()) == self.shard.sys.shard() && catalog.holds(key) {
-                changed.push(key);
-            }
-        };
-        if before.is_registered() == catalog.is_registered() {
-            for change in &delta.topics {
-                let Some(topic) = catalog.topic_by_id(change.id) else { continue };
-                change.partitions.iter().for_each(|index| add(topic, *index));
-            }
-        } else {
+    ) -> Vec<Rc<PartitionLog<S>>> {
+        if before.is_registered() != catalog.is_registered() {
             // All roles begin and end with the registration of this process.
-            for topic in catalog.topics() {
-                topic.image.partitions().for_each(|(index, _)| add(topic, index));
-            }
+            return self.shard.partitions.all();
         }
-        changed.sort_by_key(|key| matches!(catalog.leadership(*key), Leadership::Theirs(_)));
-        changed
+        let keys = delta
+            .topics
+            .iter()
+            .flat_map(|change| change.partitions.iter().map(|index| PartitionKey { topic: change.id, index: *index }));
+        self.open_logs_of(keys)
     }
 
-    /// Gives these logs the roles that the shard's catalog assigns. Slow changes finish after this has returned.
-    pub(crate) async fn change_roles(self: &Rc<Self>, keys: &[PartitionKey]) {
+    pub(super) fn open_logs_of(&self, keys: impl Iterator<Item = PartitionKey>) -> Vec<Rc<PartitionLog<S>>> {
+        keys.filter_map(|key| self.shard.partitions.get(key)).collect()
+    }
+
+    /// Gives these logs the roles that the shard's catalog assigns, first those that this node leads. Slow changes
+    /// finish after this has returned.
+    pub(super) async fn change_roles(self: &Rc<Self>, mut changed: Vec<Rc<PartitionLog<S>>>) {
         let (catalog, mut logs) = (self.shard.catalog(), Vec::new());
-        for log in keys.iter().filter_map(|key| self.shard.partitions.get(*key)) {
+        changed.retain(|log| !self.keep_alone(&catalog, log));
+        if changed.is_empty() {
+            return;
+        }
+        changed.sort_by_key(|log| matches!(catalog.leadership(log.key), Leadership::Theirs(_)));
+        for log in changed {
             // Order: no former leader takes records while another log waits for its disk.
             if matches!(catalog.leadership(log.key), Leadership::Theirs(_)) && log.step_down() {
                 self.give_up_roles(&log);
+                if log.is_alone() {
+                    log.begin_replication(self.leading.on_progress());
+                }
             }
             if !self.shard.partitions.role_changes.begin(log.key) {
                 continue;
@@ -79,6 +79,17 @@ impl<S: ShardSys> Services<S> {
         }
         let this = Rc::clone(self);
         while_progressing(&self.shard.sys, "changes of role", logs, move |log| Rc::clone(&this).change_role(log)).await;
+    }
+
+    /// Whether a log is alone, and stays so in the same epoch. If it was just opened, it lacks only its coordinator.
+    fn keep_alone(&self, catalog: &Catalog, log: &Rc<PartitionLog<S>>) -> bool {
+        let Some(topic) = catalog.topic_by_id(log.key.topic).filter(|_| log.is_alone()) else { return false };
+        let leadership = topic.image.partition(log.key.index).and_then(|it| catalog.sole_leadership(it));
+        let stays = leadership == Some(log.machine.borrow().leadership()) && !log.is_refused();
+        if stays {
+            self.start_coordinator(log, topic);
+        }
+        stays
     }
 
     async fn change_role(self: Rc<Self>, log: Rc<PartitionLog<S>>) {
@@ -124,9 +135,8 @@ impl<S: ShardSys> Services<S> {
         match leadership {
             Leadership::Ours(_) => {
                 self.leading.lead(log, partition);
-                let is_led = matches!(log.machine.borrow().leadership(), Leadership::Ours(_));
-                if is_led && !self.shard.stopping.get() {
-                    self.start_coordinator(key, topic);
+                if log.check_leads().is_ok() {
+                    self.start_coordinator(log, topic);
                 }
             }
             Leadership::Theirs(epoch) => {
@@ -166,8 +176,8 @@ impl<S: ShardSys> Services<S> {
         }
         let _guard = self.publishing.lock().await;
         if !self.shard.stopping.get() {
-            let delayed: Vec<PartitionKey> = self.leading.delayed.borrow().iter().copied().collect();
-            self.change_roles(&delayed).await;
+            let delayed = self.open_logs_of(self.leading.delayed.borrow().iter().copied());
+            self.change_roles(delayed).await;
         }
     }
 
@@ -179,13 +189,13 @@ impl<S: ShardSys> Services<S> {
         self.leading.delayed.borrow_mut().remove(&log.key);
     }
 
-    /// Starts the coordinator of a partition of an internal topic.
-    pub(crate) fn start_coordinator(self: &Rc<Self>, key: PartitionKey, topic: &Arc<Topic>) {
-        // If the log is not open, `open_unopened` calls this again later.
-        let Some(log) = self.shard.partitions.get(key) else { return };
+    /// Starts the coordinator of a partition of an internal topic, unless the node stops.
+    fn start_coordinator(&self, log: &Rc<PartitionLog<S>>, topic: &Topic) {
+        let coordination = &self.coordination;
         match &*topic.image.name {
-            OFFSETS_TOPIC_NAME => self.coordination.groups.start(&self.coordination, log, topic),
-            TRANSACTION_TOPIC_NAME => self.coordination.transactions.start(&self.coordination, log, topic),
+            _ if self.shard.stopping.get() => {}
+            OFFSETS_TOPIC_NAME => coordination.groups.start(coordination, Rc::clone(log), topic),
+            TRANSACTION_TOPIC_NAME => coordination.transactions.start(coordination, Rc::clone(log), topic),
             _ => {}
         }
     }

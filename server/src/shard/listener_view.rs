@@ -4,6 +4,9 @@
 //! shard is a broker: Metadata gives each shard its own port, and the shard that owns a partition leads it. So ordinary
 //! clients connect to the core that has their data, and their requests need no other shard. These brokers exist on that
 //! listener only. The metadata log, plain listeners and the node's own files know the node.
+//!
+//! A node that takes no members shows itself as the only broker, at the addresses of its settings. Its metadata may
+//! still have the registrations of earlier members.
 
 use corelane_core::base::{LeaderEpoch, NodeId, PartitionIndex, ShardId};
 use corelane_core::limits::SHARDS_MAX;
@@ -34,12 +37,14 @@ pub(crate) struct ListenerView<'a, S: ShardSys> {
     shard: &'a Shard<S>,
     listener: usize,
     is_core_direct: bool,
+    takes_members: bool,
 }
 
 impl<'a, S: ShardSys> ListenerView<'a, S> {
     pub(crate) fn new(shard: &'a Shard<S>, origin: Origin) -> Self {
         let Origin { listener, .. } = origin;
-        Self { shard, listener, is_core_direct: shard.settings.config.is_core_direct(listener) }
+        let config = &shard.settings.config;
+        Self { shard, listener, is_core_direct: config.is_core_direct(listener), takes_members: config.takes_members() }
     }
 
     /// The broker that the client is connected to.
@@ -55,7 +60,7 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
 
     /// The brokers that the client can connect to.
     pub(crate) fn brokers(&self) -> Vec<Endpoint> {
-        if self.shard.is_in_cluster() {
+        if self.takes_members {
             let catalog = self.shard.catalog();
             let alive = catalog.image.brokers.values().filter(|broker| !broker.fenced);
             return alive.filter_map(|broker| self.endpoint_of(broker)).collect();
@@ -92,7 +97,7 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
 
     /// The coordinator for a partition of an internal topic, which is its leader.
     pub(crate) fn coordinator(&self, topic: &str, index: PartitionIndex, owner: ShardId) -> Option<Endpoint> {
-        if !self.shard.is_in_cluster() {
+        if !self.takes_members {
             return self.endpoint(owner);
         }
         let catalog = self.shard.catalog();
@@ -107,7 +112,10 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
 
     pub(crate) fn offline_replicas(&self, partition: &Partition) -> Vec<NodeId> {
         // A single node that answers is online.
-        if self.shard.is_in_cluster() { self.shard.catalog().image.offline_replicas(partition) } else { Vec::new() }
+        if !self.takes_members && partition.replicas == [self.shard.settings.config.node_id] {
+            return Vec::new();
+        }
+        self.shard.catalog().image.offline_replicas(partition)
     }
 
     /// This node, if it has refused the log of a partition. Other brokers do not know that of a sole replica.
@@ -128,7 +136,7 @@ impl<'a, S: ShardSys> ListenerView<'a, S> {
     /// `NOT_LEADER_OR_FOLLOWER`: the client has to connect to that shard, or to another broker.
     pub(crate) fn route(&self, partition: PartitionKey) -> Result<ShardId, ErrorCode> {
         let owner = self.shard.owner_of(partition);
-        if self.shard.is_in_cluster() && !self.shard.catalog().holds(partition) {
+        if self.takes_members && !self.shard.catalog().holds(partition) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         if self.reaches(owner) { Ok(owner) } else { Err(ErrorCode::NOT_LEADER_OR_FOLLOWER) }

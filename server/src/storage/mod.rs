@@ -163,8 +163,8 @@ pub(crate) struct PartitionLog<S: Sys> {
     watches: Watches,
     /// Whether `min.insync.replicas` replicas are in sync. If not, appends with `acks=all` are refused.
     has_min_isr: Cell<bool>,
-    /// Set if the high watermark depends on other replicas.
-    on_progress: Option<OnProgress>,
+    /// Set while the high watermark depends on other replicas.
+    on_progress: RefCell<Option<OnProgress>>,
 }
 
 /// Called when the end of this node's own replica of a partition has advanced.
@@ -189,7 +189,7 @@ impl<S: Sys> PartitionLog<S> {
 
     /// Reports that this node's replica has advanced, so that the high watermark can follow.
     fn progressed(&self) {
-        if let Some(on_progress) = &self.on_progress {
+        if let Some(on_progress) = &*self.on_progress.borrow() {
             on_progress(self.key);
         }
     }

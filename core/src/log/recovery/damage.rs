@@ -93,7 +93,7 @@ pub struct CrashScope {
 }
 
 impl CrashScope {
-    /// The scope of a log with these checkpoints. `high_watermark` is given for a replica in a cluster.
+    /// The scope of a log with these checkpoints. `high_watermark` is given if there may be other replicas.
     #[must_use]
     pub fn new(
         previous: PreviousRun,

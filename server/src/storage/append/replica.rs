@@ -18,7 +18,7 @@ use corelane_core::protocol::ErrorCode;
 use corelane_core::record::{Batch, EndMarker};
 
 use super::{Acks, AppendError, Incoming};
-use crate::storage::PartitionLog;
+use crate::storage::{OnProgress, PartitionLog};
 use crate::sys::Sys;
 use crate::task_sync::all_of;
 
@@ -87,6 +87,26 @@ impl<S: Sys> PartitionLog<S> {
             // The new leader may or may not have these batches, so their producers must retry there.
             self.pending.refuse_all(&self.led_elsewhere());
         }
+    }
+
+    /// Whether the high watermark follows from this log alone.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.on_progress.borrow().is_none()
+    }
+
+    /// Makes the high watermark of a log that is alone depend on other replicas. It stays where it is.
+    pub(crate) fn begin_replication(&self, on_progress: OnProgress) {
+        self.on_progress.replace(Some(on_progress));
+        let high_watermark = self.machine.borrow().high_watermark();
+        self.set_replicated(high_watermark);
+    }
+
+    /// Makes the high watermark follow from this log alone.
+    pub(crate) fn end_replication(&self) {
+        self.on_progress.take();
+        self.has_min_isr.set(true);
+        self.machine.borrow_mut().clear_replicated();
+        self.high_watermark_moved();
     }
 
     /// Records the offset up to which the log is on enough replicas.

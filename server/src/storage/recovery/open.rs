@@ -153,7 +153,7 @@ pub(crate) fn open<'a, S: Sys>(
             cleaning: CleaningState::new(cleaned_to, sys.now()),
             watches: Watches::new(options.notify),
             has_min_isr: Cell::new(true),
-            on_progress: options.on_progress,
+            on_progress: RefCell::new(options.on_progress),
             machine: RefCell::new(machine),
         }))
     })
