@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::protocol::KafkaString;
-use crate::protocol::wire::{EncodeError, Writer};
+use crate::protocol::wire::{EncodeError, Reader, Writer};
 
 /// The type of every principal that Kafka's listeners produce.
 const USER: &str = "User";
@@ -48,6 +48,22 @@ impl Principal {
         writer.unsigned_varint(0);
         Ok(writer.into_bytes())
     }
+
+    /// Reads the principal of an Envelope request. `None` if it is malformed, or is no user: a principal of another
+    /// type must not get the rights of the user with its name.
+    #[must_use]
+    pub fn from_bytes(bytes: Bytes) -> Option<Self> {
+        let mut reader = Reader::new(bytes);
+        if reader.i16().ok()? != FORM_VERSION || *reader.string(true).ok()? != *USER {
+            return None;
+        }
+        // Caches keep principals, and must not keep the frame.
+        let name = KafkaString::copied(&reader.string(true).ok()?);
+        let is_by_token = reader.bool().ok()?;
+        // The number of tagged fields. None is known.
+        reader.unsigned_varint().ok()?;
+        Some(Self { name, is_by_token })
+    }
 }
 
 impl fmt::Display for Principal {
@@ -65,5 +81,18 @@ mod tests {
         let anonymous = Principal::anonymous();
         assert_eq!(anonymous.to_string(), "User:ANONYMOUS");
         assert_eq!(&anonymous.to_bytes().unwrap()[..], b"\x00\x00\x05User\x0aANONYMOUS\x00\x00");
+    }
+
+    #[test]
+    fn only_whole_users_are_read() {
+        let principal = Principal { name: "alice".into(), is_by_token: true };
+        let bytes = principal.to_bytes().unwrap();
+        assert_eq!(Principal::from_bytes(bytes.clone()), Some(principal));
+        for length in 0..bytes.len() {
+            assert_eq!(Principal::from_bytes(bytes.slice(..length)), None);
+        }
+        for other in [&b"\x00\x00\x06Group\x06alice\x00\x00"[..], b"\x00\x01\x05User\x06alice\x00\x00"] {
+            assert_eq!(Principal::from_bytes(Bytes::from_static(other)), None);
+        }
     }
 }

@@ -15,7 +15,6 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::calls::{CreateInternalTopic, Group, GroupCall};
 use crate::shard::errors::{ChangeError, Changed};
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
@@ -60,7 +59,7 @@ pub(super) async fn find<S: ShardSys>(
     id: &str,
 ) -> Changed<(PartitionIndex, ShardId)> {
     if shard.coordinator_of(topic, id).is_none()
-        && let Err(why) = shard.call(CONTROLLER_SHARD, CreateInternalTopic(topic)).await
+        && let Err(why) = shard.call(shard.sys.control(), CreateInternalTopic(topic)).await
     {
         return Err(why);
     }

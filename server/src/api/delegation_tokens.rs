@@ -1,14 +1,13 @@
 //! The code that the delegation token APIs share.
 
 use corelane_core::config::SecurityProtocol;
-use corelane_core::metadata::TokenChange;
+use corelane_core::controller::TokenChange;
 use corelane_core::protocol::records::DelegationTokenRecord;
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::Principal;
 
 use crate::request::Request;
 use crate::shard::calls::ChangeToken;
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 
 /// The value of every timestamp in an error response.
@@ -16,11 +15,13 @@ pub(super) const NO_TIMESTAMP: i64 = -1;
 /// The type of every principal.
 pub(super) const USER: &str = "User";
 
-/// Checks that the client may use the token APIs: it must be authenticated, and not by a token.
+/// Checks that the client may use the token APIs: it must be authenticated, and not by a token. The broker that
+/// forwards a request has checked the client's connection.
 pub(super) fn check_client<S: ShardSys>(shard: &Shard<S>, request: &Request) -> Result<(), ErrorCode> {
     let protocol = shard.settings.config.security.get(request.origin.listener).map(|security| security.protocol);
     let principal = request.peer.principal();
     let is_known = match protocol {
+        _ if request.is_forwarded => true,
         Some(SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl) => true,
         Some(SecurityProtocol::Ssl) => *principal != Principal::anonymous(),
         Some(SecurityProtocol::Plaintext) | None => false,
@@ -28,7 +29,7 @@ pub(super) fn check_client<S: ShardSys>(shard: &Shard<S>, request: &Request) -> 
     if is_known && !principal.is_by_token { Ok(()) } else { Err(ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED) }
 }
 
-/// Changes a token on shard 0, and returns its new state.
+/// Has the controller change a token, and returns its new state.
 pub(super) async fn change<S: ShardSys>(
     shard: &Shard<S>,
     change: TokenChange,
@@ -36,7 +37,7 @@ pub(super) async fn change<S: ShardSys>(
     if shard.settings.config.token_rules().is_none() {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED);
     }
-    shard.call(CONTROLLER_SHARD, ChangeToken(change)).await.unwrap_or(Err(ErrorCode::KAFKA_STORAGE_ERROR))
+    shard.call(shard.sys.control(), ChangeToken(change)).await.map_err(|why| why.code())?
 }
 
 /// Splits a principal into type and name.

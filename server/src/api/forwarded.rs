@@ -1,4 +1,4 @@
-//! Forwards requests to the controllers of a cluster. Requests and responses pass through unchanged.
+//! Forwards requests to the controllers, if this node is none of them. Requests and responses pass through unchanged.
 
 use corelane_core::protocol::messages::{RequestHeader, ResponseHeader};
 use corelane_core::protocol::wire::{Reader, Writer};
@@ -9,14 +9,13 @@ use crate::request::Request;
 use crate::request::response::{Piece, Response};
 use crate::services::Services;
 use crate::shard::calls::Forward;
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 
-/// The APIs that only a cluster offers. Its controllers serve all their versions.
+/// The APIs that a broker listener offers only by forwarding them. The controllers serve all their versions.
 pub(super) const OF_CONTROLLERS: [ApiKey; 2] = [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
 
-/// Whether a broker of a cluster forwards this API. AlterConfigs and IncrementalAlterConfigs are not listed: some of
-/// their resources belong to this process, and only the others are forwarded, by [`send`].
+/// Whether a broker without a controller forwards this API. AlterConfigs and IncrementalAlterConfigs are not listed:
+/// some of their resources belong to this process, and only the others are forwarded, by [`send`].
 pub(super) fn is_forwarded(key: ApiKey) -> bool {
     let is_of_controllers = OF_CONTROLLERS.contains(&key);
     is_of_controllers
@@ -47,8 +46,8 @@ pub(super) fn is_checked_here(key: ApiKey) -> bool {
 }
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    let frame = request.body.whole().clone();
-    match services.shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await {
+    let (shard, frame) = (&services.shard, request.body.whole().clone());
+    match shard.call(shard.sys.control(), Forward(frame, request.origin.peer, request.peer.principal())).await {
         Ok(response) => {
             let size = i32::try_from(response.len()).unwrap_or(i32::MAX).to_be_bytes();
             let pieces = [bytes::Bytes::copy_from_slice(&size), response];
@@ -88,7 +87,7 @@ pub(super) async fn send<S: ShardSys, R: RequestMessage>(
     let frame = encoded.map_err(|error| failed(format!("the request could not be encoded: {error}")))?;
     // An Envelope holds the request without its size.
     let frame = bytes::Bytes::from(frame.concat()).slice(size_of::<i32>()..);
-    let answered = shard.call(CONTROLLER_SHARD, Forward(frame, request.origin.peer, request.peer.principal())).await;
+    let answered = shard.call(shard.sys.control(), Forward(frame, request.origin.peer, request.peer.principal())).await;
     let mut reader = Reader::new(answered.map_err(|error| match error {
         ErrorCode::REQUEST_TIMED_OUT => ApiError::new(error, "no controller has answered in time"),
         error => failed(format!("the controllers refuse the request from this broker: {}", error.name())),

@@ -78,7 +78,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
 
 fn reader<S: ShardSys>(shard: &Shard<S>, request: &Request, body: &FetchRequest, bytes_max: usize) -> Reader {
     let replica = replica(body);
-    let reads_by_rack = shard.settings.config.cluster.as_ref().is_some_and(|cluster| cluster.reads_by_rack);
+    let reads_by_rack = shard.settings.config.cluster.reads_by_rack;
     let has_rack = reads_by_rack && replica.is_none() && !body.rack_id.is_empty();
     Reader {
         version: request.version,

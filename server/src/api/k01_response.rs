@@ -92,7 +92,7 @@ fn leader_hint<S: ShardSys>(
     let view = shard.view(request.origin);
     match taken.partition {
         None => taken.result.leader,
-        Some(partition) if shard.is_in_cluster() => view.leader(partition),
+        Some(partition) if shard.settings.config.takes_members() => view.leader(partition),
         Some(partition) => taken.result.leader.map(|(node, epoch)| (view.replica(partition, node), epoch)),
     }
 }

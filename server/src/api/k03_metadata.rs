@@ -21,7 +21,6 @@ use crate::security::Access;
 use crate::services::Services;
 use crate::shard::calls::AutoCreateTopics;
 use crate::shard::listener_view::ListenerView;
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
@@ -153,7 +152,7 @@ async fn create_missing<S: ShardSys>(
     let may_create = |name: &String| may_create_all || access.topic(Operation::CREATE, name).is_ok();
     let (missing, uncreatable): (BTreeSet<String>, _) = missing.into_iter().partition(may_create);
     if !missing.is_empty() {
-        match services.shard.call(CONTROLLER_SHARD, AutoCreateTopics(missing.into_iter().collect())).await {
+        match services.shard.call(services.shard.sys.control(), AutoCreateTopics(missing.into_iter().collect())).await {
             Ok(answers) => {
                 let created = answers.iter().filter_map(|(_, outcome)| outcome.as_ref().ok());
                 let partitions = created.map(|topic| usize::try_from(topic.partition_count).unwrap_or(0)).sum();

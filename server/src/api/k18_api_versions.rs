@@ -1,10 +1,11 @@
-//! ApiVersions: lists the APIs and features that this broker serves, so that clients choose versions that both sides
-//! know.
+//! ApiVersions: lists the APIs and features that this listener serves, so that clients choose versions that both
+//! sides know.
 
 use std::ops::RangeInclusive;
 
+use corelane_core::controller::controller_features;
 use corelane_core::limits::SOFTWARE_NAME_BYTES_MAX;
-use corelane_core::metadata::{KRAFT_VERSION, cluster_features, supported_features};
+use corelane_core::metadata::{KRAFT_VERSION, cluster_features};
 use corelane_core::protocol::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use corelane_core::protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use corelane_core::protocol::{ApiKey, ErrorCode, KafkaString};
@@ -47,15 +48,15 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     }
     let catalog = shard.catalog();
     let shown = |min_level: i16| request.version >= VERSION_WITH_ZERO_MINIMUMS || min_level > 0;
-    let known = if shard.is_in_cluster() { cluster_features() } else { supported_features() };
+    let known = if shard.has_controller() { controller_features() } else { cluster_features() };
     let supported = known.iter().filter(|feature| shown(feature.min_supported_version));
     let image = &catalog.image;
     let finalized = image.features.iter().map(|(name, level)| (name.as_str(), *level));
     let finalized = finalized.chain([(KRAFT_VERSION, image.kraft_version)]);
     request.respond(&ApiVersionsResponse {
-        api_keys: served(shard.is_in_cluster())
+        api_keys: served(shard)
             .filter(|(key, _)| has_telemetry || !is_telemetry(*key))
-            .filter_map(|api| passed_on(&catalog, &api))
+            .filter_map(|api| if shard.has_controller() { Some(entry(&api)) } else { passed_on(&catalog, &api) })
             .collect(),
         supported_features: supported
             .map(|feature| SupportedFeatureKey {

@@ -1,14 +1,15 @@
-//! CreateTopics: creates topics, and responds once every shard knows them.
+//! CreateTopics: creates topics. A broker listener responds once every shard of this node knows them.
 //!
-//! If some logs of a new topic cannot be opened, for example because of too many open files, the response is an error
-//! that says so. The topic stays, because other clients may have written to it already, and the broker tries again to
-//! open the logs.
+//! If this node cannot open its logs of a new topic, for example because of too many open files, that response is an
+//! error that says so. The topic stays, because other clients may have written to it already, and the broker tries
+//! again to open the logs. A controller listener responds once the change is committed, and knows nothing of logs.
 
 use std::collections::BTreeMap;
 
 use corelane_core::base::{PartitionIndex, ShardId, TopicId};
 use corelane_core::config::{TopicOverrides, describe_topic};
-use corelane_core::metadata::{CreatedTopic, METADATA_TOPIC_NAME};
+use corelane_core::controller::CreatedTopic;
+use corelane_core::metadata::METADATA_TOPIC_NAME;
 use corelane_core::protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use corelane_core::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use corelane_core::protocol::{ApiError, ErrorCode};
@@ -20,7 +21,6 @@ use crate::request::Request;
 use crate::security::{Access, repeated};
 use crate::services::Services;
 use crate::shard::calls::{AwaitLogs, CreateTopics};
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 
@@ -39,13 +39,13 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let access = services.security.access(request);
     let mut rejected = take_denied(&access, &mut body);
     rejected.extend(take_throttled(services, request, &mut body).await);
-    let mut topics = match shard.call(CONTROLLER_SHARD, CreateTopics(body.clone())).await {
+    let mut topics = match shard.call(shard.sys.control(), CreateTopics(body.clone())).await {
         Ok(answers) => {
             let by_name: BTreeMap<&str, _> = body.topics.iter().map(|topic| (&*topic.name, topic)).collect();
             let mut topics = Vec::with_capacity(answers.len());
             for (name, outcome) in answers {
                 let unopened = match &outcome {
-                    Ok(created) if !body.validate_only => unopened_logs(shard, created.id).await,
+                    Ok(created) if !body.validate_only && !shard.is_control() => unopened_logs(shard, created.id).await,
                     _ => 0,
                 };
                 topics.push(match outcome {
@@ -102,7 +102,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         Err(why) => {
             let failed = body.topics.iter().map(|topic| CreatableTopicResult {
                 name: topic.name.clone(),
-                error_code: ErrorCode::KAFKA_STORAGE_ERROR,
+                error_code: why.code(),
                 error_message: Some(why.to_string().into()),
                 ..Default::default()
             });
@@ -139,7 +139,8 @@ async fn take_throttled<S: ShardSys>(
         return Vec::new();
     }
     let tried = CreateTopicsRequest { validate_only: true, ..body.clone() };
-    let Ok(answers) = services.shard.call(CONTROLLER_SHARD, CreateTopics(tried)).await else { return Vec::new() };
+    let shard = &services.shard;
+    let Ok(answers) = shard.call(shard.sys.control(), CreateTopics(tried)).await else { return Vec::new() };
     let partitions = |created: CreatedTopic| usize::try_from(created.partition_count).unwrap_or(0);
     let possible = answers.into_iter().filter_map(|(name, outcome)| Some((name, partitions(outcome.ok()?)))).collect();
     let too_much = changes::refused(&services.quotas, request, VERSION_WITH_QUOTA, possible).await;
@@ -147,14 +148,14 @@ async fn take_throttled<S: ShardSys>(
     too_much.into_iter().map(|name| refused(name, &changes::quota_exceeded())).collect()
 }
 
-/// The number of partitions of a topic whose logs could not be opened.
+/// The number of partitions of a topic whose logs this node could not open.
 async fn unopened_logs<S: ShardSys>(shard: &Shard<S>, topic: TopicId) -> usize {
     let mut by_owner: BTreeMap<ShardId, Vec<PartitionKey>> = BTreeMap::new();
-    if let Some(topic) = shard.catalog().topic_by_id(topic) {
-        for index in (0..).take(topic.image.partition_count()).map(PartitionIndex) {
-            let key = PartitionKey { topic: topic.image.id, index };
-            by_owner.entry(shard.owner_of(key)).or_default().push(key);
-        }
+    let catalog = shard.catalog();
+    let partition_count = catalog.topic_by_id(topic).map_or(0, |topic| topic.image.partition_count());
+    let keys = (0..).take(partition_count).map(|index| PartitionKey { topic, index: PartitionIndex(index) });
+    for key in keys.filter(|key| catalog.holds(*key)) {
+        by_owner.entry(shard.owner_of(key)).or_default().push(key);
     }
     let mut unopened = 0;
     for (owner, keys) in by_owner {

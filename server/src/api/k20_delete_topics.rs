@@ -13,7 +13,6 @@ use crate::security::repeated;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::DeleteTopics;
-use crate::shard::topology::CONTROLLER_SHARD;
 
 /// First version that can name a topic by id.
 const VERSION_WITH_IDS: i16 = 6;
@@ -49,7 +48,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let code = if disabled { ErrorCode::TOPIC_DELETION_DISABLED } else { ErrorCode::INVALID_REQUEST };
         failed(code, "delete.topic.enable is false on this broker")
     } else {
-        match shard.call(CONTROLLER_SHARD, DeleteTopics(unwanted.clone())).await {
+        match shard.call(shard.sys.control(), DeleteTopics(unwanted.clone())).await {
             Ok(deletions) => deletions
                 .into_iter()
                 .map(|deletion| DeletableTopicResult {
@@ -59,7 +58,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                     error_message: deletion.outcome.err().map(|error| error.message.into()),
                 })
                 .collect(),
-            Err(why) => failed(ErrorCode::KAFKA_STORAGE_ERROR, &why.to_string()),
+            Err(why) => failed(why.code(), &why.to_string()),
         }
     };
     responses.extend(rejected);
@@ -83,7 +82,11 @@ fn take_denied<S: ShardSys>(
     let denied = unwanted.extract_if(.., |topic| {
         let by_id = catalog.topic_by_id(topic.1).map(|known| known.image.name.to_string());
         let is_odd = repeated.contains(topic) || topic.0.is_some() == (topic.1 != Uuid::ZERO);
-        let Some(name) = topic.0.clone().or(by_id).filter(|_| !is_odd) else { return false };
+        if is_odd {
+            return false;
+        }
+        // The controller may know an id that this catalog does not have yet, and would delete its topic unchecked.
+        let Some(name) = topic.0.clone().or(by_id) else { return true };
         let may_see = access.topic(Operation::DESCRIBE, &name).is_ok();
         let is_denied = !may_see || access.topic(Operation::DELETE, &name).is_err();
         if is_denied && may_see {
@@ -91,11 +94,14 @@ fn take_denied<S: ShardSys>(
         }
         is_denied
     });
-    let refused = denied.map(|(name, topic_id)| DeletableTopicResult {
-        name: name.map(Into::into),
-        topic_id,
-        error_code: ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-        error_message: Some("Topic authorization failed.".into()),
+    let refused = denied.map(|(name, topic_id)| {
+        let (error_code, message) = match name {
+            None if catalog.topic_by_id(topic_id).is_none() => {
+                (ErrorCode::UNKNOWN_TOPIC_ID, "This server does not host this topic ID.")
+            }
+            _ => (ErrorCode::TOPIC_AUTHORIZATION_FAILED, "Topic authorization failed."),
+        };
+        DeletableTopicResult { name: name.map(Into::into), topic_id, error_code, error_message: Some(message.into()) }
     });
     refused.collect()
 }

@@ -18,7 +18,7 @@ use crate::catalog::Catalog;
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::calls::{DeleteRecords, WriteCheckpoints};
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::cleanup::retention::DeleteRecordsItem;
@@ -81,7 +81,7 @@ fn may_delete(catalog: &Catalog, name: &str) -> Result<(), ErrorCode> {
 async fn write_checkpoints<S: ShardSys>(shard: &Shard<S>) -> Result<(), ErrorCode> {
     let mut tries = 0;
     loop {
-        let Err(error) = shard.call(CONTROLLER_SHARD, WriteCheckpoints).await else { return Ok(()) };
+        let Err(error) = shard.call(FIRST_SHARD, WriteCheckpoints).await else { return Ok(()) };
         tries += 1;
         if tries == DELETE_RECORDS_TRIES_MAX || shard.stopping.get() {
             tracing::error!(%error, "where the logs begin could not be written down");

@@ -45,7 +45,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     // An operator's tool does not retry.
     let is_coordinator = request.client_id.as_deref().is_some_and(|id| id.starts_with(BROKER_CLIENT_ID_PREFIX));
     let wait_ms = if is_coordinator { COORDINATOR_MARKER_WAIT_MS } else { MARKER_WAIT_MS_MAX };
-    let deadline = shard.is_in_cluster().then(|| shard.sys.now().plus_ms(wait_ms));
+    let deadline = shard.settings.config.takes_members().then(|| shard.sys.now().plus_ms(wait_ms));
     let call = |owner, items| shard.call(owner, WriteMarkers(items, deadline));
     let access = services.security.access(request);
     let allowed = if access.has_cluster(Operation::ALTER) { Ok(()) } else { access.cluster(Operation::CLUSTER_ACTION) };

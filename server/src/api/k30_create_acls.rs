@@ -1,6 +1,5 @@
-//! CreateAcls: adds access control lists. Every shard applies them before the response is sent.
+//! CreateAcls: adds access control lists. On a broker listener, every shard applies them before the response.
 
-use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::create_acls_request::AclCreation;
 use corelane_core::protocol::messages::create_acls_response::AclCreationResult;
 use corelane_core::protocol::messages::{CreateAclsRequest, CreateAclsResponse};
@@ -10,7 +9,6 @@ use super::{HandlerResult, acls};
 use crate::request::Request;
 use crate::services::Services;
 use crate::shard::calls::CreateAcls;
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
@@ -30,7 +28,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                 operation: Operation(creation.operation),
                 permission: Permission(creation.permission_type),
             });
-            match services.shard.call(CONTROLLER_SHARD, CreateAcls(wanted.collect())).await {
+            match services.shard.call(services.shard.sys.control(), CreateAcls(wanted.collect())).await {
                 Ok(answers) => answers
                     .into_iter()
                     .map(|answer| match answer {
@@ -38,7 +36,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                         Err(error) => result((error.code, Some(error.message.into()))),
                     })
                     .collect(),
-                Err(why) => vec![result((ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into()))); count],
+                Err(why) => vec![result((why.code(), Some(why.to_string().into()))); count],
             }
         }
     };

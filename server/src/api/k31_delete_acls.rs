@@ -1,6 +1,5 @@
 //! DeleteAcls: deletes the access control lists that filters select, and lists them.
 
-use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::delete_acls_response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use corelane_core::protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use corelane_core::security::acl::{Acl, AclFilter, Operation, PatternType, Permission, ResourceType};
@@ -10,7 +9,6 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::DeleteAcls;
-use crate::shard::topology::CONTROLLER_SHARD;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let DeleteAclsRequest { filters } = request.decode()?;
@@ -29,7 +27,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                 operation: Operation(filter.operation),
                 permission: Permission(filter.permission_type),
             });
-            match services.shard.call(CONTROLLER_SHARD, DeleteAcls(filters.collect())).await {
+            match services.shard.call(services.shard.sys.control(), DeleteAcls(filters.collect())).await {
                 Ok(answers) => answers
                     .into_iter()
                     .map(|answer| match answer {
@@ -40,7 +38,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                         Err(error) => refused((error.code, Some(error.message.into()))),
                     })
                     .collect(),
-                Err(why) => vec![refused((ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into()))); count],
+                Err(why) => vec![refused((why.code(), Some(why.to_string().into()))); count],
             }
         }
     };

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use corelane_core::config::{BROKER, TOPIC, why_idle};
-use corelane_core::metadata::{ConfigOperation, ConfigResourceKind};
+use corelane_core::controller::ConfigOperation;
+use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::messages::alter_configs_response::AlterConfigsResourceResponse;
 use corelane_core::protocol::messages::{AlterConfigsRequest, AlterConfigsResponse};
 use corelane_core::protocol::wire::KafkaString;
@@ -16,7 +17,6 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::calls::AlterConfigs;
 use crate::shard::errors::Changed;
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
@@ -38,14 +38,14 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let others = command.resources.len();
     let mut of_others = match others {
         0 if !denied.is_empty() => Vec::new(),
-        _ if shard.is_in_cluster() => {
+        _ if !shard.has_controller() => {
             let answered = forwarded::send(shard, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
                 answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(shard.call(CONTROLLER_SHARD, AlterConfigs(command)).await, others),
+        _ => outcomes(shard.call(shard.sys.control(), AlterConfigs(command)).await, others),
     }
     .into_iter();
     let answers = body.resources.iter().zip(denied);
@@ -53,7 +53,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         answers.filter_map(|(resource, denied)| Some((resource, denied.or_else(|| of_others.next())?))).collect();
     for (resource, (error, _)) in &answers {
         if error.is_none() && !body.validate_only {
-            log_idle(shard, resource.resource_type, resource.configs.iter().map(|config| &*config.name));
+            log_idle(shard, request, resource.resource_type, resource.configs.iter().map(|config| &*config.name));
         }
     }
     let responses = answers.into_iter().map(|(resource, (error_code, error_message))| AlterConfigsResourceResponse {
@@ -73,21 +73,32 @@ pub(super) fn denied<'a, S: ShardSys>(
 ) -> Vec<Option<(ErrorCode, Option<KafkaString>)>> {
     let access = services.security.access(request);
     let denied = resources.map(|(kind, name)| {
-        let code = access.configs(Operation::ALTER_CONFIGS, ConfigResourceKind(kind), name).err()?;
+        let kind = ConfigResourceKind(kind);
+        // Kafka asks for this right before it changes the loggers of a controller.
+        let is_of_controller = kind == ConfigResourceKind::BROKER_LOGGER && services.shard.is_control();
+        let operation = if is_of_controller { Operation::CLUSTER_ACTION } else { Operation::ALTER_CONFIGS };
+        let code = access.configs(operation, kind, name).err()?;
         Some((code, Some(words(code).into())))
     });
     denied.collect()
 }
 
-/// Logs accepted settings that do nothing here. The protocol has no field for a notice.
-pub(super) fn log_idle<'a, S: ShardSys>(shard: &Shard<S>, kind: i8, names: impl Iterator<Item = &'a str>) {
+/// Logs accepted settings that do nothing here. The protocol has no field for a notice. The broker that forwards a
+/// request logs them itself.
+pub(super) fn log_idle<'a, S: ShardSys>(
+    shard: &Shard<S>,
+    request: &Request,
+    kind: i8,
+    names: impl Iterator<Item = &'a str>,
+) {
     let table = match ConfigResourceKind(kind) {
+        _ if request.is_forwarded => return,
         ConfigResourceKind::BROKER => BROKER,
         ConfigResourceKind::TOPIC => TOPIC,
         _ => return,
     };
     for name in names {
-        if let Some(reason) = why_idle(table, name, shard.is_in_cluster()) {
+        if let Some(reason) = why_idle(table, name, shard.settings.config.takes_members()) {
             tracing::warn!(setting = name, reason, "a setting was stored that has no effect");
         }
     }
@@ -129,6 +140,6 @@ pub(super) fn outcomes(
                 Err(error) => (error.code, Some(error.message.into())),
             })
             .collect(),
-        Err(why) => vec![(ErrorCode::KAFKA_STORAGE_ERROR, Some(why.to_string().into())); count],
+        Err(why) => vec![(why.code(), Some(why.to_string().into())); count],
     }
 }

@@ -15,7 +15,6 @@ use crate::security::{Access, repeated};
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::CreatePartitions;
-use crate::shard::topology::CONTROLLER_SHARD;
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED.
 const VERSION_WITH_QUOTA: i16 = 3;
@@ -29,7 +28,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let denied = take_denied(&services.security.access(request), &mut body);
     let too_much = take_throttled(services, request, &mut body).await;
     let mut results: Vec<CreatePartitionsTopicResult> =
-        match services.shard.call(CONTROLLER_SHARD, CreatePartitions(body.clone())).await {
+        match services.shard.call(services.shard.sys.control(), CreatePartitions(body.clone())).await {
             Ok(answers) => answers
                 .into_iter()
                 .map(|(name, outcome)| CreatePartitionsTopicResult {
@@ -47,7 +46,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
                 .iter()
                 .map(|topic| CreatePartitionsTopicResult {
                     name: topic.name.clone(),
-                    error_code: ErrorCode::KAFKA_STORAGE_ERROR,
+                    error_code: why.code(),
                     error_message: Some(why.to_string().into()),
                 })
                 .collect(),
@@ -85,8 +84,9 @@ async fn take_throttled<S: ShardSys>(
         return Vec::new();
     }
     let tried = CreatePartitionsRequest { validate_only: true, ..body.clone() };
-    let Ok(answers) = services.shard.call(CONTROLLER_SHARD, CreatePartitions(tried)).await else { return Vec::new() };
-    let catalog = services.shard.catalog();
+    let shard = &services.shard;
+    let Ok(answers) = shard.call(shard.sys.control(), CreatePartitions(tried)).await else { return Vec::new() };
+    let catalog = shard.catalog();
     let counts: BTreeMap<&str, i32> = body.topics.iter().map(|topic| (&*topic.name, topic.count)).collect();
     let possible = answers.into_iter().filter(|(_, outcome)| outcome.is_ok()).filter_map(|(name, _)| {
         let wanted = *counts.get(&*name)?;

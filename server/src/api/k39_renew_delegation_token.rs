@@ -1,6 +1,6 @@
 //! RenewDelegationToken: extends the lifetime of a token.
 
-use corelane_core::metadata::TokenChange;
+use corelane_core::controller::TokenChange;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
@@ -14,7 +14,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let body: RenewDelegationTokenRequest = request.decode()?;
     let shard = &services.shard;
     let renewed = match check_client(shard, request) {
-        Ok(()) if shard.is_in_cluster() => return forwarded::serve(services, request).await,
+        Ok(()) if !shard.has_controller() => return forwarded::serve(services, request).await,
         Ok(()) => {
             let by = request.peer.principal().to_string().into();
             change(shard, TokenChange::Renew { hmac: body.hmac, by, period_ms: body.renew_period_ms }).await

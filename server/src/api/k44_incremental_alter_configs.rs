@@ -1,7 +1,8 @@
 //! IncrementalAlterConfigs: changes single settings of a resource (KIP-339), and levels of loggers (KIP-412).
 
 use corelane_core::config::LogLevelChange;
-use corelane_core::metadata::{ConfigOperation, ConfigResourceKind};
+use corelane_core::controller::ConfigOperation;
+use corelane_core::metadata::ConfigResourceKind;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::incremental_alter_configs_request::AlterConfigsResource;
 use corelane_core::protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -13,7 +14,6 @@ use crate::request::Request;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::IncrementalAlterConfigs;
-use crate::shard::topology::CONTROLLER_SHARD;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: IncrementalAlterConfigsRequest = request.decode()?;
@@ -41,14 +41,14 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let validate_only = command.validate_only;
     let mut of_others = match others {
         0 if !body.resources.is_empty() => Vec::new(),
-        _ if shard.is_in_cluster() => {
+        _ if !shard.has_controller() => {
             let answered = forwarded::send(shard, request, &command).await.map(|response| {
                 let answers = response.responses.into_iter();
                 answers.map(|it| ((it.resource_type, it.resource_name), (it.error_code, it.error_message))).collect()
             });
             in_order(&answered, command.resources.into_iter().map(|it| (it.resource_type, it.resource_name)))
         }
-        _ => outcomes(shard.call(CONTROLLER_SHARD, IncrementalAlterConfigs(command)).await, others),
+        _ => outcomes(shard.call(shard.sys.control(), IncrementalAlterConfigs(command)).await, others),
     }
     .into_iter();
     // Only this node's id is a valid resource name.
@@ -69,7 +69,7 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
     let responses = answers.map(|(resource, (error_code, error_message))| {
         if error_code.is_none() && !validate_only {
             let set = resource.configs.iter().filter(|config| config.value.is_some());
-            log_idle(shard, resource.resource_type, set.map(|config| &*config.name));
+            log_idle(shard, request, resource.resource_type, set.map(|config| &*config.name));
         }
         AlterConfigsResourceResponse {
             error_code,

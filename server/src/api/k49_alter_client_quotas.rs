@@ -1,7 +1,8 @@
-//! AlterClientQuotas: sets and removes the quotas of clients and addresses (KIP-546). Every shard applies them before
-//! the response is sent.
+//! AlterClientQuotas: sets and removes the quotas of clients and addresses (KIP-546). On a broker listener, every shard
+//! applies them before the response is sent.
 
-use corelane_core::metadata::{AlteredQuotas, named_address};
+use corelane_core::controller::AlteredQuotas;
+use corelane_core::metadata::named_address;
 use corelane_core::protocol::messages::alter_client_quotas_response::{EntityData, EntryData};
 use corelane_core::protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use corelane_core::protocol::{ApiError, ErrorCode};
@@ -12,7 +13,6 @@ use crate::request::Request;
 use crate::security::words;
 use crate::services::Services;
 use crate::shard::calls::AlterClientQuotas;
-use crate::shard::topology::CONTROLLER_SHARD;
 use crate::shard::{Shard, ShardSys};
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
@@ -24,10 +24,8 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         Err(code) => refuse_all(&body, code, words(code)),
         Ok(()) => {
             let mut answers = take_unresolvable(&services.shard, &mut body).await;
-            let altered = services.shard.call(CONTROLLER_SHARD, AlterClientQuotas(body.clone())).await;
-            answers.extend(
-                altered.unwrap_or_else(|why| refuse_all(&body, ErrorCode::KAFKA_STORAGE_ERROR, &why.to_string())),
-            );
+            let altered = services.shard.call(services.shard.sys.control(), AlterClientQuotas(body.clone())).await;
+            answers.extend(altered.unwrap_or_else(|why| refuse_all(&body, why.code(), &why.to_string())));
             answers
         }
     };

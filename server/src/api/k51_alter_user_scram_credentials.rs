@@ -14,7 +14,6 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::AlterScramCredentials;
-use crate::shard::topology::CONTROLLER_SHARD;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
     let body: AlterUserScramCredentialsRequest = request.decode()?;
@@ -26,8 +25,9 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
         let results = users.into_iter().map(refused).collect();
         return request.respond(&AlterUserScramCredentialsResponse { results, ..Default::default() });
     }
-    let answers = services.shard.call(CONTROLLER_SHARD, AlterScramCredentials(body)).await.unwrap_or_else(|why| {
-        let failed = |user| (user, Err(ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, why.to_string())));
+    let shard = &services.shard;
+    let answers = shard.call(shard.sys.control(), AlterScramCredentials(body)).await.unwrap_or_else(|why| {
+        let failed = |user| (user, Err(ApiError::new(why.code(), why.to_string())));
         users.into_iter().map(failed).collect()
     });
     let results = answers.into_iter().map(|(user, answer)| {

@@ -1,6 +1,6 @@
 //! UpdateFeatures: changes the finalized levels of features.
 
-use corelane_core::metadata::{Decision, FeatureUpdate, UpgradeType, update_features};
+use corelane_core::controller::{FeatureUpdate, UpgradeType};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::update_features_response::UpdatableFeatureResult;
 use corelane_core::protocol::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -12,7 +12,6 @@ use crate::security::words;
 use crate::services::Services;
 use crate::shard::ShardSys;
 use crate::shard::calls::UpdateFeatures;
-use crate::shard::topology::CONTROLLER_SHARD;
 
 /// First version with a type of upgrade. Before, a flag allows downgrades.
 const VERSION_WITH_UPGRADE_TYPE: i16 = 1;
@@ -35,20 +34,15 @@ pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request
             _ => UpgradeType::from_number(update.upgrade_type),
         },
     });
-    let updates: Vec<FeatureUpdate> = updates.collect();
-    let answers = if body.validate_only {
-        let Decision { answers, .. } = update_features(&services.shard.catalog().image, &updates);
-        answers
-    } else {
-        match services.shard.call(CONTROLLER_SHARD, UpdateFeatures(updates)).await {
-            Ok(answers) => answers,
-            Err(why) => {
-                return request.respond(&UpdateFeaturesResponse {
-                    error_code: ErrorCode::FEATURE_UPDATE_FAILED,
-                    error_message: Some(why.to_string().into()),
-                    ..Default::default()
-                });
-            }
+    let shard = &services.shard;
+    let answers = match shard.call(shard.sys.control(), UpdateFeatures(updates.collect(), body.validate_only)).await {
+        Ok(answers) => answers,
+        Err(why) => {
+            return request.respond(&UpdateFeaturesResponse {
+                error_code: ErrorCode::FEATURE_UPDATE_FAILED,
+                error_message: Some(why.to_string().into()),
+                ..Default::default()
+            });
         }
     };
     // Either all features are updated or none, so one error stands for all, in every version.

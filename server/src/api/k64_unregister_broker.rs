@@ -1,4 +1,4 @@
-//! UnregisterBroker: removes a broker that is gone for good. This node is the only broker, so the request is refused.
+//! UnregisterBroker: removes a broker that is gone for good.
 
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
@@ -11,17 +11,22 @@ use crate::services::Services;
 use crate::shard::ShardSys;
 
 pub(super) async fn serve<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
-    let UnregisterBrokerRequest { broker_id, .. } = request.decode()?;
-    let (error, message) = if let Err(code) = services.security.access(request).cluster(Operation::ALTER) {
-        (code, words(code).to_owned())
-    } else if services.shard.view(request.origin).node(broker_id) == services.shard.settings.config.node_id.0 {
-        (ErrorCode::INVALID_REQUEST, format!("broker {broker_id} runs, and is all there is of this cluster"))
-    } else {
-        (ErrorCode::BROKER_ID_NOT_REGISTERED, format!("Broker ID {broker_id} is not currently registered"))
-    };
-    request.respond(&UnregisterBrokerResponse {
-        error_code: error,
+    let body: UnregisterBrokerRequest = request.decode()?;
+    let (shard, config) = (&services.shard, &services.shard.settings.config);
+    let refused = |error_code, message: String| UnregisterBrokerResponse {
+        error_code,
         error_message: Some(message.into()),
         ..Default::default()
-    })
+    };
+    if let Err(code) = services.security.access(request).cluster(Operation::ALTER) {
+        return request.respond(&refused(code, words(code).to_owned()));
+    }
+    let broker_id = shard.view(request.origin).node(body.broker_id);
+    // Kafka would agree, and leave a cluster that serves no client.
+    if config.is_broker && broker_id == config.node_id.0 && shard.catalog().is_only_broker() {
+        let message = format!("broker {} runs, and is all there is of this cluster", body.broker_id);
+        return request.respond(&refused(ErrorCode::INVALID_REQUEST, message));
+    }
+    let decided = shard.decide(UnregisterBrokerRequest { broker_id }, request.version).await;
+    request.respond(&decided.unwrap_or_else(|why| refused(why.code(), why.to_string())))
 }

@@ -1,11 +1,16 @@
 //! The request handlers. Each API key has a file, whose `serve` decodes the request, calls the owners of the data and
 //! encodes the response.
 //!
-//! [`SERVED`] lists the APIs and versions that ApiVersions advertises and the broker accepts. A version is listed only
-//! if every field of it works. As in Kafka, any other request closes the connection.
+//! [`SERVED`] lists the APIs and versions that a broker listener advertises and accepts, and [`SERVED_BY_CONTROLLER`]
+//! those of a controller listener. A version is listed only if every field of it works. As in Kafka, any other request
+//! closes the connection.
+//!
+//! The handlers of administrative requests are in both tables. They also run on the control thread, where they must
+//! not call a data shard.
 
 mod acls;
 mod by_owner;
+mod controller_listener;
 mod coordinator;
 mod delegation_tokens;
 mod forwarded;
@@ -88,31 +93,34 @@ use std::rc::Rc;
 use bytes::Bytes;
 use corelane_core::limits::{QUOTED_NAME_BYTES_MAX, REPEATS_ANSWERED_MAX};
 use corelane_core::protocol::ApiKey;
+use corelane_core::protocol::messages::{
+    AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
+    BrokerRegistrationRequest, ControllerRegistrationRequest,
+};
 
+use self::controller_listener::{k58_envelope, members, quorum};
 use crate::request::peer::Peer;
 use crate::request::response::{Response, Serving};
 use crate::request::{HeaderError, Request, ServeError, response_or_close};
 use crate::services::Services;
-use crate::shard::ShardSys;
+use crate::shard::{Shard, ShardSys};
 
-/// Makes [`SERVED`] and [`serve`] from one table: API, module of its handler, served versions.
+/// Makes a list of served APIs and the function that runs their handlers from one table: API, handler, served versions.
 ///
 /// The `mod` lines above stay outside of it because rustfmt does not see modules that a macro declares. The compiler
-/// holds them against the table: a row without a module is an error, and a module without a row is dead code.
+/// holds them against the tables: a row without a module is an error, and a module without a row is dead code.
 macro_rules! apis {
-    ($($api:ident => $module:ident, $versions:expr;)*) => {
-        /// The APIs that are served, and in which versions.
-        pub const SERVED: &[(ApiKey, RangeInclusive<i16>)] = &[$((ApiKey::$api, $versions),)*];
+    ($(#[$doc:meta])* $served:ident, $handle:ident: $($api:ident => $handler:expr, $versions:expr;)*) => {
+        $(#[$doc])*
+        pub const $served: &[(ApiKey, RangeInclusive<i16>)] = &[$((ApiKey::$api, $versions),)*];
 
         /// Runs the handler of a request. Each API has its own future, so a waiting request takes only the memory of
         /// its own handler and not that of the largest.
-        fn handle<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S> {
-            let goes_on = forwarded::is_forwarded(request.key) && !forwarded::is_checked_here(request.key);
-            if goes_on && services.shard.is_in_cluster() {
-                return Box::pin(async move { response_or_close(forwarded::serve(&services, &request).await, request) });
-            }
+        fn $handle<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S> {
             match request.key {
-                $(ApiKey::$api => Box::pin(async move { response_or_close($module::serve(&services, &request).await, request) }),)*
+                $(ApiKey::$api => {
+                    Box::pin(async move { response_or_close($handler(&services, &request).await, request) })
+                })*
                 other => unreachable!("{} was refused when its header was read", other.name()),
             }
         }
@@ -121,67 +129,114 @@ macro_rules! apis {
 
 // Where Kafka 4 dropped old versions (KIP-896), these ranges begin where those of Kafka 3.9 do.
 apis! {
-    Produce => k00_produce, 0..=13;
-    Fetch => k01_fetch, 0..=18;
-    ListOffsets => k02_list_offsets, 0..=11;
-    Metadata => k03_metadata, 0..=13;
-    OffsetCommit => k08_offset_commit, 1..=10;
-    OffsetFetch => k09_offset_fetch, 1..=10;
-    FindCoordinator => k10_find_coordinator, 0..=6;
-    JoinGroup => k11_join_group, 0..=9;
-    Heartbeat => k12_heartbeat, 0..=4;
-    LeaveGroup => k13_leave_group, 0..=5;
-    SyncGroup => k14_sync_group, 0..=5;
-    DescribeGroups => k15_describe_groups, 0..=6;
-    ListGroups => k16_list_groups, 0..=5;
-    SaslHandshake => k17_sasl_handshake, 0..=1;
-    ApiVersions => k18_api_versions, 0..=4;
-    CreateTopics => k19_create_topics, 0..=7;
-    DeleteTopics => k20_delete_topics, 0..=6;
-    DeleteRecords => k21_delete_records, 0..=2;
-    InitProducerId => k22_init_producer_id, 0..=5;
-    OffsetForLeaderEpoch => k23_offset_for_leader_epoch, 0..=4;
-    AddPartitionsToTxn => k24_add_partitions_to_txn, 0..=5;
-    AddOffsetsToTxn => k25_add_offsets_to_txn, 0..=4;
-    EndTxn => k26_end_txn, 0..=5;
-    WriteTxnMarkers => k27_write_txn_markers, 1..=2;
-    TxnOffsetCommit => k28_txn_offset_commit, 0..=5;
-    DescribeAcls => k29_describe_acls, 0..=3;
-    CreateAcls => k30_create_acls, 0..=3;
-    DeleteAcls => k31_delete_acls, 0..=3;
-    DescribeConfigs => k32_describe_configs, 0..=4;
-    AlterConfigs => k33_alter_configs, 0..=2;
-    AlterReplicaLogDirs => k34_alter_replica_log_dirs, 0..=2;
-    DescribeLogDirs => k35_describe_log_dirs, 0..=5;
-    SaslAuthenticate => k36_sasl_authenticate, 0..=2;
-    CreatePartitions => k37_create_partitions, 0..=3;
-    CreateDelegationToken => k38_create_delegation_token, 1..=3;
-    RenewDelegationToken => k39_renew_delegation_token, 1..=2;
-    ExpireDelegationToken => k40_expire_delegation_token, 1..=2;
-    DescribeDelegationToken => k41_describe_delegation_token, 1..=3;
-    DeleteGroups => k42_delete_groups, 0..=2;
-    ElectLeaders => k43_elect_leaders, 0..=2;
-    IncrementalAlterConfigs => k44_incremental_alter_configs, 0..=1;
-    AlterPartitionReassignments => k45_alter_partition_reassignments, 0..=1;
-    ListPartitionReassignments => k46_list_partition_reassignments, 0..=0;
-    OffsetDelete => k47_offset_delete, 0..=0;
-    DescribeClientQuotas => k48_describe_client_quotas, 0..=1;
-    AlterClientQuotas => k49_alter_client_quotas, 0..=1;
-    DescribeUserScramCredentials => k50_describe_user_scram_credentials, 0..=0;
-    AlterUserScramCredentials => k51_alter_user_scram_credentials, 0..=0;
-    DescribeQuorum => k55_describe_quorum, 0..=2;
-    UpdateFeatures => k57_update_features, 0..=2;
-    DescribeCluster => k60_describe_cluster, 0..=2;
-    DescribeProducers => k61_describe_producers, 0..=0;
-    UnregisterBroker => k64_unregister_broker, 0..=0;
-    DescribeTransactions => k65_describe_transactions, 0..=0;
-    ListTransactions => k66_list_transactions, 0..=2;
-    ConsumerGroupHeartbeat => k68_consumer_group_heartbeat, 0..=1;
-    ConsumerGroupDescribe => k69_consumer_group_describe, 0..=1;
-    GetTelemetrySubscriptions => k71_get_telemetry_subscriptions, 0..=0;
-    PushTelemetry => k72_push_telemetry, 0..=0;
-    ListConfigResources => k74_list_config_resources, 0..=1;
-    DescribeTopicPartitions => k75_describe_topic_partitions, 0..=0;
+    /// The APIs that broker listeners serve, and in which versions.
+    SERVED, handle_as_broker:
+    Produce => k00_produce::serve, 0..=13;
+    Fetch => k01_fetch::serve, 0..=18;
+    ListOffsets => k02_list_offsets::serve, 0..=11;
+    Metadata => k03_metadata::serve, 0..=13;
+    OffsetCommit => k08_offset_commit::serve, 1..=10;
+    OffsetFetch => k09_offset_fetch::serve, 1..=10;
+    FindCoordinator => k10_find_coordinator::serve, 0..=6;
+    JoinGroup => k11_join_group::serve, 0..=9;
+    Heartbeat => k12_heartbeat::serve, 0..=4;
+    LeaveGroup => k13_leave_group::serve, 0..=5;
+    SyncGroup => k14_sync_group::serve, 0..=5;
+    DescribeGroups => k15_describe_groups::serve, 0..=6;
+    ListGroups => k16_list_groups::serve, 0..=5;
+    SaslHandshake => k17_sasl_handshake::serve, 0..=1;
+    ApiVersions => k18_api_versions::serve, 0..=4;
+    CreateTopics => k19_create_topics::serve, 0..=7;
+    DeleteTopics => k20_delete_topics::serve, 0..=6;
+    DeleteRecords => k21_delete_records::serve, 0..=2;
+    InitProducerId => k22_init_producer_id::serve, 0..=5;
+    OffsetForLeaderEpoch => k23_offset_for_leader_epoch::serve, 0..=4;
+    AddPartitionsToTxn => k24_add_partitions_to_txn::serve, 0..=5;
+    AddOffsetsToTxn => k25_add_offsets_to_txn::serve, 0..=4;
+    EndTxn => k26_end_txn::serve, 0..=5;
+    WriteTxnMarkers => k27_write_txn_markers::serve, 1..=2;
+    TxnOffsetCommit => k28_txn_offset_commit::serve, 0..=5;
+    DescribeAcls => k29_describe_acls::serve, 0..=3;
+    CreateAcls => k30_create_acls::serve, 0..=3;
+    DeleteAcls => k31_delete_acls::serve, 0..=3;
+    DescribeConfigs => k32_describe_configs::serve, 0..=4;
+    AlterConfigs => k33_alter_configs::serve, 0..=2;
+    AlterReplicaLogDirs => k34_alter_replica_log_dirs::serve, 0..=2;
+    DescribeLogDirs => k35_describe_log_dirs::serve, 0..=5;
+    SaslAuthenticate => k36_sasl_authenticate::serve, 0..=2;
+    CreatePartitions => k37_create_partitions::serve, 0..=3;
+    CreateDelegationToken => k38_create_delegation_token::serve, 1..=3;
+    RenewDelegationToken => k39_renew_delegation_token::serve, 1..=2;
+    ExpireDelegationToken => k40_expire_delegation_token::serve, 1..=2;
+    DescribeDelegationToken => k41_describe_delegation_token::serve, 1..=3;
+    DeleteGroups => k42_delete_groups::serve, 0..=2;
+    ElectLeaders => k43_elect_leaders::serve, 0..=2;
+    IncrementalAlterConfigs => k44_incremental_alter_configs::serve, 0..=1;
+    AlterPartitionReassignments => k45_alter_partition_reassignments::serve, 0..=1;
+    ListPartitionReassignments => k46_list_partition_reassignments::serve, 0..=0;
+    OffsetDelete => k47_offset_delete::serve, 0..=0;
+    DescribeClientQuotas => k48_describe_client_quotas::serve, 0..=1;
+    AlterClientQuotas => k49_alter_client_quotas::serve, 0..=1;
+    DescribeUserScramCredentials => k50_describe_user_scram_credentials::serve, 0..=0;
+    AlterUserScramCredentials => k51_alter_user_scram_credentials::serve, 0..=0;
+    DescribeQuorum => k55_describe_quorum::serve, 0..=2;
+    UpdateFeatures => k57_update_features::serve, 0..=2;
+    DescribeCluster => k60_describe_cluster::serve, 0..=2;
+    DescribeProducers => k61_describe_producers::serve, 0..=0;
+    UnregisterBroker => k64_unregister_broker::serve, 0..=0;
+    DescribeTransactions => k65_describe_transactions::serve, 0..=0;
+    ListTransactions => k66_list_transactions::serve, 0..=2;
+    ConsumerGroupHeartbeat => k68_consumer_group_heartbeat::serve, 0..=1;
+    ConsumerGroupDescribe => k69_consumer_group_describe::serve, 0..=1;
+    GetTelemetrySubscriptions => k71_get_telemetry_subscriptions::serve, 0..=0;
+    PushTelemetry => k72_push_telemetry::serve, 0..=0;
+    ListConfigResources => k74_list_config_resources::serve, 0..=1;
+    DescribeTopicPartitions => k75_describe_topic_partitions::serve, 0..=0;
+}
+
+// A Fetch names the metadata log by its topic id, which versions before 13 lack.
+apis! {
+    /// The APIs that controller listeners serve, and in which versions.
+    SERVED_BY_CONTROLLER, handle_as_controller:
+    Fetch => quorum::fetch, 13..=18;
+    SaslHandshake => k17_sasl_handshake::serve, 0..=1;
+    ApiVersions => k18_api_versions::serve, 0..=4;
+    CreateTopics => k19_create_topics::serve, 0..=7;
+    DeleteTopics => k20_delete_topics::serve, 0..=6;
+    DescribeAcls => k29_describe_acls::serve, 0..=3;
+    CreateAcls => k30_create_acls::serve, 0..=3;
+    DeleteAcls => k31_delete_acls::serve, 0..=3;
+    DescribeConfigs => k32_describe_configs::serve, 0..=4;
+    AlterConfigs => k33_alter_configs::serve, 0..=2;
+    SaslAuthenticate => k36_sasl_authenticate::serve, 0..=2;
+    CreatePartitions => k37_create_partitions::serve, 0..=3;
+    CreateDelegationToken => k38_create_delegation_token::serve, 1..=3;
+    RenewDelegationToken => k39_renew_delegation_token::serve, 1..=2;
+    ExpireDelegationToken => k40_expire_delegation_token::serve, 1..=2;
+    ElectLeaders => k43_elect_leaders::serve, 0..=2;
+    IncrementalAlterConfigs => k44_incremental_alter_configs::serve, 0..=1;
+    AlterPartitionReassignments => k45_alter_partition_reassignments::serve, 0..=1;
+    ListPartitionReassignments => k46_list_partition_reassignments::serve, 0..=0;
+    AlterClientQuotas => k49_alter_client_quotas::serve, 0..=1;
+    AlterUserScramCredentials => k51_alter_user_scram_credentials::serve, 0..=0;
+    Vote => quorum::vote, 0..=2;
+    BeginQuorumEpoch => quorum::begin_epoch, 0..=1;
+    EndQuorumEpoch => quorum::end_epoch, 0..=1;
+    DescribeQuorum => k55_describe_quorum::serve, 0..=2;
+    AlterPartition => members::serve::<S, AlterPartitionRequest>, 2..=3;
+    UpdateFeatures => k57_update_features::serve, 0..=2;
+    Envelope => k58_envelope::serve, 0..=0;
+    FetchSnapshot => quorum::fetch_snapshot, 0..=1;
+    DescribeCluster => k60_describe_cluster::serve, 0..=2;
+    BrokerRegistration => members::serve::<S, BrokerRegistrationRequest>, 0..=4;
+    BrokerHeartbeat => members::serve::<S, BrokerHeartbeatRequest>, 0..=2;
+    UnregisterBroker => k64_unregister_broker::serve, 0..=0;
+    AllocateProducerIds => members::serve::<S, AllocateProducerIdsRequest>, 0..=0;
+    ControllerRegistration => members::serve::<S, ControllerRegistrationRequest>, 0..=0;
+    AssignReplicasToDirs => members::serve::<S, AssignReplicasToDirsRequest>, 0..=0;
+    AddRaftVoter => quorum::add_voter, 0..=1;
+    RemoveRaftVoter => quorum::remove_voter, 0..=0;
+    UpdateRaftVoter => quorum::update_voter, 0..=0;
 }
 
 /// Serves one request.
@@ -192,23 +247,40 @@ pub(crate) fn serve<S: ShardSys>(services: Rc<Services<S>>, request: Request) ->
     Rc::clone(&services.quotas).meter(request, |request| handle(services, request))
 }
 
+fn handle<S: ShardSys>(services: Rc<Services<S>>, request: Request) -> Serving<S> {
+    if services.shard.is_control() {
+        return handle_as_controller(services, request);
+    }
+    let goes_on = forwarded::is_forwarded(request.key) && !forwarded::is_checked_here(request.key);
+    if goes_on && !services.shard.has_controller() {
+        return Box::pin(async move { response_or_close(forwarded::serve(&services, &request).await, request) });
+    }
+    handle_as_broker(services, request)
+}
+
 /// Decodes the header of a frame.
 ///
 /// # Errors
 /// The request is malformed or is not served, so the connection must be closed.
-pub(crate) fn parse(frame: Bytes, peer: &Rc<Peer>, is_in_cluster: bool) -> Result<Request, HeaderError> {
-    Request::parse(frame, peer, |key| served(is_in_cluster).find_map(|(it, versions)| (it == key).then_some(versions)))
+pub(crate) fn parse<S: ShardSys>(frame: Bytes, peer: &Rc<Peer>, shard: &Shard<S>) -> Result<Request, HeaderError> {
+    Request::parse(frame, peer, |key| served_versions(shard, key))
 }
 
-/// Whether the version of a request is served. Only ApiVersions gets here with other versions.
+/// Whether the version of an ApiVersions request is served. Other APIs do not get past [`parse`] in other versions.
 pub(crate) fn is_served(request: &Request) -> bool {
     SERVED.iter().any(|(served, versions)| *served == request.key && versions.contains(&request.version))
 }
 
-/// The APIs that are served, and in which versions, here or by the controllers of a cluster.
-fn served(is_in_cluster: bool) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
-    let of_controllers = forwarded::OF_CONTROLLERS.into_iter().filter(move |_| is_in_cluster);
-    SERVED.iter().cloned().chain(of_controllers.map(|key| (key, key.versions())))
+/// The APIs that the listeners of a thread serve, and in which versions. A broker without a controller also offers
+/// those that it only forwards.
+fn served<S: ShardSys>(shard: &Shard<S>) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
+    let own = if shard.is_control() { SERVED_BY_CONTROLLER } else { SERVED };
+    let of_controllers = forwarded::OF_CONTROLLERS.into_iter().filter(|_| !shard.has_controller());
+    own.iter().cloned().chain(of_controllers.map(|key| (key, key.versions())))
+}
+
+fn served_versions<S: ShardSys>(shard: &Shard<S>, key: ApiKey) -> Option<RangeInclusive<i16>> {
+    served(shard).find_map(|(served, versions)| (served == key).then_some(versions))
 }
 
 /// Returns a filter that limits how many repeated names of a request are answered. A name has a few bytes, and its

@@ -1,10 +1,11 @@
-//! Validates new key stores and trust stores of this broker. They are opened before the change is recorded, so that the
+//! Validates new key stores and trust stores of this node. They are opened before the change is recorded, so that the
 //! client gets the error.
 
 use std::sync::Arc;
 
 use corelane_core::config::{ConfigError, InvalidBrokerConfig, validate_broker_config};
-use corelane_core::metadata::{ConfigOperation, ConfigOverrides, ConfigResource, ConfigResourceKind};
+use corelane_core::controller::ConfigOperation;
+use corelane_core::metadata::{ConfigOverrides, ConfigResource, ConfigResourceKind};
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::wire::KafkaString;
 
@@ -35,6 +36,10 @@ pub(super) async fn store_error<S: ShardSys>(
 ) -> Option<(ErrorCode, Option<KafkaString>)> {
     let is_of_listener = |(key, _): &(&str, ConfigOperation<'_>)| key.starts_with(OF_LISTENERS);
     if ConfigResourceKind(kind) != ConfigResourceKind::BROKER || !operations.iter().any(is_of_listener) {
+        return None;
+    }
+    // A controller records the settings of other nodes, and cannot open their files.
+    if shard.is_control() && name != shard.settings.config.node_id.to_string() {
         return None;
     }
     let checked = check(shard, name, operations, is_incremental).await;

@@ -6,7 +6,7 @@
 //! A limit holds for the whole broker. One shard keeps each account, and the others call it after each request of a
 //! client with a quota. Without any quota, the only cost is one check.
 //!
-//! The control thread never waits for a shard. It keeps its own accounts of the controller mutation quota, and no other
+//! The control thread never waits for a shard. It keeps the accounts of the controller mutation quota, and no other
 //! quota applies to its requests.
 
 pub(crate) mod changes;
@@ -113,8 +113,8 @@ impl<S: ShardSys> Quotas<S> {
 
     /// The shard that keeps an account.
     fn keeper_of(&self, limit: &ClientLimit) -> ShardId {
-        if self.shard.is_control() {
-            return self.shard.sys.shard();
+        if limit.account.kind == QuotaKind::ControllerMutation {
+            return self.shard.sys.control();
         }
         let shards = u32::from(self.shard.sys.shards().max(1));
         ShardId(u16::try_from(limit.account.spread() % shards).expect("less than the number of shards"))

@@ -33,6 +33,8 @@ pub(crate) struct Request {
     pub(crate) peer: Rc<Peer>,
     /// Measures the cost of the request, if there are quotas.
     pub(crate) meter: Option<Rc<Meter>>,
+    /// A broker has sent it in an Envelope. `peer` is then the client of that broker.
+    pub(crate) is_forwarded: bool,
     pub(crate) body: Reader,
 }
 
@@ -58,7 +60,17 @@ impl Request {
             // Only this API responds to versions that are not served. It does not read their body.
             let body = Reader::new(Bytes::new());
             let peer = Rc::clone(peer);
-            return Ok(Self { key, version, correlation_id, client_id: None, origin, peer, meter: None, body });
+            return Ok(Self {
+                key,
+                version,
+                correlation_id,
+                client_id: None,
+                origin,
+                peer,
+                meter: None,
+                is_forwarded: false,
+                body,
+            });
         }
         if refused {
             return Err(HeaderError::UnsupportedVersion { key, version, served });
@@ -67,7 +79,7 @@ impl Request {
         let header = RequestHeader::decode(&mut body, key.request_header_version(version))?;
         let body = body.with_memory(SERVED_BYTES_FREE, SERVED_PART_BYTES);
         let (client_id, peer) = (header.client_id, Rc::clone(peer));
-        Ok(Self { key, version, correlation_id, client_id, origin, peer, meter: None, body })
+        Ok(Self { key, version, correlation_id, client_id, origin, peer, meter: None, is_forwarded: false, body })
     }
 
     /// Bytes of the whole request.
@@ -80,11 +92,21 @@ impl Request {
     pub(crate) fn decode<M: RequestMessage>(&self) -> Result<M, ServeError> {
         M::decode(&mut self.body.clone(), self.version).map_err(|error| match error.kind {
             DecodeErrorKind::OutOfMemory { .. } => match M::decoded_bytes(&self.body, self.version) {
-                Ok(bytes) => ServeError::Memory { bytes, refuse: Self::refuse::<M> },
+                Ok(bytes) => Self::lacks_memory::<M>(bytes),
                 Err(error) => ServeError::Decode(error),
             },
             _ => ServeError::Decode(error),
         })
+    }
+
+    /// The error that postpones a request until it has `bytes` of memory.
+    pub(crate) fn lacks_memory<M: RequestMessage>(bytes: usize) -> ServeError {
+        ServeError::Memory { bytes, refuse: Self::refuse::<M> }
+    }
+
+    /// Marks the request as the content of an Envelope. It may use the memory that the Envelope was granted.
+    pub(crate) fn forwarded_in(self, envelope: &Self) -> Self {
+        Self { is_forwarded: true, ..self.with_memory(envelope.body.memory_left()) }
     }
 
     /// The response that refuses the whole request; none if its API has no error code for that.

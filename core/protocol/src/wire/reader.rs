@@ -45,6 +45,12 @@ impl Reader {
         Self { memory_left: bytes_max, element_bytes, ..self }
     }
 
+    /// The memory that decoded values may still take.
+    #[must_use]
+    pub fn memory_left(&self) -> usize {
+        self.memory_left
+    }
+
     /// The same reader, which only counts the memory that values would take.
     pub(crate) fn measuring(&self) -> Self {
         Self { memory_left: usize::MAX, is_measuring: true, ..self.clone() }

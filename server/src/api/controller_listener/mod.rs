@@ -1,0 +1,24 @@
+//! The handlers that only controller listeners have. They run on the control thread.
+
+pub(super) mod k58_envelope;
+pub(super) mod members;
+pub(super) mod quorum;
+
+use corelane_core::protocol::{ErrorCode, Request as RequestMessage};
+use corelane_core::security::acl::Operation;
+
+use super::HandlerResult;
+use crate::request::Request;
+use crate::request::response::Response;
+use crate::services::Services;
+use crate::shard::ShardSys;
+
+/// Checks that the sender of a request may act as a node of the cluster.
+fn check_node<S: ShardSys>(services: &Services<S>, request: &Request) -> Result<(), ErrorCode> {
+    services.security.access(request).cluster(Operation::CLUSTER_ACTION)
+}
+
+/// Refuses a request as a whole.
+fn refuse<S: ShardSys, R: RequestMessage>(request: &Request, code: ErrorCode) -> HandlerResult<S> {
+    R::error_response(code).map_or(Ok(Response::Close), |response| request.respond(&response))
+}
