@@ -7,6 +7,7 @@ use super::broker::{ConfigError, Reader};
 use super::definition::elements;
 use super::listener::Listener;
 use super::properties::{Setting, SettingSource};
+use super::roles::NodeKind;
 use super::security::{ListenerSecurity, SecurityProtocol};
 use crate::security::client::Credentials;
 
@@ -26,6 +27,11 @@ pub struct Access {
 }
 
 impl Access {
+    /// Access without TLS and without a login.
+    fn plain() -> Self {
+        Self { security: ListenerSecurity::of_client(SecurityProtocol::Plaintext, &[]), credentials: None }
+    }
+
     /// Reads the settings of a client: `security.protocol`, `sasl.*` and `ssl.*`.
     ///
     /// # Errors
@@ -60,10 +66,12 @@ impl Access {
 }
 
 impl Reader {
-    /// The controller listener and its protocol. A broker of a cluster connects to it and does not open it.
+    /// The listener of remote controllers and its protocol. A broker of a cluster connects to it.
     pub(super) fn controllers(&self) -> Option<(Listener, Option<SecurityProtocol>)> {
-        let name = elements(self.text("controller.listener.names")).next().filter(|_| self.in_cluster)?;
-        let name = name.to_ascii_uppercase();
+        if self.kind != NodeKind::Broker {
+            return None;
+        }
+        let name = elements(self.text("controller.listener.names")).next()?.to_ascii_uppercase();
         // Without a protocol map, Kafka assumes that the controller listener is PLAINTEXT.
         let is_mapped = self.set.contains_key("listener.security.protocol.map");
         let protocol = match self.security_protocols().get(&name) {
@@ -75,15 +83,14 @@ impl Reader {
 
     /// How a broker connects to the controllers.
     pub(super) fn access_to_controllers(&mut self) -> Access {
-        let nameless = || (Listener { name: String::new(), host: String::new(), port: 0 }, None);
-        let (listener, protocol) = self.controllers().unwrap_or_else(nameless);
+        let Some((listener, protocol)) = self.controllers() else { return Access::plain() };
         self.access(&listener, protocol, "sasl.mechanism.controller.protocol")
     }
 
     /// How a broker connects to other brokers. They use the same listener settings as it does.
     pub(super) fn access_to_brokers(&mut self, listener: Option<&Listener>) -> Access {
         const SETTING: &str = "sasl.mechanism.inter.broker.protocol";
-        let Some(listener) = listener else { return self.access_to_controllers() };
+        let Some(listener) = listener else { return Access::plain() };
         let protocol = self.security_protocols().remove(&listener.name);
         let access = self.access(listener, protocol.and_then(|name| SecurityProtocol::parse(&name)), SETTING);
         if let Some(credentials) = &access.credentials {
@@ -202,7 +209,7 @@ mod tests {
         );
         let (config, notices) = broker(&text).unwrap();
         assert_eq!(notices, [""; 0]);
-        let cluster = config.cluster.unwrap();
+        let cluster = config.cluster;
         let login = |access: &Access| format!("{:?}", access.credentials.as_ref().unwrap());
         assert_eq!(
             (login(&cluster.brokers), login(&cluster.controllers)),

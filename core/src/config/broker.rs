@@ -1,15 +1,18 @@
 //! The broker's own settings: read from its file and the command line, checked, and turned into values.
 
 use super::authorizer;
-use super::broker_table::{BROKER, GROUPS, SINGLE_NODE};
+use super::broker_table::{BROKER, GROUPS, REMOTE_STORAGE};
 use super::cluster::{self, ClusterConfig};
 use super::connections;
+use super::controller::ControllerConfig;
 use super::definition::{Effect, elements, find, normalize};
 use super::describe::{ConfigSource, SET_BY};
 use super::dynamic;
 use super::foreign;
 use super::listener::{Listener, parse_address};
+use super::listener_lists::ListenerLists;
 use super::properties::{Setting, SettingSource};
+use super::roles::NodeKind;
 use super::sasl::SaslConfig;
 use super::security::{self, LISTENER_PREFIX, ListenerSecurity};
 use super::throttled::ReplicationRates;
@@ -71,11 +74,16 @@ pub struct BrokerConfig {
     /// Its rack (`broker.rack`).
     pub rack: Option<String>,
 
-    /// Additional settings of a broker of a cluster; `None` on a single node.
-    pub cluster: Option<ClusterConfig>,
+    // Roles.
+    /// The node has the role of a broker (`process.roles`).
+    pub is_broker: bool,
+    /// How the broker takes part in its cluster.
+    pub cluster: ClusterConfig,
+    /// The node's own controller; `None` if the controllers are other nodes.
+    pub controller: Option<ControllerConfig>,
 
     // Listeners.
-    /// Endpoints to open (`listeners`), without the controller's.
+    /// Endpoints to open (`listeners`): those of the broker, then those of the controller.
     pub listeners: Vec<Listener>,
     /// The addresses given to clients (`advertised.listeners`), one for each of `listeners`. An empty host stands for
     /// the machine's name, which [`name_machine`](Self::name_machine) fills in.
@@ -209,7 +217,7 @@ impl BrokerConfig {
     /// # Errors
     /// All invalid settings, in the order in which they were given.
     pub fn from_settings(settings: &[Setting]) -> Result<(Self, Vec<Notice>), Vec<ConfigError>> {
-        let mut reader = Reader { in_cluster: cluster::is_joined_by(settings), ..Reader::default() };
+        let mut reader = Reader { kind: NodeKind::of(settings), ..Reader::default() };
         for setting in settings {
             reader.take(setting);
         }
@@ -302,8 +310,7 @@ impl BrokerConfig {
 /// The settings while they are checked.
 #[derive(Default)]
 pub(super) struct Reader {
-    /// This is a broker of a cluster, not a single node.
-    pub(super) in_cluster: bool,
+    pub(super) kind: NodeKind,
     pub(super) set: BTreeMap<String, (String, SettingSource)>,
     notices: Vec<Notice>,
     pub(super) errors: Vec<ConfigError>,
@@ -324,7 +331,7 @@ impl Reader {
                     Err(expected) => return fail(format!("{name}={value}: must be {expected}")),
                 };
                 let default = definition.default.map(|text| normalize(definition, text));
-                match definition.effect_on(self.in_cluster) {
+                match definition.effect_on(self.kind) {
                     // Its effect depends on the listeners, and is checked later.
                     _ if name.starts_with(LISTENER_PREFIX) => None,
                     Effect::Acts => None,
@@ -332,10 +339,10 @@ impl Reader {
                     Effect::DefaultOnly if default.as_deref().unwrap_or_default() == value => {
                         Some("this version does not implement it; the value is Kafka's default".to_owned())
                     }
-                    Effect::DefaultOnly if name == "remote.log.storage.system.enable" => {
+                    Effect::DefaultOnly if name == REMOTE_STORAGE => {
                         return fail(format!("{name}: this version does not implement it; {TIERED_REMEDY}"));
                     }
-                    Effect::DefaultOnly if self.in_cluster => {
+                    Effect::DefaultOnly if self.kind != NodeKind::Single => {
                         return fail(format!("{name}: this version does not implement it; {}", cluster::REMEDY));
                     }
                     Effect::DefaultOnly => {
@@ -391,21 +398,21 @@ impl Reader {
     /// Checks the rules that involve several settings, and derives the values.
     fn build(&mut self) -> BrokerConfig {
         let node_id = self.node_id();
-        if !self.in_cluster {
-            self.check_roles(node_id);
-        }
-        let (listeners, advertised) = self.listeners();
+        let is_broker = self.kind != NodeKind::Controller;
+        let voters = self.voters();
+        let ListenerLists { listeners, advertised, of_broker } = self.listeners(&voters);
+        let controller = self.controller(node_id, of_broker..listeners.len());
         let security = self.security(&listeners);
         let core_direct = self.core_direct(node_id, &listeners);
-        let cluster = self.in_cluster.then(|| self.cluster(node_id, &listeners));
+        let cluster = self.cluster(node_id, voters, &listeners[..of_broker]);
         let log_dirs = self.log_dirs();
         let admin_address = self.http_address("corelane.admin.address");
-        let web = self.web(&listeners, &security);
+        let web = if is_broker { self.web(&listeners[..of_broker], &security) } else { None };
         self.check_groups();
         self.check_old_addresses();
         self.check_providers(security.iter().any(|security| security.protocol.has_tls()));
         let default_replication_factor = i16::try_from(self.number("default.replication.factor")).unwrap_or_default();
-        if default_replication_factor != 1 && !self.in_cluster {
+        if default_replication_factor != 1 && self.kind == NodeKind::Single {
             let message = format!(
                 "default.replication.factor is {default_replication_factor}, and this broker runs alone: as in Kafka, a \
                  topic can only be created if it asks for 1 replica; set it to 1"
@@ -421,7 +428,9 @@ impl Reader {
             dynamic_default: BTreeMap::new(),
             node_id,
             rack: self.set.get("broker.rack").map(|(rack, _)| rack.clone()),
+            is_broker,
             cluster,
+            controller,
             listeners,
             advertised,
             security,
@@ -553,33 +562,6 @@ impl Reader {
         }
     }
 
-    /// This broker is its own controller, alone.
-    fn check_roles(&mut self, node_id: NodeId) {
-        let mut roles: Vec<&str> = elements(self.text("process.roles")).collect();
-        roles.sort_unstable();
-        if roles == ["controller"] {
-            let message = "this version has no controllers for a cluster; run those of Apache Kafka, and this node with \
-                           process.roles=broker; a single node is broker,controller";
-            self.fail("process.roles", message.to_owned());
-        } else if !roles.is_empty() && roles != ["broker", "controller"] {
-            self.fail("process.roles", "a single node is both; set it to broker,controller".to_owned());
-        }
-        let voters: Vec<String> = elements(self.text("controller.quorum.voters")).map(str::to_owned).collect();
-        let alone = match voters.as_slice() {
-            [] => true,
-            [only] => only.split_once('@').is_some_and(|(id, _)| id.parse() == Ok(node_id.0)),
-            _ => false,
-        };
-        if !alone {
-            let message = format!("this node is the only controller; name it alone, as {node_id}@host:port");
-            self.fail("controller.quorum.voters", message);
-        }
-        if elements(self.text("controller.quorum.bootstrap.servers")).count() > 1 {
-            let message = "this node is the only controller; name one address".to_owned();
-            self.fail("controller.quorum.bootstrap.servers", message);
-        }
-    }
-
     /// Rejects the obsolete address settings unless their successor is set. Ignoring them would make the broker listen
     /// on another address, or on all addresses.
     fn check_old_addresses(&mut self) {
@@ -598,10 +580,10 @@ impl Reader {
     fn check_providers(&mut self, has_tls: bool) {
         let providers: Vec<String> =
             elements(self.text("config.providers")).map(|provider| format!("${{{provider}:")).collect();
-        let in_cluster = self.in_cluster;
+        let kind = self.kind;
         let acts = |name: &str| {
             (has_tls || !name.starts_with("ssl."))
-                && find(BROKER, name).is_some_and(|row| row.effect_on(in_cluster) == Effect::Acts)
+                && find(BROKER, name).is_some_and(|row| row.effect_on(kind) == Effect::Acts)
         };
         let uses_provider = |value: &str| providers.iter().any(|provider| value.contains(provider));
         let with_provider = self.set.iter().filter(|(name, (value, _))| acts(name) && uses_provider(value));
@@ -614,7 +596,7 @@ impl Reader {
     fn core_direct(&mut self, node_id: NodeId, listeners: &[Listener]) -> Vec<String> {
         const NAME: &str = "corelane.core.direct.listeners";
         let named: Vec<String> = elements(self.text(NAME)).map(str::to_ascii_uppercase).collect();
-        if self.in_cluster && !named.is_empty() {
+        if self.kind != NodeKind::Single && !named.is_empty() {
             let message = "each shard would be a broker of its own there, and a cluster knows this node as one broker; \
                            remove the line";
             self.fail(NAME, message.to_owned());
@@ -639,70 +621,6 @@ impl Reader {
             self.fail(name, format!("`{text}` is not of the form host:port, like localhost:8080"));
         }
         address
-    }
-
-    fn listeners(&mut self) -> (Vec<Listener>, Vec<Listener>) {
-        let controllers: Vec<String> =
-            elements(self.text("controller.listener.names")).map(str::to_ascii_uppercase).collect();
-        let (own, mut listeners): (Vec<_>, Vec<_>) =
-            self.parse_listeners("listeners").into_iter().partition(|listener| controllers.contains(&listener.name));
-        match own.first() {
-            Some(controller) if self.in_cluster => {
-                let message =
-                    format!("{controller} is the listener of controllers; remove it here, a broker opens none");
-                self.fail("listeners", message);
-            }
-            Some(controller) => {
-                let message =
-                    format!("listener {controller} is not opened: a single node talks to its controller inside");
-                self.notice("listeners", message);
-            }
-            None => {}
-        }
-        if listeners.is_empty() && self.errors.is_empty() {
-            self.fail("listeners", "none is left for clients; add one like PLAINTEXT://localhost:9092".to_owned());
-        }
-        listeners.dedup();
-        let mut advertised = self.parse_listeners("advertised.listeners");
-        advertised.retain(|listener| !controllers.contains(&listener.name));
-        if let Some(wrong) = advertised.iter().find(|l| !l.host.is_empty() && l.is_everywhere()) {
-            let message = format!("{wrong} is no address that a client can connect to; name this machine's host");
-            self.fail("advertised.listeners", message);
-        }
-        if let Some(wrong) = advertised.iter().find(|l| listeners.iter().all(|own| own.name != l.name)) {
-            self.fail("advertised.listeners", format!("{wrong} names a listener that `listeners` does not have"));
-        }
-        let advertised = listeners
-            .iter()
-            .map(|own| match advertised.iter().find(|l| l.name == own.name) {
-                Some(listener) => listener.clone(),
-                None if own.is_everywhere() => Listener { host: String::new(), ..own.clone() },
-                None => own.clone(),
-            })
-            .collect();
-        if !self.in_cluster
-            && let Some((name, _)) = self.set.get("inter.broker.listener.name")
-            && listeners.iter().all(|l| l.name != name.to_ascii_uppercase())
-        {
-            let message =
-                format!("inter.broker.listener.name has no effect: {name} is not among `listeners`, and {SINGLE_NODE}");
-            self.notice("inter.broker.listener.name", message);
-        }
-        (listeners, advertised)
-    }
-
-    fn parse_listeners(&mut self, name: &str) -> Vec<Listener> {
-        let mut listeners: Vec<Listener> = Vec::new();
-        for text in elements(self.text(name)).map(str::to_owned).collect::<Vec<_>>() {
-            match Listener::parse(&text) {
-                Ok(listener) if listeners.iter().any(|l| l.name == listener.name) => {
-                    self.fail(name, format!("{} is named twice; give each listener a name of its own", listener.name));
-                }
-                Ok(listener) => listeners.push(listener),
-                Err(error) => self.fail(name, error.to_string()),
-            }
-        }
-        listeners
     }
 
     fn log_dirs(&mut self) -> Vec<String> {

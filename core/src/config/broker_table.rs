@@ -1,5 +1,6 @@
 //! Kafka's broker settings, and the effect of each in this broker. Those that begin with `corelane.` are our own.
 
+use super::definition::Effect::{Acts, DefaultOnly, Idle};
 use super::definition::{Definition, boolean, class, double, int, list, long, password, short, string};
 
 const THREADS: &str = "one thread per core replaces Kafka's thread pools and queues (see --cores)";
@@ -11,7 +12,12 @@ const APPENDS: &str = "group records are written to the log at once";
 const COMMITS: &str = "an offset commit does not wait for other brokers";
 const OFFSETS: &str = "coordinators store their records uncompressed and load them in pieces of a fixed size";
 pub(super) const SINGLE_NODE: &str = "a single node has no other brokers or controllers";
-const CONTROLLERS: &str = "only controllers use it";
+pub(super) const CONTROLLERS: &str = "only controllers use it";
+pub(super) const BROKERS: &str = "only brokers apply it";
+pub(super) const ALWAYS_LISTENS: &str = "a node that is only a controller always opens its listeners";
+const ONE_VOTER: &str = "the only controller of a cluster holds no elections and connects to no other";
+const METADATA_APPENDS: &str = "metadata records are written to the log at once";
+const LISTENER_ORDER: &str = "listeners begin to accept connections in a fixed order";
 const FIXED: &str = "its value is fixed in this version";
 const UNBUILT: &str = "this version does not implement it";
 const HANDOVER: &str = "a broker always hands its partitions over before it stops";
@@ -21,7 +27,8 @@ const METRICS: &str = "there are no JMX metrics";
 const NO_DIRECTORY_MOVES: &str = "replicas do not move between data directories yet";
 const QUOTA_CALLBACK: &str = "Kafka's own rules decide whose quota holds";
 const CLEANER_PIECES: &str = "logs are compacted in pieces of a fixed size";
-const CHECKPOINTS: &str = "checkpoints are written every 60 s, and an idle metadata log gets no records";
+const CHECKPOINTS: &str = "checkpoints are written every 60 s";
+const IDLE_LOG: &str = "the idle metadata log of a single node gets no records";
 pub(super) const ZOOKEEPER: &str = "there is no ZooKeeper";
 pub(super) const TIERED: &str = "tiered storage is not supported";
 pub(super) const PREALLOCATION: &str = "log files grow as records arrive; their space is not preallocated";
@@ -36,12 +43,14 @@ const EARLY_LISTENERS: &str = "all listeners accept connections together, after 
 const UNSTABLE: &str = "there are no unstable versions to enable";
 const FETCH_PATH: &str = "the broker always chooses between sendfile and copying by itself";
 
+pub(super) const REMOTE_STORAGE: &str = "remote.log.storage.system.enable";
+
 /// Every broker configuration, sorted by name.
 pub static BROKER: &[Definition] = &[
     int("add.partitions.to.txn.retry.backoff.max.ms").default("100").at_least(0).acts(),
     int("add.partitions.to.txn.retry.backoff.ms").default("20").at_least(1).idle(NO_RETRY),
     list("advertised.listeners").acts(),
-    class("alter.config.policy.class.name").idle_in_cluster(CONTROLLERS),
+    class("alter.config.policy.class.name").of_controllers(DefaultOnly),
     int("alter.log.dirs.replication.quota.window.num")
         .default("11")
         .at_least(1)
@@ -54,12 +63,12 @@ pub static BROKER: &[Definition] = &[
         .idle_in_cluster(NO_DIRECTORY_MOVES),
     string("authorizer.class.name").default("").acts(),
     boolean("auto.create.topics.enable").default("true").acts(),
-    boolean("auto.leader.rebalance.enable").default("true").idle(SINGLE_NODE).idle_in_cluster(CONTROLLERS),
+    boolean("auto.leader.rebalance.enable").default("true").idle(SINGLE_NODE).of_controllers(Acts),
     int("background.threads").default("10").at_least(1).cluster_wide().idle(THREADS),
     int("broker.heartbeat.interval.ms").default("2000").idle(SINGLE_NODE).acts_in_cluster(),
     int("broker.id").default("-1").acts(),
     string("broker.rack").acts(),
-    int("broker.session.timeout.ms").default("9000").idle(SINGLE_NODE).idle_in_cluster(CONTROLLERS),
+    int("broker.session.timeout.ms").default("9000").idle(SINGLE_NODE).of_controllers(Acts),
     class("client.quota.callback.class").idle(QUOTA_CALLBACK),
     int("compression.gzip.level").default("-1").between_or(1, 9, -1).cluster_wide().acts(),
     int("compression.lz4.level").default("9").between(1, 17).cluster_wide().acts(),
@@ -77,28 +86,53 @@ pub static BROKER: &[Definition] = &[
     list("controller.listener.names").acts(),
     long("controller.performance.always.log.threshold.ms").default("2000").at_least(0).internal().idle(METRICS),
     long("controller.performance.sample.period.ms").default("60000").at_least(100).internal().idle(METRICS),
-    int("controller.quorum.append.linger.ms").default("25").at_least(0).idle(SINGLE_NODE).idle_in_cluster(CONTROLLERS),
-    boolean("controller.quorum.auto.join.enable").default("false").idle(SINGLE_NODE).idle_in_cluster(CONTROLLERS),
+    int("controller.quorum.append.linger.ms")
+        .default("25")
+        .at_least(0)
+        .idle(SINGLE_NODE)
+        .of_controllers(Idle(METADATA_APPENDS)),
+    boolean("controller.quorum.auto.join.enable").default("false").idle(SINGLE_NODE).of_controllers(Idle(ONE_VOTER)),
     list("controller.quorum.bootstrap.servers").default("").non_empty().acts(),
     int("controller.quorum.election.backoff.max.ms")
         .default("1000")
         .at_least(0)
         .idle(SINGLE_NODE)
-        .idle_in_cluster(CONTROLLERS),
+        .of_controllers(Idle(ONE_VOTER)),
     int("controller.quorum.election.timeout.ms")
         .default("1000")
         .at_least(0)
         .idle(SINGLE_NODE)
-        .idle_in_cluster(CONTROLLERS),
-    int("controller.quorum.fetch.max.bytes").default("1048576").at_least(1).idle(SINGLE_NODE).idle_in_cluster(FIXED),
+        .of_controllers(Idle(ONE_VOTER)),
+    int("controller.quorum.fetch.max.bytes")
+        .default("1048576")
+        .at_least(1)
+        .idle(SINGLE_NODE)
+        .idle_in_cluster(FIXED)
+        .idle_on_controller(ONE_VOTER),
     int("controller.quorum.fetch.snapshot.max.bytes")
         .default("1048576")
         .at_least(1)
         .idle(SINGLE_NODE)
-        .idle_in_cluster(FIXED),
-    int("controller.quorum.fetch.timeout.ms").default("2000").at_least(0).idle(SINGLE_NODE).idle_in_cluster(FIXED),
-    int("controller.quorum.request.timeout.ms").default("2000").at_least(0).idle(SINGLE_NODE).idle_in_cluster(FIXED),
-    int("controller.quorum.retry.backoff.ms").default("20").at_least(0).idle(SINGLE_NODE).idle_in_cluster(FIXED),
+        .idle_in_cluster(FIXED)
+        .idle_on_controller(ONE_VOTER),
+    int("controller.quorum.fetch.timeout.ms")
+        .default("2000")
+        .at_least(0)
+        .idle(SINGLE_NODE)
+        .idle_in_cluster(FIXED)
+        .idle_on_controller(ONE_VOTER),
+    int("controller.quorum.request.timeout.ms")
+        .default("2000")
+        .at_least(0)
+        .idle(SINGLE_NODE)
+        .idle_in_cluster(FIXED)
+        .idle_on_controller(ONE_VOTER),
+    int("controller.quorum.retry.backoff.ms")
+        .default("20")
+        .at_least(0)
+        .idle(SINGLE_NODE)
+        .idle_in_cluster(FIXED)
+        .idle_on_controller(ONE_VOTER),
     list("controller.quorum.voters").default("").non_empty().acts(),
     int("controller.quota.window.num").default("11").at_least(1).acts(),
     int("controller.quota.window.size.seconds").default("1").at_least(1).acts(),
@@ -110,6 +144,7 @@ pub static BROKER: &[Definition] = &[
     string("corelane.console.address").default("").acts(),
     password("corelane.console.password").acts(),
     long("corelane.console.search.bytes.per.second").default("67108864").at_least(1_048_576).acts(),
+    boolean("corelane.controller.listen").default("false").acts().of_controllers(Acts),
     list("corelane.core.direct.listeners").default("").acts(),
     string("corelane.fetch.path").default("auto").one_of(&["auto", "copy", "sendfile"]).idle(FETCH_PATH),
     string("corelane.io.engine").default("auto").one_of(&["auto", "io_uring", "epoll"]).acts(),
@@ -123,15 +158,15 @@ pub static BROKER: &[Definition] = &[
     password("corelane.web.ssl.key.password").acts(),
     string("corelane.web.ssl.keystore.location").acts(),
     password("corelane.web.ssl.keystore.password").acts(),
-    class("create.topic.policy.class.name").idle_in_cluster(CONTROLLERS),
+    class("create.topic.policy.class.name").of_controllers(DefaultOnly),
     int("default.replication.factor").default("1").acts(),
     long("delegation.token.expiry.check.interval.ms").default("3600000").at_least(1).acts(),
     long("delegation.token.expiry.time.ms").default("86400000").at_least(1).acts(),
     long("delegation.token.max.lifetime.ms").default("604800000").at_least(1).acts(),
     password("delegation.token.secret.key").acts(),
     int("delete.records.purgatory.purge.interval.requests").default("1").idle(PURGATORY),
-    boolean("delete.topic.enable").default("true").acts().idle_in_cluster(CONTROLLERS),
-    list("early.start.listeners").idle(EARLY_LISTENERS),
+    boolean("delete.topic.enable").default("true").acts().of_controllers(Acts),
+    list("early.start.listeners").idle(EARLY_LISTENERS).idle_on_controller(LISTENER_ORDER),
     boolean("errors.deadletterqueue.auto.create.topics.enable").default("false").since_4_4().idle(GROUPS),
     string("errors.deadletterqueue.topic.name.prefix").default("dlq.").since_4_4().idle(GROUPS),
     int("fetch.max.bytes").default("57671680").at_least(1024).acts(),
@@ -222,16 +257,12 @@ pub static BROKER: &[Definition] = &[
     class("group.streams.topology.description.plugin.class").since_4_4().idle(GROUPS),
     int("initial.broker.registration.timeout.ms").default("60000").idle(SINGLE_NODE).acts_in_cluster(),
     string("inter.broker.listener.name").acts(),
-    long("internal.metadata.delete.delay.millis").default("60000").internal().idle(CHECKPOINTS),
+    long("internal.metadata.delete.delay.millis").default("60000").internal().idle(FIXED),
     int("internal.metadata.log.segment.bytes").internal().acts(),
-    int("internal.metadata.max.batch.size.in.bytes").default("8388608").internal().idle(CHECKPOINTS),
+    int("internal.metadata.max.batch.size.in.bytes").default("8388608").internal().idle(FIXED),
     int("kafka.metrics.polling.interval.secs").default("10").at_least(1).idle(METRICS),
     list("kafka.metrics.reporters").default("").idle(METRICS),
-    long("leader.imbalance.check.interval.seconds")
-        .default("300")
-        .at_least(1)
-        .idle(SINGLE_NODE)
-        .idle_in_cluster(CONTROLLERS),
+    long("leader.imbalance.check.interval.seconds").default("300").at_least(1).idle(SINGLE_NODE).of_controllers(Acts),
     string("listener.security.protocol.map")
         .default("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT")
         .per_broker()
@@ -296,7 +327,7 @@ pub static BROKER: &[Definition] = &[
     long("metadata.log.max.snapshot.interval.ms").default("3600000").at_least(0).acts(),
     int("metadata.log.segment.bytes").default("1073741824").at_least(8_388_608).acts(),
     long("metadata.log.segment.ms").default("604800000").acts(),
-    int("metadata.max.idle.interval.ms").default("500").at_least(0).idle(CHECKPOINTS).idle_in_cluster(CONTROLLERS),
+    int("metadata.max.idle.interval.ms").default("500").at_least(0).idle(IDLE_LOG).of_controllers(Acts),
     long("metadata.max.retention.bytes").default("104857600").acts(),
     long("metadata.max.retention.ms").default("604800000").acts(),
     list("metric.reporters").default("org.apache.kafka.common.metrics.JmxReporter").cluster_wide().idle(METRICS),
@@ -325,7 +356,7 @@ pub static BROKER: &[Definition] = &[
         .per_broker()
         .acts(),
     list("process.roles").one_of(&["broker", "controller"]).acts(),
-    int("producer.id.expiration.check.interval.ms").default("600000").at_least(1).internal().idle(CHECKPOINTS),
+    int("producer.id.expiration.check.interval.ms").default("600000").at_least(1).internal().idle(FIXED),
     int("producer.id.expiration.ms").default("86400000").at_least(1).cluster_wide().acts(),
     int("producer.purgatory.purge.interval.requests").default("1000").idle(PURGATORY),
     long("queued.max.request.bytes").default("-1").acts(),
@@ -404,7 +435,11 @@ pub static BROKER: &[Definition] = &[
     double("sasl.login.refresh.window.jitter").default("0.05").per_broker().idle(BROKER_LOGIN),
     long("sasl.login.retry.backoff.max.ms").default("10000").idle(BROKER_LOGIN),
     long("sasl.login.retry.backoff.ms").default("100").idle(BROKER_LOGIN),
-    string("sasl.mechanism.controller.protocol").default("GSSAPI").idle(SINGLE_NODE).acts_in_cluster(),
+    string("sasl.mechanism.controller.protocol")
+        .default("GSSAPI")
+        .idle(SINGLE_NODE)
+        .acts_in_cluster()
+        .idle_on_controller(ONE_VOTER),
     string("sasl.mechanism.inter.broker.protocol").default("GSSAPI").per_broker().idle(SINGLE_NODE).acts_in_cluster(),
     boolean("sasl.oauthbearer.allow.unverified.audience").default("false").since_4_4().acts(),
     boolean("sasl.oauthbearer.allow.unverified.issuer").default("false").since_4_4().acts(),
@@ -510,17 +545,13 @@ pub static BROKER: &[Definition] = &[
     int("transaction.state.log.segment.bytes").default("104857600").at_least(1).acts(),
     boolean("transaction.two.phase.commit.enable").default("false").acts(),
     int("transactional.id.expiration.ms").default("604800000").at_least(1).acts(),
-    boolean("unclean.leader.election.enable")
-        .default("false")
-        .cluster_wide()
-        .idle(SINGLE_NODE)
-        .idle_in_cluster(CONTROLLERS),
+    boolean("unclean.leader.election.enable").default("false").cluster_wide().idle(SINGLE_NODE).of_controllers(Acts),
     long("unclean.leader.election.interval.ms")
         .default("300000")
         .at_least(1)
         .internal()
         .idle(SINGLE_NODE)
-        .idle_in_cluster(CONTROLLERS),
+        .of_controllers(Acts),
     boolean("unstable.api.versions.enable").default("false").internal().idle(UNSTABLE),
     boolean("unstable.feature.versions.enable").default("false").internal().idle(UNSTABLE),
 ];

@@ -1,25 +1,25 @@
-//! Settings of a broker that joins a cluster (`process.roles=broker`), and the rules that Kafka has for them.
+//! Settings of a broker as a member of its cluster, and the rules that Kafka has for them.
 
 use super::access::Access;
 use super::broker::{BrokerConfig, Reader};
 use super::definition::elements;
 use super::listener::{Listener, parse_address};
-use super::properties::Setting;
+use super::roles::{LISTEN, NodeKind};
 use crate::base::NodeId;
 
-/// Additional settings of a broker of a cluster (`process.roles=broker`).
+/// How a broker takes part in its cluster. A single node and a node that is only a controller have the defaults.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
     /// The initial addresses of the controllers: `controller.quorum.bootstrap.servers`, else those in
-    /// `controller.quorum.voters`.
+    /// `controller.quorum.voters`. It is empty where the controller is in this process.
     pub bootstrap_servers: Vec<(String, u16)>,
-    /// The voters, where the settings name them (`controller.quorum.voters`).
+    /// The voters, where the settings name them (`controller.quorum.voters`). A single node has none.
     pub voters: Vec<(NodeId, String, u16)>,
     /// Name of the listener of the controllers (the first of `controller.listener.names`), in upper case.
     pub controller_listener: String,
     /// The inter-broker listener, as an index into `listeners`.
     pub inter_broker_listener: usize,
-    /// How this broker connects to the controllers.
+    /// How this broker connects to controllers on other nodes.
     pub controllers: Access,
     /// How it connects to the other brokers.
     pub brokers: Access,
@@ -54,42 +54,58 @@ pub struct ReplicaFetchConfig {
 /// guarantee of the whole cluster.
 pub(super) const REMEDY: &str = "run Apache Kafka on this node, or do without it in the whole cluster";
 
+const VOTERS: &str = "controller.quorum.voters";
 const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
 
-/// Whether these are the settings of a broker of a cluster.
-pub(super) fn is_joined_by(settings: &[Setting]) -> bool {
-    let roles = settings.iter().rfind(|setting| setting.name == "process.roles");
-    let mut roles = elements(roles.map_or("", |setting| &setting.value)).peekable();
-    roles.peek().is_some() && roles.all(|role| role == "broker")
-}
-
 impl BrokerConfig {
-    /// The directory of the metadata log: `metadata.log.dir` on a broker of a cluster, else the first of `log.dirs`.
+    /// The directory of the metadata log: `metadata.log.dir` unless this is a single node, else the first of `log.dirs`.
     #[must_use]
     pub fn metadata_log_dir(&self) -> &str {
-        let named = self.cluster.as_ref().and_then(|_| self.set("metadata.log.dir"));
+        let named = self.set("metadata.log.dir").filter(|_| self.takes_members());
         named.filter(|name| !name.is_empty()).unwrap_or(&self.log_dir)
     }
 }
 
 impl Reader {
-    /// Checks the settings that only a broker of a cluster has.
-    pub(super) fn cluster(&mut self, node_id: NodeId, listeners: &[Listener]) -> ClusterConfig {
-        if !self.set.contains_key("node.id") && self.number("broker.id") < 0 {
+    /// Checks how the broker takes part in its cluster. `listeners` are those of the broker.
+    pub(super) fn cluster(
+        &mut self,
+        node_id: NodeId,
+        voters: Vec<(NodeId, String, u16)>,
+        listeners: &[Listener],
+    ) -> ClusterConfig {
+        let has_id = self.set.contains_key("node.id") || self.number("broker.id") >= 0;
+        if !has_id && matches!(self.kind, NodeKind::Broker | NodeKind::Controller) {
             self.lacks("node.id, a number that no other broker or controller has; add a line like node.id=2");
         }
-        let voters = self.voters(node_id);
-        let mut bootstrap_servers = self.bootstrap_servers();
-        if bootstrap_servers.is_empty() {
-            bootstrap_servers = voters.iter().map(|(_, host, port)| (host.clone(), *port)).collect();
+        let bootstrap_servers =
+            if self.kind == NodeKind::Broker { self.remote_controllers(node_id, &voters) } else { Vec::new() };
+        let controller_listener = self.controller_listener();
+        let of_broker = match self.kind {
+            NodeKind::Broker | NodeKind::Combined => self.among_brokers(listeners),
+            // These settings have no effect there, and may have any value.
+            NodeKind::Single | NodeKind::Controller => Self::default().among_brokers(&[]),
+        };
+        ClusterConfig { bootstrap_servers, voters, controller_listener, ..of_broker }
+    }
+
+    /// The addresses at which a broker first looks for its controllers.
+    fn remote_controllers(&mut self, node_id: NodeId, voters: &[(NodeId, String, u16)]) -> Vec<(String, u16)> {
+        if voters.iter().any(|(id, ..)| *id == node_id) {
+            self.fail(VOTERS, format!("{node_id} is this broker's node.id; give it one that no controller has"));
         }
-        let are_named = ["controller.quorum.bootstrap.servers", "controller.quorum.voters"];
-        if are_named.iter().all(|name| !self.set.contains_key(*name)) {
+        let servers = self.bootstrap_servers();
+        if ["controller.quorum.bootstrap.servers", VOTERS].iter().all(|name| !self.set.contains_key(*name)) {
             self.lacks(
                 "the addresses of its controllers; add a line like controller.quorum.bootstrap.servers=host:9093",
             );
         }
+        if servers.is_empty() { voters.iter().map(|(_, host, port)| (host.clone(), *port)).collect() } else { servers }
+    }
+
+    /// The settings of a broker that has other brokers beside it, without the addresses of controllers.
+    fn among_brokers(&mut self, listeners: &[Listener]) -> ClusterConfig {
         let (heartbeat_ms, session_ms) = (self.number(HEARTBEAT_INTERVAL), self.number(SESSION_TIMEOUT));
         if heartbeat_ms.saturating_mul(2) > session_ms {
             let message = format!(
@@ -98,14 +114,13 @@ impl Reader {
             );
             self.notice(HEARTBEAT_INTERVAL, message);
         }
-        let controller_listener = self.controller_listener();
-        let inter_broker_listener = self.inter_broker_listener(listeners);
+        let inter_broker_listener = if listeners.is_empty() { 0 } else { self.inter_broker_listener(listeners) };
         ClusterConfig {
-            bootstrap_servers,
-            voters,
+            bootstrap_servers: Vec::new(),
+            voters: Vec::new(),
+            controller_listener: String::new(),
             controllers: self.access_to_controllers(),
             brokers: self.access_to_brokers(listeners.get(inter_broker_listener)),
-            controller_listener,
             inter_broker_listener,
             heartbeat_interval_ms: self.at_least(HEARTBEAT_INTERVAL, 1),
             registration_timeout_ms: self.at_least("initial.broker.registration.timeout.ms", 0),
@@ -125,12 +140,17 @@ impl Reader {
         is_by_rack
     }
 
-    /// Reports a missing setting at the `process.roles` line, which makes it necessary.
+    /// Reports a missing setting at the line that makes it necessary.
     pub(super) fn lacks(&mut self, what: &str) {
-        self.fail("process.roles", format!("a broker of a cluster needs {what}"));
+        let (name, node) = match self.kind {
+            NodeKind::Single | NodeKind::Broker => ("process.roles", "a broker of a cluster"),
+            NodeKind::Combined => (LISTEN, "a node that other brokers can join"),
+            NodeKind::Controller => ("process.roles", "a controller"),
+        };
+        self.fail(name, format!("{node} needs {what}"));
     }
 
-    fn at_least(&mut self, name: &str, min: i64) -> u64 {
+    pub(super) fn at_least(&mut self, name: &str, min: i64) -> u64 {
         let value = self.number(name);
         if value < min {
             self.fail(name, format!("is {value}, and must be at least {min}"));
@@ -167,32 +187,34 @@ impl Reader {
         servers
     }
 
-    fn voters(&mut self, node_id: NodeId) -> Vec<(NodeId, String, u16)> {
-        const NAME: &str = "controller.quorum.voters";
+    /// The voters that the settings name. A single node has no use for their addresses.
+    pub(super) fn voters(&mut self) -> Vec<(NodeId, String, u16)> {
+        if self.kind == NodeKind::Single {
+            return Vec::new();
+        }
         let parse = |text: &str| {
             let (id, address) = text.split_once('@')?;
             let (host, port) = parse_address(address)?;
             Some((NodeId(id.parse::<i32>().ok().filter(|id| *id >= 0)?), host, port))
         };
         let mut voters = Vec::new();
-        for text in elements(self.text(NAME)).map(str::to_owned).collect::<Vec<_>>() {
+        for text in elements(self.text(VOTERS)).map(str::to_owned).collect::<Vec<_>>() {
             match parse(&text) {
                 Some(voter) => voters.push(voter),
-                None => self.fail(NAME, format!("`{text}` is not of the form id@host:port")),
+                None => self.fail(VOTERS, format!("`{text}` is not of the form id@host:port")),
             }
-        }
-        if voters.iter().any(|(id, ..)| *id == node_id) {
-            let message = format!("{node_id} is this broker's node.id; give it one that no controller has");
-            self.fail(NAME, message);
         }
         voters
     }
 
-    /// The name of the controller listener. This node connects to it and does not open it.
+    /// The name of the listener by which brokers reach the controllers.
     fn controller_listener(&mut self) -> String {
         const NAME: &str = "controller.listener.names";
         const MAP: &str = "listener.security.protocol.map";
-        let names: Vec<String> = elements(self.text(NAME)).map(str::to_ascii_uppercase).collect();
+        let names = self.controller_listener_names();
+        if self.kind != NodeKind::Broker {
+            return names.into_iter().next().unwrap_or_else(|| "CONTROLLER".to_owned());
+        }
         let Some(first) = names.first() else {
             self.lacks("the name of its controllers' listener; add a line like controller.listener.names=CONTROLLER");
             return String::new();
@@ -216,17 +238,21 @@ impl Reader {
         }
         let by = if self.set.contains_key(NAME) { NAME } else { PROTOCOL };
         let wanted = self.text(by).to_ascii_uppercase();
-        let advertised: Vec<&str> = match self.set.get("advertised.listeners") {
+        let controllers = self.controller_listener_names();
+        let mut advertised: Vec<&str> = match self.set.get("advertised.listeners") {
             Some((value, _)) => {
                 elements(value).filter_map(|text| text.split_once("://")).map(|(name, _)| name).collect()
             }
             None => listeners.iter().map(|listener| listener.name.as_str()).collect(),
         };
+        advertised.retain(|name| !controllers.contains(&name.to_ascii_uppercase()));
         if advertised.iter().any(|name| name.eq_ignore_ascii_case(&wanted)) {
             return listeners.iter().position(|listener| listener.name == wanted).unwrap_or_default();
         }
         let names = advertised.join(" or ");
-        if self.set.contains_key(by) {
+        if names.is_empty() {
+            self.fail("advertised.listeners", format!("none is advertised to other brokers; add {wanted}://host:port"));
+        } else if self.set.contains_key(by) {
             self.fail(by, format!("no listener {wanted} is advertised to other brokers; name {names}"));
         } else {
             self.lacks(&format!("{NAME}, the listener by which brokers reach each other; set it to {names}"));
@@ -260,8 +286,8 @@ mod tests {
             voters: Vec::new(),
             controller_listener: "CONTROLLER".to_owned(),
             inter_broker_listener: 0,
-            controllers: config.cluster.as_ref().unwrap().controllers.clone(),
-            brokers: config.cluster.as_ref().unwrap().brokers.clone(),
+            controllers: config.cluster.controllers.clone(),
+            brokers: config.cluster.brokers.clone(),
             heartbeat_interval_ms: 2_000,
             registration_timeout_ms: 60_000,
             replica_lag_ms_max: 30_000,
@@ -274,9 +300,7 @@ mod tests {
                 backoff_ms: 1_000,
             },
         };
-        assert_eq!(config.cluster, Some(expected));
-        assert_eq!(read("process.roles=broker,controller").unwrap().0.cluster, None);
-        assert_eq!(read("").unwrap().0.cluster, None);
+        assert_eq!((config.cluster, config.controller), (expected, None));
     }
 
     #[test]
@@ -284,13 +308,13 @@ mod tests {
         let voters = "process.roles=broker\nbroker.id=4\ncontroller.listener.names=c,d\n\
                       controller.quorum.voters=1@a:9093, 2@[::1]:9094\n";
         let (config, notices) = read(voters).unwrap();
-        let cluster = config.cluster.unwrap();
+        let cluster = config.cluster;
         assert_eq!(cluster.bootstrap_servers, [("a".to_owned(), 9093), ("::1".to_owned(), 9094)]);
         assert_eq!(cluster.voters[1], (NodeId(2), "::1".to_owned(), 9094));
         assert_eq!(cluster.controller_listener, "C");
         assert_eq!(notices.len(), 1, "one of two names is used: {notices:?}");
         let both = format!("{voters}controller.quorum.bootstrap.servers=b:1,c:2");
-        let cluster = read(&both).unwrap().0.cluster.unwrap();
+        let cluster = read(&both).unwrap().0.cluster;
         assert_eq!((cluster.bootstrap_servers.len(), cluster.voters.len()), (2, 2));
         assert_eq!(cluster.bootstrap_servers[0], ("b".to_owned(), 1));
     }
@@ -305,7 +329,7 @@ mod tests {
             ("listeners=EXTERNAL://h:1,PLAINTEXT://h:2\ninter.broker.listener.name=EXTERNAL", 0),
         ] {
             let (config, _) = read(&format!("{LEAST}{map}{listeners}")).unwrap();
-            assert_eq!(config.cluster.unwrap().inter_broker_listener, index, "{listeners}");
+            assert_eq!(config.cluster.inter_broker_listener, index, "{listeners}");
         }
     }
 
@@ -395,7 +419,7 @@ mod tests {
     #[test]
     fn no_reason_of_a_single_node_is_given_in_a_cluster() {
         for row in BROKER {
-            let Effect::Idle(reason) = row.effect_on(true) else { continue };
+            let Effect::Idle(reason) = row.effect_on(NodeKind::Broker) else { continue };
             assert!(!reason.contains("single node"), "{}", row.name);
         }
         let acting = format!(

@@ -20,7 +20,8 @@ pub(super) fn limits(config: &BrokerConfig) -> ConnectionLimits {
     ConnectionLimits {
         node: limit(""),
         listeners: config.listeners.iter().map(|listener| limit(&listener.settings_prefix())).collect(),
-        spared: config.cluster.as_ref().map(|cluster| cluster.inter_broker_listener),
+        spared: (config.takes_members() && config.broker_listeners().len() > 1)
+            .then_some(config.cluster.inter_broker_listener),
         per_address,
         of_hosts: hosts(config.value(OF_HOSTS).unwrap_or_default()).unwrap_or_default(),
     }

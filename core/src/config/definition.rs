@@ -1,5 +1,8 @@
 //! The definition of a setting, and the validation of its values.
 
+use super::broker_table::{ALWAYS_LISTENS, BROKERS, CONTROLLERS, REMOTE_STORAGE, TIERED};
+use super::roles::{self, NodeKind};
+
 /// Type of a setting's value; the numbers are those that DescribeConfigs carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
@@ -90,9 +93,12 @@ pub struct Definition {
     pub internal: bool,
     /// It appeared in Kafka 4.4, after the release that this broker presents itself as.
     pub since_4_4: bool,
+    /// The effect on a single node.
     pub effect: Effect,
     /// The effect on a broker of a cluster, if it differs from `effect`.
     pub effect_in_cluster: Option<Effect>,
+    /// The effect on a node with an open controller listener, if it differs from that on a broker of a cluster.
+    pub effect_on_controller: Option<Effect>,
 }
 
 /// A value of the wrong type or out of range. It displays as a clause that follows "must be".
@@ -142,6 +148,7 @@ impl Definition {
             since_4_4: false,
             effect: Effect::DefaultOnly,
             effect_in_cluster: None,
+            effect_on_controller: None,
         }
     }
 
@@ -236,10 +243,32 @@ impl Definition {
         self
     }
 
-    /// The effect on a broker of a cluster, or on a single node.
+    /// In a cluster, the controllers use it and the brokers do not.
+    pub(super) const fn of_controllers(mut self, effect: Effect) -> Self {
+        self.effect_on_controller = Some(effect);
+        self.idle_in_cluster(CONTROLLERS)
+    }
+
+    pub(super) const fn idle_on_controller(mut self, reason: &'static str) -> Self {
+        self.effect_on_controller = Some(Effect::Idle(reason));
+        self
+    }
+
+    /// The effect of a broker setting on a kind of node.
     #[must_use]
-    pub fn effect_on(&self, in_cluster: bool) -> Effect {
-        self.effect_in_cluster.filter(|_| in_cluster).unwrap_or(self.effect)
+    pub fn effect_on(&self, kind: NodeKind) -> Effect {
+        match kind {
+            NodeKind::Single => self.effect,
+            NodeKind::Broker => self.effect_in_cluster.unwrap_or(self.effect),
+            NodeKind::Combined => self.effect_on_controller.unwrap_or_else(|| self.effect_on(NodeKind::Broker)),
+            NodeKind::Controller => match self.effect_on(NodeKind::Combined) {
+                Effect::Acts | Effect::DefaultOnly if roles::is_of_brokers(self.name) => Effect::Idle(BROKERS),
+                // It holds no partitions that would stay offline, and it refuses topics that ask for tiered storage.
+                Effect::DefaultOnly if self.name == REMOTE_STORAGE => Effect::Idle(TIERED),
+                Effect::Acts if self.name == roles::LISTEN => Effect::Idle(ALWAYS_LISTENS),
+                effect => effect,
+            },
+        }
     }
 
     /// Checks a value that a client sets at run time. In addition to [`check`](Self::check), it rejects an empty

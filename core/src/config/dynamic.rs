@@ -9,6 +9,7 @@ use super::broker_table::{BROKER, THROTTLES};
 use super::connections::{self, InvalidHostLimit};
 use super::definition::{Definition, Dynamic, Effect, InvalidUpdate, find, normalize};
 use super::foreign;
+use super::roles::NodeKind;
 use super::security::{SecurityProtocol, definition_of};
 use super::tls::{STORES, is_of_store};
 
@@ -75,7 +76,7 @@ pub fn validate_broker_config(
     }
     let value = definition.check_new(value)?;
     let at_default = definition.default.is_some_and(|default| normalize(definition, default) == value);
-    match definition.effect_on(broker.cluster.is_some()) {
+    match definition.effect_on(kind_for_changes(broker)) {
         Effect::Acts if definition.dynamic == Dynamic::ClusterWide => check_bounds(broker, name, &value),
         Effect::Acts => Err(InvalidBrokerConfig::NeedsRestart(name.to_owned())),
         Effect::DefaultOnly if !at_default => Err(InvalidBrokerConfig::DefaultOnly {
@@ -84,6 +85,11 @@ pub fn validate_broker_config(
         }),
         Effect::Idle(_) | Effect::DefaultOnly => Ok(()),
     }
+}
+
+/// The kind of node by which a change is judged. A controller stores settings for its brokers too.
+fn kind_for_changes(node: &BrokerConfig) -> NodeKind {
+    if node.is_broker { node.kind() } else { NodeKind::Combined }
 }
 
 /// Checks a setting with a listener prefix. Kafka stores these but applies only key stores and trust stores. The others
@@ -110,8 +116,9 @@ fn check_of_listener(broker: &BrokerConfig, name: &str, value: &str, for_all: bo
 
 /// Why a setting has no effect here; `None` if it has one. Only broker settings can have names that are in no table.
 #[must_use]
-pub fn why_idle(table: &'static [Definition], name: &str, in_cluster: bool) -> Option<String> {
-    match find(table, name).or_else(|| find(THROTTLES, name)).map(|definition| definition.effect_on(in_cluster)) {
+pub fn why_idle(table: &'static [Definition], name: &str, node: &BrokerConfig) -> Option<String> {
+    let kind = kind_for_changes(node);
+    match find(table, name).or_else(|| find(THROTTLES, name)).map(|definition| definition.effect_on(kind)) {
         None if is_of_store(name) => None,
         None => Some(foreign::reason(name)),
         Some(Effect::Idle(reason)) => Some(reason.to_owned()),

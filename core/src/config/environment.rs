@@ -22,7 +22,7 @@ const CHECKS_REVOCATION: &str = "-dcom.sun.net.ssl.checkrevocation=true";
 const JAVA: &str = "there is no Java VM here";
 const LOG_LEVEL: &str = "the variable RUST_LOG sets the log level";
 const TLS: &str = "name stores by KAFKA_SSL_KEYSTORE_LOCATION, KAFKA_SSL_KEYSTORE_PASSWORD and so on";
-const FORMAT: &str = "a single node is its only controller, and a broker of a cluster has none";
+const FORMAT: &str = "a cluster of this version has one controller, which needs no list of the others";
 
 /// Variables that are no settings and have no effect, with the reason; sorted.
 const IDLE: &[(&str, &str)] = &[

@@ -10,6 +10,7 @@ mod broker;
 mod broker_table;
 mod cluster;
 mod connections;
+mod controller;
 mod definition;
 mod describe;
 mod dynamic;
@@ -17,10 +18,12 @@ mod environment;
 mod foreign;
 mod group_table;
 mod listener;
+mod listener_lists;
 mod log_cleanup;
 mod log_levels;
 mod oauth;
 mod properties;
+mod roles;
 mod sasl;
 mod security;
 mod throttled;
@@ -34,6 +37,7 @@ pub use broker::{AppendEngine, BrokerConfig, CORE_DIRECT_NODE_ID_MAX, ConfigErro
 pub use broker_table::BROKER;
 pub use cluster::{ClusterConfig, ReplicaFetchConfig};
 pub use connections::InvalidHostLimit;
+pub use controller::ControllerConfig;
 pub use definition::{
     Allowed, ConfigType, Definition, Dynamic, Effect, InvalidUpdate, InvalidValue, elements as list_elements, find,
     normalize,
@@ -50,6 +54,7 @@ pub use log_cleanup::LogCleanupConfig;
 pub use log_levels::{LogLevel, LogLevelChange, LogLevels, ROOT_LOGGER};
 pub use oauth::{KeyLocation, KeySource, OauthConfig, TrustStore};
 pub use properties::{Setting, SettingSource, decode_properties, parse_override, parse_properties};
+pub use roles::NodeKind;
 pub use sasl::SaslConfig;
 pub use security::{ListenerSecurity, SecurityProtocol};
 pub use throttled::{ReplicaList, ReplicationRates, ThrottledReplicas};

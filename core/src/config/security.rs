@@ -206,9 +206,14 @@ impl Reader {
     /// The security of each of `listeners`. Unsupported settings are reported as errors.
     pub(super) fn security(&mut self, listeners: &[Listener]) -> Vec<ListenerSecurity> {
         let map = self.security_protocols();
+        let controllers = self.controller_listener_names();
+        // Without a protocol map and without a secure listener, Kafka assumes that controller listeners are PLAINTEXT.
+        let is_plain = !self.set.contains_key("listener.security.protocol.map")
+            && listeners.iter().all(|listener| map.get(&listener.name).is_none_or(|name| name == "PLAINTEXT"));
         let mut all = Vec::with_capacity(listeners.len());
         for listener in listeners {
-            let protocol = self.protocol(listener, map.get(&listener.name).map(String::as_str));
+            let implied = (is_plain && controllers.contains(&listener.name)).then_some("PLAINTEXT");
+            let protocol = self.protocol(listener, map.get(&listener.name).map(String::as_str).or(implied));
             let mut security = self.security_of(listener, protocol);
             if protocol.has_sasl() {
                 security.sasl = Some(self.sasl(listener, &security));
@@ -284,7 +289,7 @@ impl Reader {
         if !is_of_listeners(name) {
             return Some(format!("it is for the whole broker; write it as {name}"));
         }
-        match definition.effect_on(self.in_cluster) {
+        match definition.effect_on(self.kind) {
             Effect::Idle(reason) => Some(reason.to_owned()),
             Effect::Acts if OF_SASL.contains(&name) && !protocol.has_sasl() => {
                 Some("the listener has no SASL".to_owned())

@@ -28,7 +28,7 @@ fn overrides(pairs: &[(&str, &str)]) -> TopicOverrides {
 
 #[test]
 fn every_row_is_in_order_and_its_default_is_valid() {
-    for (table, rows) in [(TOPIC, 38), (GROUP, 27), (CLIENT_METRICS, 3), (BROKER, 379 + 19)] {
+    for (table, rows) in [(TOPIC, 38), (GROUP, 27), (CLIENT_METRICS, 3), (BROKER, 379 + 20)] {
         assert_eq!(table.len(), rows);
         assert!(table.windows(2).all(|pair| pair[0].name < pair[1].name));
         for row in table {
@@ -147,6 +147,15 @@ fn the_stock_file_is_accepted_and_what_does_not_act_is_named_once() {
 }
 
 #[test]
+fn the_stock_file_serves_every_role_with_a_controller() {
+    let text = |listeners: &[Listener]| listeners.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let (combined, _) = broker(&format!("{STOCK}corelane.controller.listen=true"));
+    assert_eq!(text(&combined.advertised), ["PLAINTEXT://localhost:9092", "CONTROLLER://localhost:9093"]);
+    let (controller, _) = broker(&STOCK.replace("broker,controller", "controller"));
+    assert_eq!(text(&controller.advertised), ["CONTROLLER://localhost:9093"]);
+}
+
+#[test]
 fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
     for (text, expected) in [
         (
@@ -181,10 +190,6 @@ fn what_cannot_be_accepted_names_its_line_and_the_remedy() {
         (
             "config.providers=env\nlog.dirs=/data/${env:NAME}",
             "server.properties:2: log.dirs: this version has no config.providers; write the value itself",
-        ),
-        (
-            "process.roles=controller",
-            "server.properties:1: process.roles: this version has no controllers for a cluster; run those of Apache Kafka, and this node with process.roles=broker; a single node is broker,controller",
         ),
         (
             "controller.quorum.voters=1@a:1,2@b:1",

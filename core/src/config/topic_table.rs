@@ -85,5 +85,6 @@ pub static TOPIC: &[Definition] = &[
     boolean("unclean.leader.election.enable")
         .default("false")
         .inherits(&["unclean.leader.election.enable"])
-        .idle(SINGLE_NODE),
+        .idle(SINGLE_NODE)
+        .acts_in_cluster(),
 ];
