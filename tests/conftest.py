@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+from pathlib import Path
 
 import pytest
 from xdist.scheduler import LoadScopeScheduling
@@ -15,6 +16,7 @@ from harness.drivers import CLIENTS, OLD_CLIENTS, Client
 from harness.java import QUICK_START
 from harness.machine import SmallDisk, without_io_uring
 from harness.paths import WORK
+from harness.released import build_released
 from harness.secured import SECURED, WAYS
 from harness.tiers import CONTROLLER_KINDS, CORELANE_KINDS, alternate_shards, default_cases, has_chosen_controller
 from harness.toolbox import Toolbox
@@ -126,6 +128,14 @@ def pytest_xdist_make_scheduler(config, log):
 @pytest.fixture(scope="session")
 def full(request) -> bool:
     return request.config.option.full
+
+
+@pytest.fixture(scope="session")
+def released_program(full) -> Path:
+    """Building it takes minutes, so only --full does that. CORELANE_BEFORE names a program instead."""
+    if not full and "CORELANE_BEFORE" not in os.environ:
+        pytest.skip("it builds the last release: --full")
+    return Path(os.environ.get("CORELANE_BEFORE") or build_released())
 
 
 class Brokers:

@@ -16,7 +16,8 @@ from harness.waiting import until
 @pytest.fixture(scope="module")
 def own(controller_kind, tmp_path_factory, cluster_toolbox):
     """These tests take brokers and the controller away, so they do not share a cluster."""
-    cluster = Cluster(tmp_path_factory.mktemp("draining"), ["corelane"] * 3, cluster_toolbox, controller=controller_kind)
+    directory = tmp_path_factory.mktemp("draining")
+    cluster = Cluster(directory, ["corelane"] * 3, cluster_toolbox, controller=controller_kind)
     try:
         cluster.start().repair()
         cluster.create_topic("t", [3])

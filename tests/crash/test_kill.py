@@ -58,6 +58,9 @@ class Load:
             time.sleep(0.01)
         raise AssertionError(f"no ack for {self.next_ack_seconds_max} s")
 
+    def await_progress(self) -> None:
+        self.acknowledged_after(time.monotonic_ns())
+
     def await_quiet(self) -> None:
         """With the broker dead: returns when the last of its acks are logged."""
         size = -1

@@ -1,6 +1,5 @@
 """Clients at work on a cluster while a test does something to it."""
 
-import time
 from pathlib import Path
 
 from crash.check import (
@@ -33,7 +32,7 @@ class Work:
 
     def await_progress(self) -> None:
         """Every client goes on."""
-        self.load.acknowledged_after(time.monotonic_ns())
+        self.load.await_progress()
         copied = self.copier.copied
 
         def goes_on() -> bool:

@@ -12,6 +12,7 @@ from harness.barrier import await_metadata
 from harness.batch import HEADER
 from harness.broker import Corelane
 from harness.connection import Connection
+from harness.controller_session import ControllerSession
 from harness.errors import ELECTION_NOT_NEEDED
 from harness.links import Links, NoLinks
 from harness.nodes import (
@@ -204,7 +205,7 @@ class Cluster:
 
     def change(self, name: str, version: int, **fields: object) -> SimpleNamespace:
         """Sends a request to the controller, and returns the response when the brokers have applied the change."""
-        with Connection(self.controller.address) as connection:
+        with ControllerSession(self.controller.address) as connection:
             response = connection.call(name, version, **fields)
         self.settle()
         return response

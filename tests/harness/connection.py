@@ -3,6 +3,7 @@
 import socket
 import struct
 from types import SimpleNamespace
+from typing import Self
 
 from harness.messages import APIS, Api
 from harness.wire import Reader, Writer, read_fields, write_fields
@@ -14,6 +15,8 @@ FOR_EVER_MS = 600_000
 class Connection:
     """Requests go out as they are asked for and answers are read when asked for, so a test can pipeline."""
 
+    apis = APIS
+
     def __init__(self, address: str, timeout_seconds: float = 20, client_id: str = "raw"):
         host, port = address.rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout_seconds)
@@ -21,7 +24,7 @@ class Connection:
         self.client_id = client_id
         self.next_correlation_id = 1
 
-    def __enter__(self) -> "Connection":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -33,7 +36,7 @@ class Connection:
         return self.receive(name, version, correlation_id)
 
     def send(self, name: str, version: int, **values: object) -> int:
-        api = APIS[name]
+        api = self.apis[name]
         body = Writer()
         write_fields(body, api.request, values, version, api.is_flexible(version))
         return self.send_body(api.key, version, body.bytes(), api.is_flexible(version))
@@ -53,7 +56,7 @@ class Connection:
         self.socket.sendall(struct.pack(">i", len(frame)) + frame)
 
     def receive(self, name: str, version: int, correlation_id: int) -> SimpleNamespace:
-        api = APIS[name]
+        api = self.apis[name]
         return decode_answer(api, version, self.receive_frame(), correlation_id)
 
     def receive_frame(self) -> bytes:

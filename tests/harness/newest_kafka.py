@@ -6,7 +6,7 @@ from pathlib import Path
 
 from harness.broker import ApacheKafka
 from harness.cluster import Cluster
-from harness.nodes import KafkaController
+from harness.nodes import KafkaBroker, KafkaController
 from harness.paths import KAFKA
 from harness.toolbox import Toolbox
 
@@ -31,6 +31,10 @@ class NewestKafka(ApacheKafka):
 
     def command(self) -> list[str]:
         return ["env", f"KAFKA_VERSION={VERSION}", *super().command()]
+
+
+class NewestBroker(KafkaBroker):
+    libraries = f"kafka-{VERSION}"
 
 
 class NewestController(KafkaController):

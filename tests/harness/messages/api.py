@@ -38,6 +38,9 @@ WITH_OLD_VERSIONS = [
 ]
 
 
-def define(name: str, key: int, first: int, last: int, flexible_from: int, request: str, response: str) -> None:
+def define(
+    name: str, key: int, first: int, last: int, flexible_from: int, request: str, response: str,
+    table: dict[str, Api] = APIS,
+) -> None:
     versions = range(first, last + 1)
-    APIS[name] = Api(name, key, versions, flexible_from, parse_fields(request), parse_fields(response))
+    table[name] = Api(name, key, versions, flexible_from, parse_fields(request), parse_fields(response))
