@@ -1,7 +1,8 @@
 //! Keeps the messages of a shard in order when a ring is full.
 //!
 //! A message for a full ring waits in a queue, and all later ones for that shard wait behind it. The shard reads no
-//! requests meanwhile. So a queue holds only the messages of requests, calls and feeds that are in progress.
+//! requests meanwhile, unless the ring lies between a data shard and the control thread. So a queue holds only the
+//! messages of requests, calls and feeds that are in progress.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -59,7 +60,7 @@ impl<S: Sys> Outbox<S> {
         }
     }
 
-    /// Whether a message to any shard would go into its ring at once.
+    /// Whether a message to any shard that can hold this one back would go into its ring at once.
     pub(crate) fn has_capacity(&self) -> bool {
         self.blocked().is_none()
     }
@@ -73,7 +74,8 @@ impl<S: Sys> Outbox<S> {
     }
 
     fn blocked(&self) -> Option<ShardId> {
-        self.queues.borrow().keys().next().copied().or_else(|| self.sys.full_ring())
+        let queued = self.queues.borrow().keys().copied().find(|to| self.sys.is_held_back_by(*to));
+        queued.or_else(|| self.sys.full_ring())
     }
 }
 

@@ -130,8 +130,12 @@ pub trait Sys: Clone + Sized + 'static {
 
     /// The shard this handle belongs to.
     fn shard(&self) -> ShardId;
-    /// How many shards the node has.
+    /// How many data shards the node has. The control thread does not count.
     fn shards(&self) -> u16;
+    /// The id of the control thread, which follows those of the data shards. It has a handle and mail like a shard.
+    fn control(&self) -> ShardId {
+        ShardId(self.shards())
+    }
 
     // Clocks, timers, random bits.
 
@@ -170,9 +174,14 @@ pub trait Sys: Clone + Sized + 'static {
     fn post(&self, to: ShardId, mail: Self::Mail) -> Result<(), Self::Mail>;
     /// How many more messages the ring to that shard takes now.
     fn mailbox_capacity(&self, to: ShardId) -> usize;
-    /// A shard whose ring takes no message now, if there is one.
+    /// Whether a full ring to that shard keeps this one from reading requests. The data shards and the control thread
+    /// do not hold each other back.
+    fn is_held_back_by(&self, to: ShardId) -> bool {
+        (self.shard() == self.control()) == (to == self.control())
+    }
+    /// A shard whose ring takes no message now and [holds this one back](Self::is_held_back_by), if there is one.
     fn full_ring(&self) -> Option<ShardId> {
-        (0..self.shards()).map(ShardId).find(|to| self.mailbox_capacity(*to) == 0)
+        (0..=self.shards()).map(ShardId).find(|to| self.is_held_back_by(*to) && self.mailbox_capacity(*to) == 0)
     }
     /// Resolves when the ring to that shard has capacity, or messages were taken out of it since the first poll.
     fn capacity_freed(&self, to: ShardId) -> impl Future<Output = ()> + 'static;

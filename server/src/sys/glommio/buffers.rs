@@ -12,17 +12,17 @@ use bytes::BytesMut;
 use io_uring::Submitter;
 use io_uring::types::BufRingEntry;
 
-/// Buffers per shard. The kernel requires a power of two.
-const COUNT: u16 = 128;
 /// Bytes of one buffer: many small requests, or half of the smallest exact receive.
 const BYTES: usize = 16 * 1024;
 /// The kernel requires the buffer ring to be page-aligned.
 const PAGE_BYTES: usize = 4096;
 
 pub(super) struct ProvidedBuffers {
-    /// `COUNT` entries, shared with the kernel.
+    /// The number of buffers, a power of two.
+    count: u16,
+    /// `count` entries, shared with the kernel.
     entries: NonNull<BufRingEntry>,
-    /// `COUNT` times `BYTES`; a buffer is ours from its completion until it is put back.
+    /// `count` times `BYTES`; a buffer is ours from its completion until it is put back.
     storage: NonNull<u8>,
     tail: u16,
 }
@@ -32,16 +32,17 @@ impl ProvidedBuffers {
     pub(super) const GROUP: u16 = 0;
 
     /// Makes the buffers and registers them with a ring. They must outlive the ring's last operation.
-    pub(super) fn register(submitter: &Submitter<'_>) -> io::Result<Self> {
-        let mut buffers =
-            Self { entries: allocate(entries_layout()).cast(), storage: allocate(storage_layout()), tail: 0 };
-        // SAFETY: the entries are a page-aligned allocation of `COUNT` entries, freed by `drop` only, which the ring
+    pub(super) fn register(submitter: &Submitter<'_>, count: u16) -> io::Result<Self> {
+        assert!(count.is_power_of_two(), "the kernel requires that");
+        let (entries, storage) = (allocate(entries_layout(count)).cast(), allocate(storage_layout(count)));
+        let mut buffers = Self { count, entries, storage, tail: 0 };
+        // SAFETY: the entries are a page-aligned allocation of `count` entries, freed by `drop` only, which the ring
         // runs after its last operation.
         unsafe {
             let address = buffers.entries.as_ptr() as u64;
-            submitter.register_buf_ring_with_flags(address, COUNT, Self::GROUP, 0)?;
+            submitter.register_buf_ring_with_flags(address, count, Self::GROUP, 0)?;
         }
-        for id in 0..COUNT {
+        for id in 0..count {
             buffers.put_back(id);
         }
         Ok(buffers)
@@ -49,7 +50,7 @@ impl ProvidedBuffers {
 
     /// Appends the first `count` bytes of buffer `id` to `to` and gives the buffer back to the kernel.
     pub(super) fn take(&mut self, id: u16, count: usize, to: &mut BytesMut) {
-        assert!(id < COUNT && count <= BYTES, "the kernel uses the buffers that it was given");
+        assert!(id < self.count && count <= BYTES, "the kernel uses the buffers that it was given");
         // SAFETY: (1) the range is inside the storage; (2) the kernel wrote it and handed it over with a completion,
         // and writes there again only after `put_back`; (3) the storage was zeroed, so every byte is initialised.
         to.extend_from_slice(unsafe {
@@ -59,7 +60,7 @@ impl ProvidedBuffers {
     }
 
     fn put_back(&mut self, id: u16) {
-        let index = usize::from(self.tail & (COUNT - 1));
+        let index = usize::from(self.tail & (self.count - 1));
         // SAFETY: (1) `index` is inside the entries; (2) the kernel reads an entry only once the tail has passed it,
         // which the Release store below does after it is written; (3) the tail lies in the first entry's unused
         // field, as the interface defines it, and setting address, length and id leaves that field alone.
@@ -79,18 +80,18 @@ impl Drop for ProvidedBuffers {
     fn drop(&mut self) {
         // SAFETY: both were allocated with these layouts, and no operation of the ring is left that could use them.
         unsafe {
-            dealloc(self.entries.as_ptr().cast(), entries_layout());
-            dealloc(self.storage.as_ptr(), storage_layout());
+            dealloc(self.entries.as_ptr().cast(), entries_layout(self.count));
+            dealloc(self.storage.as_ptr(), storage_layout(self.count));
         }
     }
 }
 
-fn entries_layout() -> Layout {
-    Layout::from_size_align(usize::from(COUNT) * size_of::<BufRingEntry>(), PAGE_BYTES).expect("a fixed size")
+fn entries_layout(count: u16) -> Layout {
+    Layout::from_size_align(usize::from(count) * size_of::<BufRingEntry>(), PAGE_BYTES).expect("a small size")
 }
 
-fn storage_layout() -> Layout {
-    Layout::from_size_align(usize::from(COUNT) * BYTES, PAGE_BYTES).expect("a fixed size")
+fn storage_layout(count: u16) -> Layout {
+    Layout::from_size_align(usize::from(count) * BYTES, PAGE_BYTES).expect("a small size")
 }
 
 fn allocate(layout: Layout) -> NonNull<u8> {

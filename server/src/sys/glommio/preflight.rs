@@ -4,13 +4,13 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
 
-use super::ring::Ring;
+use super::ring::{Ring, RingSize};
 use crate::sys::linux::mailbox::eventfd;
 use crate::sys::linux::{Problem, check, raise};
 
 /// The oldest kernel whose io_uring has what the socket ring uses (DEFER_TASKRUN came with 6.1).
 const KERNEL_MIN: (u32, u32) = (6, 1);
-/// Locked memory below which the executor cannot start.
+/// Locked memory below which the executor cannot start. It holds the rings of one shard and of the control thread.
 const MEMLOCK_BYTES_MIN: u64 = 512 * 1024;
 
 /// Checks that shards can run with io_uring, and raises the limit on locked memory to its maximum.
@@ -57,7 +57,7 @@ fn kernel_problem(release: &str) -> Option<Problem> {
 
 fn io_uring_problem() -> Option<Problem> {
     // A seccomp filter may forbid any of the three system calls. Creating and entering a ring uses them all.
-    let tried = eventfd().and_then(|wake| Ring::new(Arc::new(wake))?.enter());
+    let tried = eventfd().and_then(|wake| Ring::new(Arc::new(wake), RingSize::SMALL)?.enter());
     let error = tried.err()?;
     let setting = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default();
     let remedy = match (error.raw_os_error(), setting.trim()) {

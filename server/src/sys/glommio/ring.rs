@@ -24,10 +24,6 @@ use super::net::Endpoint;
 use crate::sys::linux::address::PeerAddress;
 use crate::sys::linux::file::File;
 
-/// Size of the submission queue.
-const SUBMISSIONS: u32 = 256;
-/// Size of the completion queue. The kernel buffers any overflow and loses no completion (NODROP).
-const COMPLETIONS: u32 = 4096;
 /// Maximum number of kernel worker threads that wait for devices on behalf of one ring.
 const KERNEL_THREADS_MAX: u32 = 32;
 /// How long dropping a ring waits for the kernel to release its buffers.
@@ -40,6 +36,22 @@ const CANCEL: u64 = u64::MAX - 1;
 
 /// `IORING_RECVSEND_POLL_FIRST`: wait for data before trying to receive.
 const POLL_FIRST: u16 = 1;
+
+/// The sizes of a ring's queues and buffers. The queues count as locked memory.
+#[derive(Clone, Copy)]
+pub(super) struct RingSize {
+    submissions: u32,
+    /// The kernel buffers any overflow and loses no completion (NODROP).
+    completions: u32,
+    /// Provided buffers. The kernel requires a power of two.
+    buffers: u16,
+}
+
+impl RingSize {
+    pub(super) const SHARD: Self = Self { submissions: 256, completions: 4096, buffers: 128 };
+    /// Enough for the control thread, which has a few connections for each broker.
+    pub(super) const SMALL: Self = Self { submissions: 64, completions: 512, buffers: 8 };
+}
 
 /// An operation, with all memory and descriptors that the kernel uses for it.
 pub(super) enum IoRequest {
@@ -129,19 +141,19 @@ pub(super) struct Received {
 
 impl Ring {
     /// Makes the ring of the calling thread, which also wakes up when `wake`, an eventfd, is written.
-    pub(super) fn new(wake: Arc<OwnedFd>) -> io::Result<Self> {
+    pub(super) fn new(wake: Arc<OwnedFd>, size: RingSize) -> io::Result<Self> {
         let uring = IoUring::builder()
             .setup_single_issuer()
             .setup_defer_taskrun()
             .setup_taskrun_flag()
             .setup_submit_all()
             .setup_clamp()
-            .setup_cqsize(COMPLETIONS)
+            .setup_cqsize(size.completions)
             .dontfork()
-            .build(SUBMISSIONS)?;
+            .build(size.submissions)?;
         // Let all due syncs begin at once: a file system serves concurrent syncs with one commit of its journal.
         uring.submitter().register_iowq_max_workers(&mut [KERNEL_THREADS_MAX, 0])?;
-        let buffers = ProvidedBuffers::register(&uring.submitter())?;
+        let buffers = ProvidedBuffers::register(&uring.submitter(), size.buffers)?;
         let no_iowait = if uring.params().is_feature_no_iowait() { EnterFlags::NO_IOWAIT } else { EnterFlags::empty() };
         Ok(Self {
             uring,

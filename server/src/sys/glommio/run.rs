@@ -3,12 +3,13 @@
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use corelane_core::base::ShardId;
 use glommio::{LocalExecutorBuilder, Placement, PoolPlacement};
 
 use super::GlommioSys;
-use super::ring::Ring;
+use super::ring::{Ring, RingSize};
 use super::shard::Shard;
 use super::watchdog::{Pulse, Watchdog};
 use crate::sys::linux::mailbox::Mailbox;
@@ -17,15 +18,20 @@ use crate::sys::linux::{Resources, ShardOptions, block_signals};
 
 /// Memory that the executor registers for direct reads. We do not use it, so this is the minimum.
 const EXECUTOR_IO_BYTES: usize = 64 * 1024;
+/// Entries of each of the three rings that the executor of the control thread has. They only wake it.
+const CONTROL_EXECUTOR_RING_DEPTH: usize = 16;
 /// Helper threads per shard that truncate and close files. The ring does everything else that waits for the device.
 const DEVICE_THREADS: usize = 3;
 
 /// Runs one shard on each of `cores` until the task that `make` gives for each has returned.
 ///
-/// Each shard is a thread named `corelane-shard-N`, pinned to its core. Once all main tasks have returned, the
-/// remaining tasks are dropped. SIGTERM, SIGINT and SIGUSR1 are blocked in the calling thread and the threads that it
-/// starts. They are delivered to [`GlommioSys::stop_requested`] and
-/// [`Sys::stats_signal`](crate::sys::Sys::stats_signal). A panic on any shard ends the process with its message.
+/// Each shard is a thread named `corelane-shard-N`, pinned to its core. With [`ShardOptions::has_control_thread`], the
+/// task also runs on a thread named `corelane-control`. Once all main tasks have returned, the remaining tasks are
+/// dropped.
+///
+/// SIGTERM, SIGINT and SIGUSR1 are blocked in the calling thread and the threads that it starts. They are delivered to
+/// [`GlommioSys::stop_requested`] and [`Sys::stats_signal`](crate::sys::Sys::stats_signal). A panic on any shard ends
+/// the process with its message.
 ///
 /// # Errors
 /// A shard could not start, and no task has run. [`preflight`](super::preflight()) gives more detail.
@@ -37,9 +43,10 @@ where
 {
     // Block them before the watchdog starts: a signal ends the process if any thread does not block it.
     block_signals()?;
-    let pulses: Vec<_> = (0..cores.len()).map(|shard| Arc::new(Pulse::new(ShardId(shard as u16)))).collect();
+    let count = cores.len() + usize::from(options.has_control_thread);
+    let pulses: Vec<_> = (0..count).map(|shard| Arc::new(Pulse::new(ShardId(shard as u16)))).collect();
     let _watchdog = Watchdog::start(pulses.clone())?;
-    threads::run(cores, DEVICE_THREADS, move |beginning: Beginning<M>| {
+    threads::run(cores, options, DEVICE_THREADS, move |beginning: Beginning<M>| {
         let pulse = Arc::clone(&pulses[usize::from(beginning.id.0)]);
         run_shard(beginning, options, pulse, &make);
     })
@@ -56,15 +63,23 @@ where
     let eventfd = &beginning.node.doorbells[usize::from(id.0)].eventfd;
     // An executor that pins itself reads the topology of all cores, which makes the start quadratic in their number.
     let builder = LocalExecutorBuilder::new(Placement::Unbound)
-        .name(&format!("corelane-shard-{id}"))
+        .name(&beginning.name())
         .io_memory(EXECUTOR_IO_BYTES)
         // Never used, but it cannot be left out.
         .blocking_thread_pool_placement(PoolPlacement::Unbound(1));
+    let (builder, size, options) = if beginning.is_control() {
+        let options = ShardOptions { spin: Duration::ZERO, ..options };
+        (builder.ring_depth(CONTROL_EXECUTOR_RING_DEPTH), RingSize::SMALL, options)
+    } else {
+        (builder, RingSize::SHARD, options)
+    };
     // Order: pin first, so that the memory of the rings is local to the shard's core.
     let made = beginning.pin().and_then(|()| {
+        // Order: the executor takes locked memory that it can do without, and the ring cannot.
+        let ring = Ring::new(Arc::clone(eventfd), size)?;
         let executor =
             builder.make().map_err(|error| io::Error::other(format!("the executor of shard {id}: {error}")))?;
-        Ok((executor, Ring::new(Arc::clone(eventfd))?))
+        Ok((executor, ring))
     });
     let Some((executor, ring)) = beginning.report(made) else { return };
     pulse.start();

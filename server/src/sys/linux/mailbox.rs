@@ -74,6 +74,8 @@ pub(crate) trait Inbox {
 /// One shard's ends of all its rings.
 pub(crate) struct Mailbox<M> {
     shard: usize,
+    /// The number of data shards, which is also the id of the control thread.
+    shards: usize,
     doorbells: Arc<[Doorbell]>,
     /// For each shard, the shards that have posted to it.
     senders: Arc<[Flags]>,
@@ -81,7 +83,7 @@ pub(crate) struct Mailbox<M> {
     outbound: RefCell<Vec<Outbound<M>>>,
     /// The inbound rings that may have mail. They are served round-robin, so that no sender starves.
     ready: RefCell<VecDeque<usize>>,
-    /// The outbound rings that were full at the last check.
+    /// The outbound rings that were full at the last check, except those between a data shard and the control thread.
     full: RefCell<Vec<ShardId>>,
     /// The task that waits for mail.
     reader: RefCell<Option<Waker>>,
@@ -92,6 +94,7 @@ pub(crate) struct Mailbox<M> {
 /// The parts of a mailbox, in a form that can be sent to its shard's thread.
 pub(crate) struct MailboxParts<M> {
     shard: usize,
+    shards: usize,
     doorbells: Arc<[Doorbell]>,
     /// For each shard, the shards that have posted to it.
     senders: Arc<[Flags]>,
@@ -99,21 +102,23 @@ pub(crate) struct MailboxParts<M> {
     outbound: Vec<Outbound<M>>,
 }
 
-/// Creates the mailboxes of all shards and the rings between them, including each shard's ring to itself.
-pub(crate) fn mailboxes<M: Send>(doorbells: &Arc<[Doorbell]>) -> Vec<MailboxParts<M>> {
-    let shards = doorbells.len();
-    let senders: Arc<[Flags]> = (0..shards).map(|_| Flags::new(shards)).collect();
-    let mut parts: Vec<_> = (0..shards)
+/// Creates a mailbox for each doorbell and the rings between them, including each one's ring to itself. The first
+/// `shards` belong to data shards.
+pub(crate) fn mailboxes<M: Send>(doorbells: &Arc<[Doorbell]>, shards: usize) -> Vec<MailboxParts<M>> {
+    let count = doorbells.len();
+    let senders: Arc<[Flags]> = (0..count).map(|_| Flags::new(count)).collect();
+    let mut parts: Vec<_> = (0..count)
         .map(|shard| MailboxParts {
             shard,
+            shards,
             doorbells: Arc::clone(doorbells),
             senders: Arc::clone(&senders),
             inbound: Vec::new(),
             outbound: Vec::new(),
         })
         .collect();
-    for from in 0..shards {
-        for to in 0..shards {
+    for from in 0..count {
+        for to in 0..count {
             let (producer, consumer) = ring(mailbox_messages(shards));
             let capacity_freed = Arc::new(Bell::new());
             // Each list is in the order of the other side's number.
@@ -128,6 +133,7 @@ impl<M: Send> Mailbox<M> {
     pub(crate) fn new(parts: MailboxParts<M>) -> Self {
         Self {
             shard: parts.shard,
+            shards: parts.shards,
             doorbells: parts.doorbells,
             senders: parts.senders,
             inbound: RefCell::new(parts.inbound),
@@ -140,7 +146,7 @@ impl<M: Send> Mailbox<M> {
     }
 
     pub(crate) fn shards(&self) -> usize {
-        self.doorbells.len()
+        self.shards
     }
 
     pub(crate) fn post(&self, to: ShardId, mail: M) -> Result<(), M> {
@@ -148,13 +154,18 @@ impl<M: Send> Mailbox<M> {
         messages.push(mail)?;
         self.senders[usize::from(to.0)].raise(self.shard);
         self.doorbell(to).ring();
-        if messages.is_full() && !self.full.borrow().contains(&to) {
+        if messages.is_full() && self.is_held_back_by(to) && !self.full.borrow().contains(&to) {
             self.full.borrow_mut().push(to);
         }
         Ok(())
     }
 
-    /// A shard whose ring takes no message now.
+    /// See [`Sys::is_held_back_by`](crate::sys::Sys::is_held_back_by).
+    fn is_held_back_by(&self, to: ShardId) -> bool {
+        (self.shard == self.shards) == (usize::from(to.0) == self.shards)
+    }
+
+    /// A shard whose ring takes no message now, and holds this one back.
     pub(crate) fn full_ring(&self) -> Option<ShardId> {
         let mut full = self.full.borrow_mut();
         full.retain(|to| self.capacity(*to) == 0);

@@ -49,6 +49,9 @@ pub struct ShardOptions {
     pub spin: Duration,
     /// A connection fails if its peer accepts no data for this long. `None` is the system's default.
     pub peer_timeout: Option<Duration>,
+    /// One more executor runs beside the shards, as [`Sys::control`](super::Sys::control). It is not pinned and never
+    /// spins.
+    pub has_control_thread: bool,
 }
 
 /// The state of a shard that the shared operations use.

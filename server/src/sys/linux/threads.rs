@@ -1,4 +1,4 @@
-//! Starts the threads of the shards and joins them.
+//! Starts the threads of the shards and the control thread, and joins them.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -13,7 +13,7 @@ use corelane_core::limits::SHARDS_MAX;
 use super::cores::pin_to_core;
 use super::mailbox::{self, Doorbell, MailboxParts};
 use super::workers::Workers;
-use super::{panics, signals};
+use super::{ShardOptions, panics, signals};
 
 /// Stack of a shard's thread. Futures pass through it when they are made, and are large in builds without optimisation.
 const STACK_BYTES: usize = 16 << 20;
@@ -44,7 +44,8 @@ impl Node {
 pub(crate) struct Beginning<M> {
     pub(crate) node: Arc<Node>,
     pub(crate) id: ShardId,
-    core: usize,
+    /// `None` for the control thread.
+    core: Option<usize>,
     pub(crate) mailbox: MailboxParts<M>,
     pub(crate) workers: Workers,
     report: mpsc::Sender<io::Result<()>>,
@@ -52,9 +53,18 @@ pub(crate) struct Beginning<M> {
 }
 
 impl<M> Beginning<M> {
-    /// Binds the calling thread to the shard's core.
+    pub(crate) fn is_control(&self) -> bool {
+        self.core.is_none()
+    }
+
+    /// The name of the thread. The kernel shows its first 15 characters.
+    pub(crate) fn name(&self) -> String {
+        if self.is_control() { "corelane-control".to_owned() } else { format!("corelane-shard-{}", self.id) }
+    }
+
+    /// Binds the calling thread to the shard's core. The control thread keeps the cores of the process.
     pub(crate) fn pin(&self) -> io::Result<()> {
-        let Self { id, core, .. } = self;
+        let Self { id, core: Some(core), .. } = self else { return Ok(()) };
         let explained =
             |error: io::Error| io::Error::new(error.kind(), format!("shard {id} cannot run on core {core}: {error}"));
         pin_to_core(*core).map_err(explained)
@@ -71,12 +81,12 @@ impl<M> Beginning<M> {
     }
 }
 
-/// Runs `run` for each of `cores` in a thread named `corelane-shard-N`. Each gets up to `device_threads` helper threads
-/// for the device. A panic on any of them ends the process with its message.
+/// Runs `run` in a thread for each of `cores`, and in the control thread if there is one. Each gets up to
+/// `device_threads` helper threads for the device. A panic on any of them ends the process with its message.
 ///
 /// # Errors
 /// A shard could not start.
-pub(crate) fn run<M, Run>(cores: &[usize], device_threads: usize, run: Run) -> io::Result<()>
+pub(crate) fn run<M, Run>(cores: &[usize], options: ShardOptions, device_threads: usize, run: Run) -> io::Result<()>
 where
     M: Send + 'static,
     Run: Fn(Beginning<M>) + Send + Clone + 'static,
@@ -85,7 +95,8 @@ where
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("a node has 1 to {SHARDS_MAX} shards")));
     }
     signals::block_signals()?;
-    let doorbells: Arc<[Doorbell]> = cores.iter().map(|_| Doorbell::new()).collect::<io::Result<Vec<_>>>()?.into();
+    let places: Vec<_> = cores.iter().copied().map(Some).chain(options.has_control_thread.then_some(None)).collect();
+    let doorbells: Arc<[Doorbell]> = places.iter().map(|_| Doorbell::new()).collect::<io::Result<Vec<_>>>()?.into();
     let node = Arc::new(Node {
         doorbells: Arc::clone(&doorbells),
         returned: AtomicUsize::new(0),
@@ -94,23 +105,22 @@ where
     });
     let (report, reports) = mpsc::channel();
     let mut shards = Vec::new();
-    for ((index, &core), mailbox) in cores.iter().enumerate().zip(mailbox::mailboxes(&doorbells)) {
+    for ((index, &core), mailbox) in places.iter().enumerate().zip(mailbox::mailboxes(&doorbells, cores.len())) {
         let id = ShardId(index as u16);
         // Started here and not by the shard, whose threads would inherit its one core.
         let workers = Workers::start(id, Arc::clone(&doorbells), device_threads)?;
         let (start, go) = mpsc::channel();
         let beginning = Beginning { node: Arc::clone(&node), id, core, mailbox, workers, report: report.clone(), go };
         let run = run.clone();
-        let thread =
-            thread::Builder::new().name(format!("corelane-shard-{id}")).stack_size(STACK_BYTES).spawn(move || {
-                if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(beginning))) {
-                    panics::abort(&format!("shard {id}"), &*panic);
-                }
-            })?;
+        let thread = thread::Builder::new().name(beginning.name()).stack_size(STACK_BYTES).spawn(move || {
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| run(beginning))) {
+                panics::abort(&format!("shard {id}"), &*panic);
+            }
+        })?;
         shards.push((start, thread));
     }
     drop(report);
-    let started: io::Result<Vec<()>> = reports.iter().take(cores.len()).collect();
+    let started: io::Result<Vec<()>> = reports.iter().take(places.len()).collect();
     if started.is_ok() {
         for (start, _) in &shards {
             let _ = start.send(());

@@ -8,7 +8,7 @@ use corelane_core::limits::MAILBOX_MESSAGES_MAX;
 
 use super::{RealSys, cores, run_shards};
 use crate::sys::Sys;
-use crate::sys::linux::ShardOptions;
+use crate::sys::linux::{ShardOptions, allowed_cores};
 
 fn post(sys: &RealSys<u64>, to: u16, number: u64) {
     assert!(sys.post(ShardId(to), number).is_ok(), "the ring is full");
@@ -134,4 +134,38 @@ fn three_shards_write_to_each_other_and_to_themselves() {
     })
     .unwrap();
     assert_eq!(receiver.iter().collect::<Vec<_>>(), [[100; 3]; 3]);
+}
+
+#[test]
+fn the_control_thread_follows_the_shards_and_is_not_pinned() {
+    let (sender, receiver) = mpsc::channel();
+    let options = ShardOptions { has_control_thread: true, ..ShardOptions::default() };
+    run_shards(&cores(2), options, move |sys| {
+        let sender = sender.clone();
+        async move {
+            assert_eq!((sys.shards(), sys.control()), (2, ShardId(2)));
+            if sys.shard() != sys.control() {
+                post(&sys, 2, 0);
+                return assert_eq!(sys.mail().await.0, sys.control());
+            }
+            for _ in 0..2 {
+                post(&sys, sys.mail().await.0.0, 0);
+            }
+            sender.send((std::thread::current().name().map(str::to_owned), allowed_cores().unwrap())).unwrap();
+        }
+    })
+    .unwrap();
+    assert_eq!(receiver.recv().unwrap(), (Some("corelane-control".to_owned()), allowed_cores().unwrap()));
+}
+
+#[test]
+fn the_control_thread_and_a_shard_do_not_hold_each_other_back() {
+    let options = ShardOptions { has_control_thread: true, ..ShardOptions::default() };
+    run_shards(&cores(1), options, |sys: RealSys<()>| async move {
+        while sys.post(ShardId(1 - sys.shard().0), ()).is_ok() {}
+        assert_eq!(sys.full_ring(), None);
+        while sys.post(sys.shard(), ()).is_ok() {}
+        assert_eq!(sys.full_ring(), Some(sys.shard()));
+    })
+    .unwrap();
 }

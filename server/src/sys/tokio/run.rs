@@ -27,7 +27,7 @@ where
     Make: Fn(TokioSys<M>) -> Task + Send + Clone + 'static,
     Task: Future<Output = ()> + 'static,
 {
-    threads::run(cores, DEVICE_THREADS, move |beginning: Beginning<M>| run_shard(beginning, options, &make))
+    threads::run(cores, options, DEVICE_THREADS, move |beginning: Beginning<M>| run_shard(beginning, options, &make))
 }
 
 /// The body of a shard's thread.
