@@ -25,19 +25,19 @@ struct LastAnswer {
     is_query_pending: bool,
 }
 
-/// The latest health reports of all shards.
+/// The latest health reports of all shards, and last that of the control thread.
 #[derive(Clone)]
 pub(crate) struct Watch(Arc<Mutex<Vec<LastAnswer>>>);
 
 impl Watch {
-    /// Starts polling the shards.
+    /// Starts polling the shards and the control thread.
     pub(crate) fn begin(client: MetricsClient) -> Self {
         let unknown = LastAnswer { at: Instant::now(), health: Health::default(), is_query_pending: false };
-        let watch = Self(Arc::new(Mutex::new(vec![unknown; client.shards()])));
+        let watch = Self(Arc::new(Mutex::new(vec![unknown; client.control() + 1])));
         let this = watch.clone();
         tokio::spawn(async move {
             loop {
-                (0..client.shards()).for_each(|shard| this.query(&client, shard));
+                (0..=client.control()).for_each(|shard| this.query(&client, shard));
                 tokio::time::sleep(Duration::from_millis(HEALTH_INTERVAL_MS)).await;
             }
         });
@@ -60,17 +60,23 @@ impl Watch {
         }
     }
 
-    /// A shard that has not answered for too long.
-    fn stuck_shard(&self) -> Option<usize> {
+    /// Names a thread that has not answered for too long.
+    fn liveness(&self) -> Liveness {
         let age_max = Duration::from_millis(SHARD_TIMEOUT_MS);
-        self.answers().iter().position(|answer| answer.at.elapsed() > age_max)
+        let answers = self.answers();
+        match answers.iter().position(|answer| answer.at.elapsed() > age_max) {
+            None => Liveness::Alive,
+            Some(last) if last + 1 == answers.len() => Liveness::ControlStuck { thread: "control" },
+            Some(shard) => Liveness::Stuck { shard },
+        }
     }
 
     pub(crate) fn status(&self) -> Status {
         let answers = self.answers();
         let first = answers.first().map(|answer| answer.health).unwrap_or_default();
         let unopened_logs = answers.iter().map(|answer| answer.health.unopened_logs).sum();
-        Status { phase: first.phase, is_fenced: first.is_fenced, unopened_logs }
+        let is_inactive = answers.last().is_some_and(|control| control.health.is_inactive);
+        Status { phase: first.phase, is_fenced: first.is_fenced, is_inactive, unopened_logs }
     }
 }
 
@@ -79,6 +85,7 @@ impl Watch {
 pub(crate) struct Status {
     phase: Phase,
     is_fenced: bool,
+    is_inactive: bool,
     unopened_logs: usize,
 }
 
@@ -99,13 +106,14 @@ impl Status {
             Phase::Starting if self.unopened_logs == 0 => "starting",
             Phase::Starting => "opening logs",
             Phase::Running if self.is_fenced => "fenced",
+            Phase::Running if self.is_inactive => "inactive",
             Phase::Running => "running",
             Phase::HandingOver | Phase::Stopping => "stopping",
         }
     }
 
     fn is_ready(self) -> bool {
-        self.phase == Phase::Running && !self.is_fenced
+        self.phase == Phase::Running && !self.is_fenced && !self.is_inactive
     }
 }
 
@@ -120,11 +128,17 @@ pub(crate) fn routes(watch: Watch) -> Router {
         .with_state(watch)
 }
 
-#[derive(Serialize)]
+#[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "status", rename_all = "lowercase")]
 enum Liveness {
     Alive,
-    Stuck { shard: usize },
+    Stuck {
+        shard: usize,
+    },
+    #[serde(rename = "stuck")]
+    ControlStuck {
+        thread: &'static str,
+    },
 }
 
 #[derive(Serialize)]
@@ -148,10 +162,8 @@ struct RecoveryState {
 }
 
 async fn alive(State(watch): State<Watch>) -> Response {
-    match watch.stuck_shard() {
-        None => json(StatusCode::OK, &Liveness::Alive),
-        Some(shard) => json(StatusCode::SERVICE_UNAVAILABLE, &Liveness::Stuck { shard }),
-    }
+    let liveness = watch.liveness();
+    json(if liveness == Liveness::Alive { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, &liveness)
 }
 
 async fn ready(State(watch): State<Watch>) -> Response {
@@ -196,15 +208,28 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_that_stands_still_is_named() {
+    fn a_thread_that_stands_still_is_named() {
         let old = SHARD_TIMEOUT_MS + 100_001;
-        assert_eq!(watch(&[(0, Health::default()), (99_000, Health::default())]).stuck_shard(), None);
-        assert_eq!(watch(&[(0, Health::default()), (old, Health::default())]).stuck_shard(), Some(1));
+        let liveness = |ages_ms: [u64; 3]| watch(&ages_ms.map(|age_ms| (age_ms, Health::default()))).liveness();
+        assert_eq!(liveness([0, 99_000, 0]), Liveness::Alive);
+        assert_eq!(liveness([0, old, 0]), Liveness::Stuck { shard: 1 });
+        let of_control = serde_json::to_string(&liveness([0, 0, old])).unwrap();
+        assert_eq!(of_control, r#"{"status":"stuck","thread":"control"}"#);
+    }
+
+    #[test]
+    fn a_controller_is_ready_once_it_leads() {
+        let running = (0, Health { phase: Phase::Running, ..Health::default() });
+        for (is_inactive, name) in [(true, "inactive"), (false, "running")] {
+            let status = watch(&[running, (0, Health { is_inactive, ..Health::default() })]).status();
+            assert_eq!((status.name(), status.is_ready()), (name, !is_inactive));
+        }
     }
 
     #[test]
     fn a_node_is_ready_between_its_start_and_its_stop() {
-        let health = |phase, is_fenced, unopened_logs| (0, Health { phase, is_fenced, unopened_logs });
+        let health =
+            |phase, is_fenced, unopened_logs| (0, Health { phase, is_fenced, is_inactive: false, unopened_logs });
         for (first, second, number, name, is_ready) in [
             (health(Phase::Starting, false, 0), 0, 1, "starting", false),
             (health(Phase::Starting, false, 0), 3, 2, "opening logs", false),

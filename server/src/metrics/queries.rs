@@ -1,4 +1,4 @@
-//! Queries from the admin plane to the shards of a node, for their health and their counters.
+//! Queries from the admin plane to the shards and the control thread of a node, for their health and their counters.
 //!
 //! A shard polls for queries, so sending one wakes no thread. Each query carries a callback for its result. The
 //! callback runs on the shard's thread and must only pass the result on.
@@ -40,18 +40,20 @@ pub enum Phase {
     Stopping,
 }
 
-/// The health of one shard.
+/// The health of one shard, or of the control thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Health {
     /// Only shard 0 knows the phase.
     pub phase: Phase,
     /// The controllers have fenced this broker, or it is not registered.
     pub is_fenced: bool,
+    /// The node is only a controller, and does not lead or cannot write. Only the control thread knows this.
+    pub is_inactive: bool,
     /// Logs that the shard has still to open, or to recover.
     pub unopened_logs: usize,
 }
 
-/// Sends queries to the shards of one node.
+/// Sends queries to the shards of one node, and to its control thread.
 #[derive(Clone, Debug)]
 pub struct MetricsClient(Vec<SyncSender<MetricsQuery>>);
 
@@ -75,10 +77,10 @@ pub struct MetricsInbox {
     pushes: SyncSender<ClientPush>,
 }
 
-/// Creates the channels between the admin plane and a node with `shards` shards.
+/// Creates the channels between the admin plane and a node with `shards` shards and a control thread.
 #[must_use]
 pub fn queries(shards: usize) -> (MetricsClient, Receiver<ClientPush>, Arc<MetricsInbox>) {
-    let (senders, queries) = (0..shards).map(|_| sync_channel(METRICS_QUERIES_MAX)).unzip::<_, _, Vec<_>, Vec<_>>();
+    let (senders, queries) = (0..=shards).map(|_| sync_channel(METRICS_QUERIES_MAX)).unzip::<_, _, Vec<_>, Vec<_>>();
     let (pushes, pushed) = sync_channel(TELEMETRY_PUSHES_MAX);
     let receivers = queries.into_iter().map(|one| Mutex::new(Some(one))).collect();
     (MetricsClient(senders), pushed, Arc::new(MetricsInbox { receivers, pushes }))
@@ -87,7 +89,13 @@ pub fn queries(shards: usize) -> (MetricsClient, Receiver<ClientPush>, Arc<Metri
 impl MetricsClient {
     #[must_use]
     pub fn shards(&self) -> usize {
-        self.0.len()
+        self.0.len() - 1
+    }
+
+    /// The index by which the control thread is asked. It follows those of the shards.
+    #[must_use]
+    pub fn control(&self) -> usize {
+        self.shards()
     }
 
     /// Sends a query to a shard. Returns false if the shard has ended or its queue is full.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use corelane_core::base::TopicId;
+use corelane_core::base::{LeaderEpoch, NodeId, Offset, TopicId};
 use corelane_core::group::GroupProgress;
 use hdrhistogram::Histogram;
 
@@ -47,6 +47,31 @@ pub struct ShardReport {
     pub catalog: Arc<Catalog>,
     /// The data directories. Only shard 0 reports them.
     pub directories: Vec<DirectoryReport>,
+    /// The node's own controller, if it has one. Only the control thread reports it.
+    pub controller: Option<ControllerReport>,
+}
+
+/// The state of a controller and of its quorum. The counts are those since the start of the process.
+#[derive(Clone, Copy, Debug)]
+pub struct ControllerReport {
+    /// This controller leads the quorum, and decides.
+    pub is_active: bool,
+    /// A sync of the metadata log has failed, so no change is accepted until a restart.
+    pub is_failed: bool,
+    pub leader: Option<NodeId>,
+    pub epoch: LeaderEpoch,
+    /// The end of the committed part of the metadata log.
+    pub high_watermark: Offset,
+    pub log_end: Offset,
+    /// The end of the records that the controller has applied to its committed image.
+    pub applied_end: Offset,
+    /// The nodes that fetch the metadata log and do not vote.
+    pub observers: usize,
+    /// Sessions of brokers that have run out.
+    pub timed_out_heartbeats: u64,
+    pub unclean_elections: u64,
+    /// Elections whose winner was an eligible leader replica outside the ISR.
+    pub elections_from_elr: u64,
 }
 
 #[derive(Clone, Debug)]

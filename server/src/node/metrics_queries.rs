@@ -1,4 +1,4 @@
-//! Answers the admin plane's queries on a shard.
+//! Answers the admin plane's queries on a shard, or on the control thread.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,9 +12,9 @@ use corelane_core::record::{BatchHeader, TimestampType};
 
 use crate::connection::table::Connections;
 use crate::metrics::queries::{Health, MetricsQuery};
-use crate::metrics::report::{DirectoryReport, ShardReport};
+use crate::metrics::report::{ControllerReport, DirectoryReport, ShardReport};
 use crate::services::Services;
-use crate::shard::topology::CONTROLLER_SHARD;
+use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::read::{self, ReadItem};
@@ -59,11 +59,14 @@ impl<S: ShardSys> Pauses<'_, S> {
 
 fn health<S: ShardSys>(services: &Services<S>) -> Health {
     let shard = &services.shard;
-    let node = shard.settings.config.node_id;
-    let is_fenced = shard.is_in_cluster() && shard.catalog().image.broker(node).is_none_or(|broker| broker.fenced);
+    let config = &shard.settings.config;
+    let can_be_fenced = config.is_broker && config.takes_members();
+    let is_fenced = can_be_fenced && shard.catalog().image.broker(config.node_id).is_none_or(|broker| broker.fenced);
     Health {
         phase: services.node.as_ref().map(|node| node.phase.get()).unwrap_or_default(),
         is_fenced,
+        is_inactive: !config.is_broker
+            && controller_report(services).is_some_and(|report| !report.is_active || report.is_failed),
         unopened_logs: shard.partitions.opening_count(),
     }
 }
@@ -86,7 +89,7 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         }
     }
     let mut directories = Vec::new();
-    if shard.sys.shard() == CONTROLLER_SHARD {
+    if shard.sys.shard() == FIRST_SHARD {
         for path in shard.settings.directories() {
             let space = shard.sys.disk_space(path.clone()).await.ok();
             directories.push(DirectoryReport { path: path.display().to_string(), space });
@@ -109,6 +112,29 @@ async fn report<S: ShardSys>(connections: &Connections<S>) -> Box<ShardReport> {
         groups,
         catalog: Arc::clone(&catalog),
         directories,
+        controller: controller_report(services),
+    })
+}
+
+/// The state of the node's controller, if it has one and this is the control thread.
+fn controller_report<S: ShardSys>(services: &Services<S>) -> Option<ControllerReport> {
+    let control = services.control.as_ref().filter(|_| services.shard.has_controller())?;
+    let status = control.quorum.status();
+    let counters = control.controller.get().map(|controller| controller.counters());
+    let is_active = status.is_leader && counters.is_some();
+    let counters = counters.unwrap_or_default();
+    Some(ControllerReport {
+        is_active,
+        is_failed: status.is_failed,
+        leader: status.leader,
+        epoch: status.epoch,
+        high_watermark: status.high_watermark,
+        log_end: status.log_end,
+        applied_end: status.applied.end_offset,
+        observers: status.observers,
+        timed_out_heartbeats: counters.timed_out_heartbeats,
+        unclean_elections: counters.unclean_elections,
+        elections_from_elr: counters.elections_from_elr,
     })
 }
 

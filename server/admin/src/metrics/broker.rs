@@ -1,4 +1,4 @@
-//! The broker as a whole: its state, shards, connections and disks.
+//! The node as a whole: its state, shards, connections and disks.
 
 use corelane_server::metrics::report::ShardReport;
 
@@ -9,7 +9,6 @@ use super::scrape::Reports;
 pub(super) fn write(page: &mut Page, reports: &Reports, broker_state: u8) {
     let shards = &reports.shards;
     page.metric(&n::INFO).add(&[("version", &env!("CARGO_PKG_VERSION"))], 1);
-    page.single(&n::BROKER_STATE, broker_state);
     page.single(&n::PROCESSOR_IDLE, reports.recent.idle_share);
     page.single(&n::HANDLER_IDLE, reports.recent.idle_share);
 
@@ -25,19 +24,20 @@ pub(super) fn write(page: &mut Page, reports: &Reports, broker_state: u8) {
         stalls.add(&[("shard", &shard)], report.activity.stalls);
     }
 
-    let listeners = shards.first().map_or(&[][..], |shard| &shard.catalog.broker.listeners);
+    page.single(&n::CONTROL_CPU_SECONDS, reports.control.activity.cpu_ns as f64 / 1e9);
+
+    let config = reports.config();
     let mut connections = page.metric(&n::CONNECTIONS);
-    for (shard, report) in shards.iter().enumerate() {
-        for (listener, count) in listeners.iter().zip(&report.connections) {
-            connections.add(&[("listener", &listener.name), ("networkProcessor", &shard)], count);
+    for (thread, report) in reports.threads().enumerate() {
+        for (index, (listener, count)) in config.listeners.iter().zip(&report.connections).enumerate() {
+            if config.is_controller_listener(index) == (thread == shards.len()) {
+                connections.add(&[("listener", &listener.name), ("networkProcessor", &thread)], count);
+            }
         }
     }
-    let sum = |count: fn(&ShardReport) -> usize| shards.iter().map(count).sum::<usize>();
-    page.single(&n::FETCH_SESSIONS, sum(|shard| shard.fetch_sessions));
-    let mut waiting = page.metric(&n::WAITING);
-    waiting.add(&[("delayedOperation", &"Fetch")], sum(|shard| shard.waiting_fetches));
-    let pending = |shard: &ShardReport| shard.partitions.iter().map(|partition| partition.pending_appends).sum();
-    waiting.add(&[("delayedOperation", &"Produce")], sum(pending));
+    if config.is_broker {
+        write_of_broker(page, shards, broker_state);
+    }
 
     let directories = || shards.iter().flat_map(|shard| &shard.directories);
     let mut size = page.metric(&n::DISK_BYTES);
@@ -52,4 +52,14 @@ pub(super) fn write(page: &mut Page, reports: &Reports, broker_state: u8) {
             usable.add(&[("directory", &directory.path)], space.usable_bytes);
         }
     }
+}
+
+fn write_of_broker(page: &mut Page, shards: &[ShardReport], broker_state: u8) {
+    page.single(&n::BROKER_STATE, broker_state);
+    let sum = |count: fn(&ShardReport) -> usize| shards.iter().map(count).sum::<usize>();
+    page.single(&n::FETCH_SESSIONS, sum(|shard| shard.fetch_sessions));
+    let mut waiting = page.metric(&n::WAITING);
+    waiting.add(&[("delayedOperation", &"Fetch")], sum(|shard| shard.waiting_fetches));
+    let pending = |shard: &ShardReport| shard.partitions.iter().map(|partition| partition.pending_appends).sum();
+    waiting.add(&[("delayedOperation", &"Produce")], sum(pending));
 }

@@ -2,6 +2,7 @@
 
 mod broker;
 mod cluster;
+mod controller;
 mod groups;
 mod names;
 mod page;
@@ -57,9 +58,7 @@ async fn metrics(State(metrics): State<Metrics>, Query(parameters): Query<Vec<(S
             ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
         }
         // A part of the shards would make every sum wrong.
-        Err(shard) => {
-            (StatusCode::SERVICE_UNAVAILABLE, format!("shard {shard} does not answer; try again\n")).into_response()
-        }
+        Err(silence) => (StatusCode::SERVICE_UNAVAILABLE, format!("{silence}; try again\n")).into_response(),
     }
 }
 
@@ -68,6 +67,10 @@ fn write(dialect: Dialect, reports: &Reports, broker_state: u8) -> String {
     broker::write(&mut page, reports, broker_state);
     process::write(&mut page);
     requests::write(&mut page, reports);
+    controller::write(&mut page, reports);
+    if !reports.config().is_broker {
+        return page.into_text();
+    }
     cluster::write(&mut page, reports);
     let topics = traffic::write(&mut page, reports);
     let partitions = partitions::write(&mut page, reports);

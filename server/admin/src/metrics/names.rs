@@ -100,8 +100,16 @@ metrics! {
         FENCED_BROKERS: Gauge "fencedbrokercount", "Registered brokers that do not serve.";
         PREFERRED_REPLICA_IMBALANCE: Gauge "preferredreplicaimbalancecount",
             "Partitions not led by their first replica.";
+        LAST_APPLIED_OFFSET: Gauge "lastappliedrecordoffset",
+            "Offset of the last metadata record that the controller has applied.";
+        LAST_COMMITTED_OFFSET: Gauge "lastcommittedrecordoffset", "Offset of the last committed metadata record.";
+        METADATA_ERRORS: Gauge "metadataerrorcount", "1 if a sync of the metadata log has failed.";
+        TIMED_OUT_HEARTBEATS: Gauge "timedoutbrokerheartbeatcount", "Times that the session of a broker ran out.";
     }
     ["kafka_controller_controllerstats_"] {
+        ELECTIONS_FROM_ELR: Counter "electionfromeligibleleaderreplicas_total"
+            | "electionfromeligibleleaderreplicaspersec",
+            "Times that an eligible leader replica became the leader.";
         UNCLEAN_ELECTIONS: Counter "uncleanleaderelections_total" | "uncleanleaderelectionspersec",
             "Times that a replica out of sync became the leader.";
     }
@@ -172,6 +180,7 @@ metrics! {
         RAFT_EPOCH: Gauge "current_epoch", "Epoch of the metadata log.";
         RAFT_HIGH_WATERMARK: Gauge "high_watermark", "The offset behind the last change of the metadata that counts.";
         RAFT_LOG_END: Gauge "log_end_offset", "The offset behind the last record of the metadata log.";
+        RAFT_OBSERVERS: Gauge "number_of_observers", "Nodes that fetch the metadata log and do not vote.";
     }
     ["kafka_"] {
         BROKERS: Gauge "brokers", "Brokers of the cluster.";
@@ -205,6 +214,7 @@ metrics! {
         INFO: Gauge "info", "1, with the version of the broker.";
         SHARD_CPU_SECONDS: Counter "shard_cpu_seconds_total",
             "CPU time of a shard that went into work, or into waiting without sleep (corelane.spin.us).";
+        CONTROL_CPU_SECONDS: Counter "control_cpu_seconds_total", "CPU time of the control thread.";
         SHARD_STALLS: Counter "shard_stalls_total", "Times that a shard looked at nothing new for 10 ms or longer.";
         STAGE_SECONDS: Histogram "request_stage_seconds", "Time that requests, or their records, spent in a stage.";
         SYNC_SECONDS: Histogram "sync_seconds", "Time that a sync of a log took.";

@@ -23,11 +23,15 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    pub(super) fn new(at: Instant, shards: &[ShardReport]) -> Self {
+    /// Adds up the times of all `threads`, and the work of those that are `serving` requests.
+    pub(super) fn new<'a>(
+        at: Instant,
+        threads: impl Iterator<Item = &'a ShardReport> + Clone,
+        serving: &[ShardReport],
+    ) -> Self {
         let mut times = Times::new();
-        let requests = shards.iter().flat_map(|shard| &shard.request_times).map(|it| (it.key.name(), &it.times));
-        for (name, more) in shards.iter().flat_map(|shard| &shard.stages).map(|(name, it)| (*name, it)).chain(requests)
-        {
+        let requests = threads.clone().flat_map(|thread| &thread.request_times).map(|it| (it.key.name(), &it.times));
+        for (name, more) in threads.flat_map(|thread| &thread.stages).map(|(name, it)| (*name, it)).chain(requests) {
             match times.get_mut(name) {
                 // All have the same bounds, so that this does not fail.
                 Some(known) => drop(known.add(more)),
@@ -35,7 +39,7 @@ impl Totals {
             }
         }
         let worked_ns = |shard: &ShardReport| shard.activity.cpu_ns.saturating_sub(shard.activity.spun_ns);
-        Self { at, worked_ns: shards.iter().map(worked_ns).sum(), shards: shards.len(), times }
+        Self { at, worked_ns: serving.iter().map(worked_ns).sum(), shards: serving.len(), times }
     }
 
     /// How long each stage, and requests of each API, took since the start.
@@ -62,7 +66,7 @@ pub(super) struct Window {
 
 impl Window {
     pub(super) fn new(start: Instant) -> Self {
-        Self { before: Totals::new(start, &[]), next: None }
+        Self { before: Totals::new(start, [].iter(), &[]), next: None }
     }
 
     /// The change since a minute ago, or since the last scrape before that.

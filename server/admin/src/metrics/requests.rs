@@ -13,7 +13,7 @@ const SYNC: &str = "sync";
 
 pub(super) fn write(page: &mut Page, reports: &Reports) {
     let mut counts: BTreeMap<(&str, usize), u64> = BTreeMap::new();
-    for request in reports.shards.iter().flat_map(|shard| &shard.requests) {
+    for request in reports.threads().flat_map(|thread| &thread.requests) {
         let mut add = |name, count| *counts.entry((name, request.version)).or_default() += count;
         add(request.key.name(), request.count);
         // As in Kafka, a Fetch counts a second time by who sent it.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use corelane_core::base::{Offset, PartitionIndex};
+use corelane_core::config::BrokerConfig;
 use corelane_core::limits::{LAGGING_PARTITIONS_MAX, REPORT_AGE_MS_MAX, SCRAPE_MS_MAX};
 use corelane_core::protocol::KafkaString;
 use corelane_server::metrics::PartitionKey;
@@ -18,20 +19,41 @@ use super::recent::{Recent, Times, Totals, Window};
 /// Age in seconds of the oldest record that a group has not read, by group and topic.
 pub(super) type LagSeconds = BTreeMap<(KafkaString, KafkaString), f64>;
 
-/// The reports of all shards.
+/// The reports of all shards and of the control thread.
 #[derive(Debug)]
 pub(super) struct Reports {
     pub(super) shards: Vec<ShardReport>,
+    pub(super) control: ShardReport,
     /// How long everything took, since the start and lately.
     pub(super) times: Times,
     pub(super) recent: Recent,
     pub(super) lag_seconds: LagSeconds,
 }
 
+impl Reports {
+    /// The reports of the shards, then that of the control thread.
+    pub(super) fn threads(&self) -> impl Iterator<Item = &ShardReport> {
+        self.shards.iter().chain([&self.control])
+    }
+
+    pub(super) fn config(&self) -> &BrokerConfig {
+        &self.control.catalog.broker
+    }
+}
+
 /// The state that is kept between scrapes.
 struct Kept {
     last: Option<(Instant, Arc<Reports>)>,
     window: Window,
+}
+
+/// The thread that does not answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NoAnswer {
+    #[error("shard {0} does not answer")]
+    Shard(usize),
+    #[error("the control thread does not answer")]
+    Control,
 }
 
 /// Queries the shards, and caches their reports.
@@ -46,8 +68,8 @@ impl Scraper {
         Self { client, kept: Mutex::new(Kept { last: None, window: Window::new(Instant::now()) }) }
     }
 
-    /// The shards' reports, which may be cached for a moment. The error is the index of a shard that does not answer.
-    pub(super) async fn reports(&self) -> Result<Arc<Reports>, usize> {
+    /// The shards' reports, which may be cached for a moment.
+    pub(super) async fn reports(&self) -> Result<Arc<Reports>, NoAnswer> {
         let mut kept = self.kept.lock().await;
         if let Some((at, reports)) = &kept.last
             && at.elapsed() < Duration::from_millis(REPORT_AGE_MS_MAX)
@@ -55,15 +77,18 @@ impl Scraper {
             return Ok(Arc::clone(reports));
         }
         let queries = (0..self.client.shards()).map(|shard| query_shard(&self.client, shard, MetricsQuery::Report));
+        let control = query_shard(&self.client, self.client.control(), MetricsQuery::Report);
         let mut shards = Vec::new();
         for report in queries.collect::<Vec<_>>() {
-            shards.push(*report.await?);
+            shards.push(*report.await.map_err(NoAnswer::Shard)?);
         }
-        let lag_seconds = self.lag_seconds(&shards).await?;
-        let totals = Totals::new(Instant::now(), &shards);
+        let control = *control.await.map_err(|_| NoAnswer::Control)?;
+        let lag_seconds = self.lag_seconds(&shards).await.map_err(NoAnswer::Shard)?;
+        let serving = if control.catalog.broker.is_broker { &shards[..] } else { std::slice::from_ref(&control) };
+        let totals = Totals::new(Instant::now(), shards.iter().chain([&control]), serving);
         let (times, recent) = (totals.times().clone(), kept.window.recent(&totals));
         kept.window.keep(totals);
-        let reports = Arc::new(Reports { shards, times, recent, lag_seconds });
+        let reports = Arc::new(Reports { shards, control, times, recent, lag_seconds });
         kept.last = Some((Instant::now(), Arc::clone(&reports)));
         Ok(reports)
     }
