@@ -79,7 +79,7 @@ impl Reader {
         let imbalance_ms = self.at_least("leader.imbalance.check.interval.seconds", 1).saturating_mul(1_000);
         ControllerConfig {
             listeners,
-            is_static: elements(self.text(VOTERS)).next().is_some(),
+            is_static: self.set.contains_key(VOTERS),
             session_timeout_ms: self.at_least("broker.session.timeout.ms", 1),
             idle_interval_ms: Some(self.at_least("metadata.max.idle.interval.ms", 0)).filter(|ms| *ms > 0),
             preferred_election_interval_ms: self.flag("auto.leader.rebalance.enable").then_some(imbalance_ms),

@@ -41,7 +41,7 @@ impl ClusterAccess {
         config: &BrokerConfig,
         read_file: impl Fn(&str) -> io::Result<Vec<u8>>,
     ) -> Result<Self, ConfigError> {
-        let Some(cluster) = &config.cluster else { return Ok(Self::default()) };
+        let cluster = &config.cluster;
         let open = |Access { security, credentials }: &Access| -> Result<NodeAccess, ConfigError> {
             let tls = security.protocol.has_tls().then(|| TlsConnector::open(security, &read_file)).transpose()?;
             Ok(NodeAccess { tls, credentials: credentials.clone() })
@@ -51,7 +51,7 @@ impl ClusterAccess {
 
     /// Reads the stores again. Open connections keep their sessions.
     pub(crate) async fn renew<S: Sys>(&mut self, sys: &S, config: &BrokerConfig) {
-        let Some(cluster) = &config.cluster else { return };
+        let cluster = &config.cluster;
         let security = config.with_renewed_stores(&cluster.controllers.security, &cluster.controller_listener);
         self.controllers.renew(sys, security).await;
         if let Some(security) = config.renewed_security(cluster.inter_broker_listener) {

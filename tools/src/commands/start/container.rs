@@ -82,11 +82,13 @@ impl Container {
         let directories = all(config);
         directories.iter().try_for_each(|directory| check_writable(directory))?;
         let configured = self.environment.cluster_id.as_deref();
-        let Some(mut cluster_id) = configured.or(config.cluster.as_ref().map(|_| CLUSTER_ID)).map(str::to_owned) else {
+        let Some(mut cluster_id) = configured.or(config.takes_members().then_some(CLUSTER_ID)).map(str::to_owned)
+        else {
             return Ok(());
         };
-        if self.environment.is_bitnami {
-            // In Bitnami's image, the id of a formatted directory overrides the variable.
+        // In Bitnami's image, the id of a formatted directory overrides the variable. A controller that began as a
+        // single node has chosen its id itself.
+        if self.environment.is_bitnami || (configured.is_none() && config.controller.is_some()) {
             let found = directories.iter().find_map(|directory| identity(directory).transpose()).transpose()?;
             cluster_id = found.map_or(cluster_id, |found| found.cluster_id);
         }

@@ -28,7 +28,8 @@ mod service;
 pub(crate) struct Start {
     #[command(flatten)]
     settings: BrokerSettings,
-    /// Cores to run on: a number of cores, or which ones, as 0,1 or 2-5. All that the process may use by default.
+    /// Cores to run on: a number of cores, or which ones, as 0,1 or 2-5. By default a broker takes all that the process
+    /// may use, and a node that is only a controller takes one.
     #[arg(long, value_name = "CORES", value_parser = Cores::parse)]
     cores: Option<Cores>,
     /// Number of shards, for tests and benchmarks. They are assigned to the cores round-robin. The default is one per
@@ -53,15 +54,16 @@ impl Start {
             container.prepare(&config)?;
         }
         if config.advertises_machine() {
-            const REMEDY: &str = "set advertised.listeners=PLAINTEXT://host:port";
+            let listener = if config.is_broker { "PLAINTEXT" } else { &config.cluster.controller_listener };
+            let remedy = format!("set advertised.listeners={listener}://host:port");
             let name = match host_name::canonical_host_name() {
                 Ok(name) => name,
-                Err(why) if config.cluster.is_some() => {
-                    return Err(Failure::new(format!("{why}: other brokers have to connect to this one; {REMEDY}")));
+                Err(why) if config.takes_members() => {
+                    return Err(Failure::new(format!("{why}: other brokers have to connect to this one; {remedy}")));
                 }
                 Err(why) => {
                     let message = format!(
-                        "{why}: clients are told localhost, which only those on this machine can connect to; {REMEDY}"
+                        "{why}: clients are told localhost, which only those on this machine can connect to; {remedy}"
                     );
                     notices.push(Notice { location: SettingSource::BuiltIn, message });
                     "localhost".to_owned()
@@ -95,6 +97,8 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
     let allowed = allowed_cores().map_err(|error| Failure::new(format!("the cores cannot be looked up: {error}")))?;
     let cores: Vec<usize> = match cores {
         Some(cores) => cores.choose(&allowed).map_err(|error| Failure::new(error.to_string()))?,
+        // Its work is on the control thread, and its shard holds no partitions.
+        None if !config.is_broker => allowed.into_iter().take(1).collect(),
         // A container's CPU quota may allow fewer cores than its affinity mask.
         None => allowed.into_iter().take(std::thread::available_parallelism().map_or(1, usize::from)).collect(),
     };
@@ -102,7 +106,7 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
     hang_up::stop_at_hang_up()?;
     // Start HTTP before the logs are opened, so that a long recovery does not look like a stuck broker.
     let (queries, web) = http::start(&config, cores.len())?;
-    let started = std::time::Instant::now();
+    let (started, is_broker) = (std::time::Instant::now(), config.is_broker);
     let announce = move |ready: Ready| {
         let listening = ready.listening.iter().map(|(name, addresses)| {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
@@ -111,8 +115,9 @@ fn serve(config: BrokerConfig, cores: Option<Cores>, shards: Option<u16>, log: L
         let listening: Vec<String> = listening.collect();
         let (partitions, ms) = (ready.partitions, started.elapsed().as_millis());
         let noun = if partitions == 1 { "partition" } else { "partitions" };
+        let serves = if is_broker { format!("{partitions} {noun}") } else { "active controller".to_owned() };
         // A closed output must not stop the broker.
-        let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {partitions} {noun}", listening.join(", "));
+        let _ = writeln!(std::io::stdout().lock(), "ready in {ms} ms: {}, {serves}", listening.join(", "));
         if let Some(web) = web {
             web.serve(&ready);
         }
