@@ -5,7 +5,7 @@ use std::io::BufRead;
 
 use clap::{ArgGroup, Parser};
 
-use super::Bootstrap;
+use super::BootstrapOrControllers;
 use crate::commands::acls::{
     AclsByResource, Entry, Resource, Resources, Rights, add, list, list_of, print, remove, to_add,
 };
@@ -19,7 +19,7 @@ use crate::support::output::line;
 #[command(group(ArgGroup::new("action").required(true).args(["list", "add", "remove"])))]
 pub(super) struct Acls {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapOrControllers,
     /// Print all ACLs, or those of the given resources.
     #[arg(long, conflicts_with_all = ["producer", "consumer", "allow_principal", "deny_principal"])]
     list: bool,

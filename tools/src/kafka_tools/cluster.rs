@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use super::Bootstrap;
+use super::{Bootstrap, BootstrapOrControllers};
 use crate::commands::cluster;
 use crate::support::failure::Failure;
 
@@ -17,13 +17,13 @@ pub(super) struct ClusterTool {
 #[derive(Debug, Subcommand)]
 enum ClusterAction {
     /// Print the cluster's id.
-    ClusterId(Bootstrap),
-    /// Print the brokers.
-    ListEndpoints(Bootstrap),
+    ClusterId(BootstrapOrControllers),
+    /// Print the brokers, or the controllers.
+    ListEndpoints(BootstrapOrControllers),
     /// Unregister a broker.
     Unregister {
         #[command(flatten)]
-        bootstrap: Bootstrap,
+        bootstrap: BootstrapOrControllers,
         /// The broker.
         #[arg(long, short)]
         id: i32,
@@ -59,7 +59,7 @@ impl BrokerApiVersions {
 #[command(max_term_width = 100)]
 pub(super) struct Features {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapOrControllers,
     #[command(subcommand)]
     action: FeaturesAction,
 }
@@ -83,7 +83,7 @@ impl Features {
 #[command(max_term_width = 100)]
 pub(super) struct MetadataQuorum {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapOrControllers,
     #[command(subcommand)]
     action: QuorumAction,
 }

@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Parser};
 use corelane_client::ErrorCode;
 
-use super::Bootstrap;
+use super::BootstrapOrControllers;
 use crate::commands::configs::{Changes, EntityArguments, alter, describe};
 use crate::support::failure::Failure;
 use crate::support::output::line;
@@ -14,7 +14,7 @@ use crate::support::output::line;
 #[command(group(ArgGroup::new("action").required(true).args(["describe", "alter"])))]
 pub(super) struct Configs {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapOrControllers,
     /// Print the dynamic settings.
     #[arg(long)]
     describe: bool,

@@ -69,6 +69,34 @@ impl Bootstrap {
     }
 }
 
+/// The cluster of a tool that also works through the controllers (KIP-919).
+#[derive(Args, Debug)]
+pub(crate) struct BootstrapOrControllers {
+    /// Bootstrap brokers, separated by commas.
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = Address::parse)]
+    #[arg(required_unless_present = "bootstrap_controller", conflicts_with = "bootstrap_controller")]
+    bootstrap_server: Vec<Address>,
+    /// Bootstrap controllers, separated by commas.
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = Address::parse)]
+    bootstrap_controller: Vec<Address>,
+    /// A file with settings of Kafka's clients. Unsupported ones are listed in a notice.
+    #[arg(long, value_name = "FILE", aliases = ["producer.config", "consumer.config"])]
+    command_config: Option<PathBuf>,
+}
+
+impl BootstrapOrControllers {
+    fn names_controllers(&self) -> bool {
+        !self.bootstrap_controller.is_empty()
+    }
+
+    fn admin(&self) -> Result<Admin, Failure> {
+        let addresses = if self.names_controllers() { &self.bootstrap_controller } else { &self.bootstrap_server };
+        let admin =
+            Bootstrap { bootstrap_server: addresses.clone(), command_config: self.command_config.clone() }.admin()?;
+        if self.names_controllers() { admin.through_controllers() } else { Ok(admin) }
+    }
+}
+
 /// A tool's name, and the function that runs it on a command line that starts with that name.
 type Tool = (&'static str, fn(Vec<OsString>) -> Result<Result<(), Failure>, clap::Error>);
 

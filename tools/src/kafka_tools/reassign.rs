@@ -12,8 +12,8 @@ use corelane_core::protocol::messages::ElectLeadersRequest;
 use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
 use serde::{Deserialize, Serialize};
 
-use super::Bootstrap;
 use super::failure_style::{exception, words};
+use super::{Bootstrap, BootstrapOrControllers};
 use crate::commands::reassignment::throttle::{self, Move};
 use crate::commands::reassignment::{self, moving, stored};
 use crate::support::admin::{Admin, CHANGE_TIMEOUT_MS, TopicPartition, by_topic, numbers};
@@ -27,7 +27,7 @@ use crate::support::output::line;
 #[command(group(ArgGroup::new("action").required(true).args(["generate", "execute", "verify", "list", "cancel"])))]
 pub(super) struct Reassign {
     #[command(flatten)]
-    bootstrap: Bootstrap,
+    bootstrap: BootstrapOrControllers,
     /// Print a plan for --execute.
     #[arg(long, requires = "topics_to_move_json_file", requires = "broker_list")]
     generate: bool,
@@ -114,6 +114,11 @@ fn plan_partitions(plan: &Plan) -> Vec<TopicPartition> {
 
 impl Reassign {
     pub(super) fn run(&self) -> Result<(), Failure> {
+        let needs_brokers = !(self.list || (self.cancel && self.preserve_throttles));
+        if needs_brokers && self.bootstrap.names_controllers() {
+            return Err(Failure::new("--bootstrap-controller serves --list, and --cancel with --preserve-throttles")
+                .remedy("Use --bootstrap-server."));
+        }
         let admin = &mut self.bootstrap.admin()?;
         if self.list {
             return list(admin);

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use corelane_client::{AdminCall, Destination, ErrorCode, RequestError};
+use corelane_client::{Address, AdminCall, Destination, ErrorCode, RequestError};
 use corelane_core::base::{Monotonic, NodeId, Offset, PartitionIndex, Timestamp};
 use corelane_core::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use corelane_core::protocol::messages::metadata_request::MetadataRequestTopic;
 use corelane_core::protocol::messages::metadata_response::MetadataResponseTopic;
-use corelane_core::protocol::messages::{ListOffsetsRequest, MetadataRequest, MetadataResponse};
+use corelane_core::protocol::messages::{
+    DescribeClusterRequest, DescribeClusterResponse, ListOffsetsRequest, MetadataRequest, MetadataResponse,
+};
 use corelane_core::protocol::{KafkaString, Request};
 use corelane_perf::driver::Driver;
 
@@ -18,6 +20,9 @@ pub(crate) const CHANGE_TIMEOUT_MS: i32 = 30_000;
 /// Special timestamps of ListOffsets.
 pub(crate) const LATEST: i64 = -1;
 pub(crate) const EARLIEST: i64 = -2;
+/// The endpoint types of DescribeCluster.
+const BROKERS: i8 = 1;
+pub(crate) const CONTROLLERS: i8 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TopicPartition {
@@ -64,13 +69,46 @@ pub(crate) struct FoundOffset {
 pub(crate) struct Admin {
     driver: Driver,
     timeout_ms: u64,
+    /// The active controller, if this client talks to controllers and not to brokers (KIP-919).
+    controller: Option<NodeId>,
 }
 
 impl Admin {
     /// Retriable errors are retried until the client's request timeout has passed.
     pub(crate) fn new(driver: Driver) -> Self {
         let timeout_ms = driver.client.config().request_timeout_ms;
-        Self { driver, timeout_ms }
+        Self { driver, timeout_ms, controller: None }
+    }
+
+    /// Takes the bootstrap addresses for those of controllers, and sends further requests to the active one.
+    pub(crate) fn through_controllers(mut self) -> Result<Self, Failure> {
+        let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..DescribeClusterRequest::default() };
+        let verdict = |response: &DescribeClusterResponse| match response.error_code {
+            ErrorCode::NONE if response.controller_id < NodeId(0) => ErrorCode::NOT_CONTROLLER,
+            code => code,
+        };
+        let response = self.call_until(Destination::Any, request, i16::MAX, verdict)?;
+        match verdict(&response) {
+            ErrorCode::NONE => {}
+            ErrorCode::MISMATCHED_ENDPOINT_TYPE => {
+                return Err(Failure::new("--bootstrap-controller names a broker")
+                    .remedy("Name the listener of a controller, or use --bootstrap-server."));
+            }
+            code => {
+                let message = response.error_message.as_deref().unwrap_or(code.message());
+                return Err(Failure::new(format!("{code}: {message}")).refused(code, message));
+            }
+        }
+        for node in &response.brokers {
+            let address = Address { host: node.host.to_string(), port: u16::try_from(node.port).unwrap_or_default() };
+            self.driver.client.learn_broker(node.broker_id, address);
+        }
+        Ok(Self { controller: Some(response.controller_id), ..self })
+    }
+
+    /// The kind of nodes that this client talks to, as DescribeCluster names it.
+    pub(crate) fn endpoint_type(&self) -> i8 {
+        if self.controller.is_some() { CONTROLLERS } else { BROKERS }
     }
 
     fn deadline(&self) -> Monotonic {
@@ -103,6 +141,10 @@ impl Admin {
         version_max: i16,
         verdict: fn(&R::Response) -> ErrorCode,
     ) -> Result<R::Response, RequestError> {
+        let destination = match (destination, self.controller) {
+            (Destination::Any | Destination::Controller, Some(active)) => Destination::Node(active),
+            (destination, _) => destination,
+        };
         let call = AdminCall::new(destination, request, self.deadline(), verdict).version_max(version_max);
         self.driver.settle(call.timeout_ms(self.timeout_ms))
     }
@@ -110,6 +152,9 @@ impl Admin {
     /// Fetches the metadata of the named topics, or of all, sorted by name. The client also learns all brokers'
     /// addresses.
     pub(crate) fn metadata(&mut self, names: Option<&[String]>) -> Result<MetadataResponse, Failure> {
+        if self.controller.is_some() {
+            return Err(Failure::new("controllers do not list topics").remedy("Use --bootstrap-server."));
+        }
         let wanted = |name: &String| MetadataRequestTopic {
             name: Some(KafkaString::copied(name)),
             ..MetadataRequestTopic::default()
@@ -144,9 +189,11 @@ impl Admin {
         Ok(partitions)
     }
 
-    /// Ids of all brokers.
+    /// Ids of all brokers, or of all controllers if this client talks to those.
     pub(crate) fn brokers(&mut self) -> Result<Vec<NodeId>, Failure> {
-        self.metadata(Some(&[]))?;
+        if self.controller.is_none() {
+            self.metadata(Some(&[]))?;
+        }
         Ok(self.driver.client.cluster().brokers.keys().copied().collect())
     }
 

@@ -25,7 +25,7 @@ use serde::Serialize;
 
 use self::moves::{MoveArguments, MovesArguments, move_replicas, moves};
 use self::status::status;
-use crate::support::admin::Admin;
+use crate::support::admin::{Admin, CONTROLLERS};
 use crate::support::arguments::ClusterArguments;
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line, print_json, table};
@@ -145,7 +145,8 @@ fn refused(code: ErrorCode, message: Option<&KafkaString>) -> Result<(), Failure
 }
 
 fn describe_cluster(admin: &mut Admin) -> Result<DescribeClusterResponse, Failure> {
-    let mut response = admin.call(Destination::Any, DescribeClusterRequest::default())?;
+    let request = DescribeClusterRequest { endpoint_type: admin.endpoint_type(), ..DescribeClusterRequest::default() };
+    let mut response = admin.call(Destination::Any, request)?;
     refused(response.error_code, response.error_message.as_ref())?;
     response.brokers.sort_by_key(|broker| broker.broker_id);
     Ok(response)
@@ -228,8 +229,22 @@ pub(crate) fn cluster_id(admin: &mut Admin) -> Result<(), Failure> {
     line(format!("Cluster ID: {}", describe_cluster(admin)?.cluster_id))
 }
 
-/// Prints brokers, as `kafka-cluster.sh list-endpoints` does.
+/// Prints brokers or controllers, as `kafka-cluster.sh list-endpoints` does.
 pub(crate) fn list_endpoints(admin: &mut Admin) -> Result<(), Failure> {
+    if admin.endpoint_type() == CONTROLLERS {
+        let rows = describe_cluster(admin)?.brokers.into_iter().map(|node| {
+            let rack = node.rack.map_or_else(|| "null".to_owned(), |rack| rack.to_string());
+            vec![
+                node.broker_id.to_string(),
+                node.host.to_string(),
+                node.port.to_string(),
+                rack,
+                "controller".to_owned(),
+            ]
+        });
+        let header = ["ID", "HOST", "PORT", "RACK", "ENDPOINT_TYPE"];
+        return table(&header, &[10, 9, 10, 10, 15], &rows.collect::<Vec<_>>()).iter().try_for_each(line);
+    }
     let rows = describe_cluster(admin)?.brokers.into_iter().map(|broker| {
         let state = if broker.is_fenced { "fenced" } else { "unfenced" };
         vec![
