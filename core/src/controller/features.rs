@@ -1,11 +1,46 @@
 //! Turns requests to finalize feature levels (KIP-584) into metadata records.
+//!
+//! Clients and Kafka brokers change their behaviour by the finalized levels, so the controller finalizes only levels
+//! that Corelane serves. A log that Kafka wrote may have others. They stay until an operator turns them off.
 
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use super::min_isr::elr_start_records;
 use super::topics::Decision;
+use crate::config::BrokerConfig;
 use crate::metadata::{
-    GROUP_VERSION, METADATA_VERSION, METADATA_VERSION_WITH_ADDRESS_RANGES, MetadataImage, MetadataRecord,
-    TRANSACTION_VERSION, supported_features,
+    ELR_VERSION, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, KRAFT_VERSION_DYNAMIC, METADATA_VERSION,
+    METADATA_VERSION_LEVEL, METADATA_VERSION_LEVEL_MAX, METADATA_VERSION_WITH_ADDRESS_RANGES, MetadataImage,
+    MetadataRecord, SHARE_VERSION, STREAMS_VERSION, SupportedFeature, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL,
 };
 use crate::protocol::{ApiError, ErrorCode};
+
+/// The features that the controller can finalize, by name.
+const SERVED: [(&str, RangeInclusive<i16>); 5] = [
+    (ELR_VERSION, 0..=1),
+    (GROUP_VERSION, 0..=GROUP_VERSION_LEVEL),
+    (KRAFT_VERSION, 0..=KRAFT_VERSION_DYNAMIC),
+    (METADATA_VERSION, METADATA_VERSION_LEVEL..=METADATA_VERSION_LEVEL_MAX),
+    (TRANSACTION_VERSION, 0..=TRANSACTION_VERSION_LEVEL),
+];
+
+/// The levels that the controller can finalize, sorted by name.
+#[must_use]
+pub fn controller_features() -> Vec<SupportedFeature> {
+    let feature = |(name, levels): (&'static str, RangeInclusive<i16>)| SupportedFeature {
+        name: name.into(),
+        min_supported_version: *levels.start(),
+        max_supported_version: *levels.end(),
+    };
+    SERVED.into_iter().map(feature).collect()
+}
+
+/// The levels of a feature that the controller can finalize; `None` if the feature can only be off.
+#[must_use]
+pub fn served_levels(feature: &str) -> Option<RangeInclusive<i16>> {
+    SERVED.into_iter().find(|(name, _)| *name == feature).map(|(_, levels)| levels)
+}
 
 /// The direction in which a level may change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,23 +78,42 @@ pub struct FeatureUpdate {
 }
 
 /// Decides an UpdateFeatures request. The updates are atomic: if one is rejected, every answer carries the first error.
+///
+/// `config` is the configuration of the controller's node.
 #[must_use]
-pub fn update_features(image: &MetadataImage, updates: &[FeatureUpdate]) -> Decision<Result<(), ApiError>> {
-    if let Some(why) = updates.iter().find_map(|update| rejection_reason(image, update)) {
-        let message = format!("The update failed for all features since the following feature had an error: {why}");
+pub fn update_features(
+    image: &MetadataImage,
+    updates: &[FeatureUpdate],
+    config: &BrokerConfig,
+) -> Decision<Result<(), ApiError>> {
+    // The last update of a feature wins.
+    let wanted: BTreeMap<&str, &FeatureUpdate> = updates.iter().map(|update| (update.name.as_str(), update)).collect();
+    let rejected = wanted.values().find_map(|update| Some((update, rejection_reason(image, update, config)?)));
+    if let Some((FeatureUpdate { name, level, .. }, why)) = rejected {
+        let message = format!(
+            "The update failed for all features since the following feature had an error: Invalid update version \
+             {level} for feature {name}. {why}"
+        );
         let refused = Err(ApiError::new(ErrorCode::INVALID_UPDATE_VERSION, message));
         return Decision { records: Vec::new(), answers: vec![refused; updates.len()] };
     }
-    let changed = updates.iter().filter(|update| image.feature_level(&update.name) != update.level);
-    let record = |update: &FeatureUpdate| MetadataRecord::feature_level(&update.name, update.level);
-    Decision { records: changed.map(record).collect(), answers: vec![Ok(()); updates.len()] }
+    let starts_elr = wanted.get(ELR_VERSION).is_some_and(|update| update.level > 0);
+    let mut records = if starts_elr { elr_start_records(image, config) } else { Vec::new() };
+    // As in Kafka, a served level is recorded even if it is unchanged. `kraft.version` has no such record.
+    let recorded = wanted.values().filter(|update| {
+        let is_changed = image.feature_level(&update.name) != update.level;
+        update.name != KRAFT_VERSION && (is_changed || served_levels(&update.name).is_some())
+    });
+    records.extend(recorded.map(|update| MetadataRecord::feature_level(&update.name, update.level)));
+    Decision { records, answers: vec![Ok(()); updates.len()] }
 }
 
 /// Why a feature cannot have that level, in Kafka's words; `None` if it can.
-fn rejection_reason(image: &MetadataImage, update: &FeatureUpdate) -> Option<String> {
+fn rejection_reason(image: &MetadataImage, update: &FeatureUpdate, config: &BrokerConfig) -> Option<String> {
     let FeatureUpdate { name, level, upgrade_type } = update;
-    let current = image.feature_level(name);
-    let refused = |why: &str| Some(format!("Invalid update version {level} for feature {name}. {why}"));
+    let current = if name == KRAFT_VERSION { image.kraft_version } else { image.feature_level(name) };
+    let (node, served) = (config.node_id, served_levels(name));
+    let refused = |why: &str| Some(why.to_owned());
     if *upgrade_type == UpgradeType::Unknown {
         return refused("The controller does not support the given upgrade type.");
     }
@@ -67,13 +121,13 @@ fn rejection_reason(image: &MetadataImage, update: &FeatureUpdate) -> Option<Str
         return refused("A feature version cannot be less than 0.");
     }
     if *level == current {
-        return None;
+        // A single node lets any name be turned off.
+        let is_known = served.is_some() || current > 0 || [SHARE_VERSION, STREAMS_VERSION].contains(&name.as_str());
+        return (!is_known && config.takes_members()).then(|| format!("Feature {name} not found."));
     }
-    // The one broker is the controller too.
-    let node = image.brokers.keys().next().copied().unwrap_or_default();
-    let Some(feature) = supported_features().into_iter().find(|feature| feature.name == name.as_str()) else {
+    if served.is_none() && *level > 0 {
         return refused(&format!("Local controller {node} does not support this feature."));
-    };
+    }
     if *level < current && *upgrade_type == UpgradeType::Upgrade {
         return refused(
             "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe \
@@ -86,17 +140,95 @@ fn rejection_reason(image: &MetadataImage, update: &FeatureUpdate) -> Option<Str
     if name == METADATA_VERSION && *level < current && current >= METADATA_VERSION_WITH_ADDRESS_RANGES {
         return refused("Refusing to perform the requested downgrade because it might delete metadata information.");
     }
-    let may_change = [METADATA_VERSION, TRANSACTION_VERSION, GROUP_VERSION].contains(&name.as_str());
-    if !may_change || !(feature.min_supported_version..=feature.max_supported_version).contains(level) {
-        let (min, max) = (feature.min_supported_version, feature.max_supported_version);
+    if let Some((min, max)) = served.filter(|levels| !levels.contains(level)).map(RangeInclusive::into_inner) {
         return refused(&format!("Local controller {node} only supports versions {min}-{max}, and is at {current}."));
     }
-    None
+    match name.as_str() {
+        KRAFT_VERSION if *level < current => refused("Can't downgrade the version of this feature."),
+        KRAFT_VERSION => refused("This version of Corelane cannot turn a static quorum into a dynamic one."),
+        _ => unsupporting_node(image, update, config),
+    }
+}
+
+/// Names the first registered node that cannot run the level. Fenced brokers count, because they may return.
+fn unsupporting_node(image: &MetadataImage, update: &FeatureUpdate, config: &BrokerConfig) -> Option<String> {
+    let name = update.name.as_str();
+    let brokers = image.brokers.values().map(|broker| {
+        let feature = broker.features.iter().find(|feature| feature.name == name);
+        ("Broker", broker.broker_id, feature.map(|it| (it.min_supported_version, it.max_supported_version)))
+    });
+    // This controller's own registration may be from the software that ran here before.
+    let controllers = image.controllers().filter(|controller| controller.controller_id != config.node_id);
+    let controllers = controllers.map(|controller| {
+        let feature = controller.features.iter().find(|feature| feature.name == name);
+        ("Controller", controller.controller_id, feature.map(|it| (it.min_supported_version, it.max_supported_version)))
+    });
+    brokers.chain(controllers).find_map(|(role, id, levels)| match levels.unwrap_or_default() {
+        (min, max) if (min..=max).contains(&update.level) => None,
+        (_, 0) => Some(format!("{role} {id} does not support this feature.")),
+        (min, max) if min == max => Some(format!("{role} {id} only supports versions {min}")),
+        (min, max) => Some(format!("{role} {id} only supports versions {min}-{max}")),
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::NodeId;
+    use crate::controller::activation::tests::controller_config;
+    use crate::metadata::{BrokerRegistration, ConfigResource, ConfigResourceKind, apply};
+    use crate::protocol::records::RegisterControllerRecord;
+
+    /// The records of one update under controller 1, after `history`.
+    fn updated(history: &[MetadataRecord], update: FeatureUpdate) -> Result<Vec<MetadataRecord>, String> {
+        let mut image = MetadataImage::default();
+        image.kraft_version = 1;
+        history.iter().for_each(|record| apply(&mut image, record).unwrap());
+        let decision = update_features(&image, &[update], &controller_config("min.insync.replicas=2"));
+        decision.answers[0].clone().map(|()| decision.records).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn every_other_node_must_support_the_level() {
+        let broker = |features| BrokerRegistration { broker_id: NodeId(2), features, ..Default::default() }.into();
+        let controller = |id| RegisterControllerRecord { controller_id: NodeId(id), ..Default::default() }.into();
+        let raise = |node: MetadataRecord| updated(&[node], feature_update(METADATA_VERSION, 33, 1));
+        assert!(raise(broker(controller_features())).is_ok() && raise(controller(1)).is_ok());
+        let older =
+            SupportedFeature { name: METADATA_VERSION.into(), min_supported_version: 7, max_supported_version: 30 };
+        assert!(raise(broker(vec![older])).unwrap_err().ends_with("Broker 2 only supports versions 7-30"));
+        assert!(raise(controller(3)).unwrap_err().ends_with("Controller 3 does not support this feature."));
+    }
+
+    #[test]
+    fn a_feature_that_is_not_served_can_only_be_turned_off() {
+        let share = |level| MetadataRecord::feature_level(SHARE_VERSION, level);
+        assert!(updated(&[], feature_update(SHARE_VERSION, 1, 1)).is_err());
+        assert!(updated(&[share(2)], feature_update(SHARE_VERSION, 1, 2)).is_err());
+        assert_eq!(updated(&[share(1)], feature_update(SHARE_VERSION, 1, 1)), Ok(Vec::new()));
+        assert_eq!(updated(&[share(2)], feature_update(SHARE_VERSION, 0, 2)), Ok(vec![share(0)]));
+    }
+
+    #[test]
+    fn the_quorum_keeps_its_protocol() {
+        assert_eq!(updated(&[], feature_update(KRAFT_VERSION, 1, 1)), Ok(Vec::new()));
+        assert!(updated(&[], feature_update(KRAFT_VERSION, 0, 2)).is_err());
+        assert!(updated(&[], feature_update(KRAFT_VERSION, 2, 1)).is_err());
+    }
+
+    #[test]
+    fn eligible_leaders_begin_with_one_minimum_for_all_brokers() {
+        let minimum = |node: &str, value| {
+            let resource = ConfigResource { kind: ConfigResourceKind::BROKER, name: node.to_owned() };
+            MetadataRecord::config(&resource, "min.insync.replicas", value)
+        };
+        let elr = |level| MetadataRecord::feature_level(ELR_VERSION, level);
+        let on = || feature_update(ELR_VERSION, 1, 1);
+        let expected = vec![minimum("", Some("2")), minimum("7", None), elr(1)];
+        assert_eq!(updated(&[minimum("7", Some("3"))], on()), Ok(expected));
+        assert_eq!(updated(&[minimum("", Some("3"))], on()), Ok(vec![elr(1)]));
+        assert_eq!(updated(&[elr(1)], feature_update(ELR_VERSION, 0, 2)), Ok(vec![elr(0)]));
+    }
 
     fn feature_update(name: &str, level: i16, upgrade_type: i8) -> FeatureUpdate {
         FeatureUpdate { name: name.to_owned(), level, upgrade_type: UpgradeType::from_number(upgrade_type) }
@@ -108,7 +240,8 @@ mod tests {
         let mut image = MetadataImage::default();
         image.features = features;
         let level = |update: FeatureUpdate| {
-            let Decision { records, answers } = update_features(&image, std::slice::from_ref(&update));
+            let Decision { records, answers } =
+                update_features(&image, std::slice::from_ref(&update), &BrokerConfig::default());
             let level = records.first().map(|record| match record {
                 MetadataRecord::FeatureLevel(feature) => feature.feature_level,
                 other => panic!("{other:?}"),
@@ -116,7 +249,7 @@ mod tests {
             answers[0].clone().map(|()| level)
         };
         assert_eq!(level(feature_update(TRANSACTION_VERSION, 2, 1)), Ok(Some(2)));
-        assert_eq!(level(feature_update(TRANSACTION_VERSION, 1, 1)), Ok(None));
+        assert_eq!(level(feature_update(TRANSACTION_VERSION, 1, 1)), Ok(Some(1)));
         assert_eq!(level(feature_update(TRANSACTION_VERSION, 0, 2)), Ok(Some(0)));
         assert_eq!(level(feature_update(TRANSACTION_VERSION, 0, 3)), Ok(Some(0)));
         for wrong in [
@@ -140,8 +273,11 @@ mod tests {
         {
             let mut image = MetadataImage::default();
             image.features = std::sync::Arc::new([(METADATA_VERSION.to_owned(), from)].into());
-            let decided =
-                update_features(&image, &[feature_update(METADATA_VERSION, to, if to > from { 1 } else { 3 })]);
+            let decided = update_features(
+                &image,
+                &[feature_update(METADATA_VERSION, to, if to > from { 1 } else { 3 })],
+                &BrokerConfig::default(),
+            );
             assert_eq!(decided.answers[0].is_ok(), is_allowed, "{from} to {to}");
         }
     }
@@ -152,6 +288,7 @@ mod tests {
         let Decision { records, answers } = update_features(
             &image,
             &[feature_update(TRANSACTION_VERSION, 2, 1), feature_update("sharp.version", 1, 1)],
+            &BrokerConfig::default(),
         );
         assert!(records.is_empty() && answers.iter().all(Result::is_err));
     }

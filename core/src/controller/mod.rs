@@ -1,21 +1,42 @@
 //! The decisions of the active controller: each reads an image and returns records and an answer.
 
 mod acls;
+mod activation;
+mod alter_partition;
+mod changes;
+mod cluster_control;
 mod configs;
+mod directories;
+mod elections;
 mod features;
+mod heartbeats;
+mod min_isr;
+mod only_broker;
+mod partition_change;
 mod placement;
+mod producer_ids;
 mod quotas;
+mod reassignment;
+mod registration;
+mod requests;
 mod scram;
+mod sessions;
 mod tokens;
 mod topics;
 
 pub use acls::{create_acls, delete_acls};
-pub use configs::{ConfigAlteration, ConfigOperation, alter_configs};
-pub use features::{FeatureUpdate, UpgradeType, update_features};
+pub use activation::{activation_records, controller_registration};
+pub use cluster_control::{ClusterControl, ElectionCounts};
+pub use configs::{ConfigAlteration, ConfigOperation, alter_configs, validate_new_topic};
+pub use features::{FeatureUpdate, UpgradeType, controller_features, served_levels, update_features};
 pub use quotas::{AlteredQuotas, alter_client_quotas};
+pub use requests::{Context, Request, Response, Sender};
 pub use scram::alter_scram_credentials;
 pub use tokens::{TokenChange, change_token};
 pub use topics::{
     CreatedTopic, Decision, NewPartitions, NewTopic, TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete,
     ValidateConfigs, auto_create_topics, create_partitions, create_topics, delete_topics,
 };
+
+#[cfg(test)]
+mod tests;

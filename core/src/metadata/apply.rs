@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use corelane_protocol::KafkaString;
-use corelane_protocol::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord};
+use corelane_protocol::records::{
+    BrokerRegistrationChangeRecord, PartitionChangeRecord, PartitionRecord, RegisterControllerRecord,
+};
 
 use super::broker::{METADATA_VERSION, METADATA_VERSION_WITH_ADDRESS_RANGES};
 use super::image::{
@@ -108,10 +110,12 @@ pub fn apply(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), A
         MetadataRecord::RemoveAccessControlEntry(entry) => {
             Arc::make_mut(&mut image.acls).remove(entry.id).ok_or(ApplyError::UnknownAcl(entry.id))?;
         }
-        MetadataRecord::RegisterController(_)
-        | MetadataRecord::UnregisterController(_)
-        | MetadataRecord::ZkMigrationState(_)
-        | MetadataRecord::NoOp(_) => {}
+        MetadataRecord::RegisterController(controller) => {
+            image.controllers.insert_cow(controller.controller_id, Arc::new(kept_controller(controller)));
+        }
+        // The id may be unknown, because the snapshots of earlier releases left controllers out.
+        MetadataRecord::UnregisterController(gone) => drop(image.controllers.remove_cow(&gone.controller_id)),
+        MetadataRecord::ZkMigrationState(_) | MetadataRecord::NoOp(_) => {}
         MetadataRecord::BeginTransaction(_) => {
             return Err(ApplyError::Transaction("a transaction begins in another"));
         }
@@ -131,6 +135,16 @@ fn kept(registration: &BrokerRegistration) -> BrokerRegistration {
     let endpoints = kept.end_points.iter_mut().flat_map(|endpoint| [&mut endpoint.name, &mut endpoint.host]);
     let features = kept.features.iter_mut().map(|feature| &mut feature.name);
     for text in endpoints.chain(features).chain(&mut kept.rack) {
+        *text = KafkaString::copied(text);
+    }
+    kept
+}
+
+/// A deep copy, as of a broker.
+fn kept_controller(registration: &RegisterControllerRecord) -> RegisterControllerRecord {
+    let mut kept = registration.clone();
+    let endpoints = kept.end_points.iter_mut().flat_map(|endpoint| [&mut endpoint.name, &mut endpoint.host]);
+    for text in endpoints.chain(kept.features.iter_mut().map(|feature| &mut feature.name)) {
         *text = KafkaString::copied(text);
     }
     kept
@@ -251,7 +265,32 @@ pub(super) fn partitions_with_elr(image: &MetadataImage, topic: &str) -> Vec<(To
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metadata::{decode_record, image_records};
     use crate::protocol::records::ClearElrRecord;
+
+    #[test]
+    fn a_controller_has_one_registration_until_it_is_unregistered() {
+        let controller = |id, run| RegisterControllerRecord {
+            controller_id: NodeId(id),
+            incarnation_id: Uuid([run; 16]),
+            ..Default::default()
+        };
+        let mut image = MetadataImage::default();
+        for registration in [controller(1, 1), controller(2, 1), controller(1, 2)] {
+            apply(&mut image, &registration.into()).unwrap();
+        }
+        assert!(image.controllers().eq(&[controller(1, 2), controller(2, 1)]));
+        let mut copy = MetadataImage::default();
+        image_records(&image).for_each(|record| apply(&mut copy, &record).unwrap());
+        assert_eq!(copy, image, "a snapshot has them");
+
+        // As Kafka 4.4.0 writes it for controller 1.
+        let unregistered = decode_record(bytes::Bytes::from_static(&[1, 29, 0, 0, 0, 0, 1, 0])).unwrap();
+        for _ in 0..2 {
+            apply(&mut image, &unregistered).unwrap();
+            assert!(image.controllers().eq(&[controller(2, 1)]));
+        }
+    }
 
     #[test]
     fn clearing_eligible_leaders_is_a_change_of_their_partitions() {

@@ -17,23 +17,24 @@ use crate::base::{PartitionIndex, TopicId};
 pub struct Touched {
     topics: BTreeMap<TopicId, BTreeSet<PartitionIndex>>,
     configs: BTreeSet<ConfigResource>,
-    has_others: bool,
+    /// Some record may have changed more than the position.
+    is_changed: bool,
 }
 
 impl Touched {
-    /// Notes a record that is stored as raw bytes.
-    pub(super) fn note_kept(&mut self) {
-        self.has_others = true;
+    /// Notes a change that no metadata record of a known type has made.
+    pub(super) fn note_other(&mut self) {
+        self.is_changed = true;
     }
 
-    /// Whether something changed that a comparison of images does not cover: SCRAM users, tokens, quotas or raw
-    /// records.
-    pub(super) fn has_others(&self) -> bool {
-        self.has_others
+    /// Whether the records have changed nothing but the position.
+    pub(crate) fn is_empty(&self) -> bool {
+        !self.is_changed
     }
 
     /// Notes a record that is about to be applied to `image`.
     pub fn note(&mut self, record: &MetadataRecord, image: &MetadataImage) {
+        self.is_changed |= !matches!(record, MetadataRecord::NoOp(_));
         match record {
             MetadataRecord::Topic(topic) => drop(self.topics.entry(topic.topic_id).or_default()),
             MetadataRecord::RemoveTopic(topic) => drop(self.topics.entry(topic.topic_id).or_default()),
@@ -47,20 +48,19 @@ impl Touched {
                 let kind = ConfigResourceKind(config.resource_type);
                 self.configs.insert(ConfigResource { kind, name: config.resource_name.to_string() });
             }
+            // Subscribers compare these themselves, or read them from the image when they need them.
             MetadataRecord::UserScramCredential(_)
             | MetadataRecord::RemoveUserScramCredential(_)
             | MetadataRecord::DelegationToken(_)
             | MetadataRecord::RemoveDelegationToken(_)
-            | MetadataRecord::ClientQuota(_) => self.has_others = true,
-            // Subscribers compare these themselves. Brokers, features and producer ids are few, and images share their
-            // ACLs until one changes.
-            MetadataRecord::RegisterBroker(_)
+            | MetadataRecord::ClientQuota(_)
+            | MetadataRecord::RegisterController(_)
+            | MetadataRecord::UnregisterController(_)
+            | MetadataRecord::RegisterBroker(_)
             | MetadataRecord::UnregisterBroker(_)
             | MetadataRecord::FenceBroker(_)
             | MetadataRecord::UnfenceBroker(_)
             | MetadataRecord::BrokerRegistrationChange(_)
-            | MetadataRecord::RegisterController(_)
-            | MetadataRecord::UnregisterController(_)
             | MetadataRecord::FeatureLevel(_)
             | MetadataRecord::ProducerIds(_)
             | MetadataRecord::AccessControlEntry(_)
@@ -75,7 +75,7 @@ impl Touched {
 
     /// Notes everything in an image, for example after a snapshot was loaded.
     pub fn note_all(&mut self, image: &MetadataImage) {
-        self.has_others = true;
+        self.is_changed = true;
         for topic in image.topics() {
             self.topics.entry(topic.id).or_default().extend(topic.partitions().map(|(index, _)| index));
         }
@@ -90,7 +90,7 @@ impl Touched {
             self.topics.entry(topic).or_default().append(&mut partitions);
         }
         self.configs.extend(later.configs);
-        self.has_others |= later.has_others;
+        self.is_changed |= later.is_changed;
     }
 
     fn partition(&mut self, topic: TopicId, index: PartitionIndex) {

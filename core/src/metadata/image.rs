@@ -13,7 +13,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use corelane_protocol::{KafkaString, records as schema};
 
-use super::kept::KeptKey;
 use super::scram::ScramKey;
 use super::shared_map::{SharedMap, SmallSharedMap};
 pub use crate::base::{BrokerEpoch, PartitionEpoch};
@@ -53,9 +52,8 @@ pub struct MetadataImage {
     pub(super) scram: SharedMap<ScramKey, ScramCredential>,
     /// Delegation tokens, by id.
     pub(super) tokens: SharedMap<KafkaString, Arc<schema::DelegationTokenRecord>>,
-    /// Raw records that this broker does not interpret, by subject.
-    pub(super) kept: SharedMap<KeptKey, Bytes>,
-    /// Records of unknown types, in their order.
+    pub(super) controllers: SharedMap<NodeId, Arc<schema::RegisterControllerRecord>>,
+    /// Records of unknown types, in their order. A snapshot writes them unchanged, so that none is lost.
     pub(super) unknown_records: Arc<Vec<Bytes>>,
 }
 
@@ -310,9 +308,9 @@ impl MetadataImage {
         all.map(|(_, settings)| settings)
     }
 
-    /// Raw records that this broker does not interpret, each with its frame.
+    /// The records of unknown types, each with its frame.
     pub fn kept_records(&self) -> impl Iterator<Item = &Bytes> {
-        self.kept.into_iter().map(|(_, value)| value).chain(&*self.unknown_records)
+        self.unknown_records.iter()
     }
 
     /// The finalized level of a feature, 0 if nobody raised it.
@@ -326,7 +324,17 @@ impl MetadataImage {
         self.brokers.get(&id)
     }
 
-    // The methods below change an unpublished image. Only `apply` calls them.
+    /// The registered controllers, by id. One that has left the quorum stays until it is unregistered.
+    pub fn controllers(&self) -> impl Iterator<Item = &schema::RegisterControllerRecord> {
+        self.controllers.into_iter().map(|(_, controller)| &**controller)
+    }
+
+    // The methods below change an unpublished image, while records are applied.
+
+    /// Stores a record of an unknown type. `value` includes the frame.
+    pub(crate) fn keep_unknown_record(&mut self, value: &[u8]) {
+        Arc::make_mut(&mut self.unknown_records).push(Bytes::copy_from_slice(value));
+    }
 
     pub(super) fn insert_topic(&mut self, id: TopicId, name: &str) {
         let name: Arc<str> = name.into();
@@ -398,7 +406,7 @@ impl PartialEq for MetadataImage {
             && self.other_configs == other.other_configs
             && self.scram == other.scram
             && self.tokens == other.tokens
-            && self.kept == other.kept
+            && self.controllers == other.controllers
             && self.unknown_records == other.unknown_records
     }
 }

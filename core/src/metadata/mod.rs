@@ -1,8 +1,8 @@
-//! The cluster's metadata: its image, the log that stores it, and the decisions that change it.
+//! The cluster's metadata: its records, and the image that they build.
 //!
 //! The records and files are Kafka's own (KRaft), so its tools read our log and its brokers start on it. State moves in
-//! one direction: a decision reads an image and returns records, the records are appended and synced, and applying them
-//! gives the next image. There is no I/O here; the server performs the appends that [`MetadataLog`] returns.
+//! one direction: the controller reads an image and returns records, the quorum commits them, and applying them
+//! gives the next image. There is no I/O here; [`quorum`](crate::quorum) orders the appends, and the server does them.
 
 mod apply;
 mod batches;
@@ -10,11 +10,7 @@ mod broker;
 mod control;
 mod delta;
 mod features;
-mod follower;
 mod image;
-mod kept;
-mod metadata_log;
-mod quorum_state;
 mod quotas;
 mod record_codec;
 mod records;
@@ -29,26 +25,19 @@ mod usable_replicas;
 
 pub use apply::{ApplyError, apply};
 pub use batches::EncodeBatchError;
-pub(crate) use broker::METADATA_VERSION_WITH_ADDRESS_RANGES;
-pub use broker::{
-    METADATA_VERSION, METADATA_VERSION_LEVEL, ProducerIdBlock, StartingBroker, allocate_producer_ids,
-    bootstrap_records, formatted_records, register_broker,
-};
+pub(crate) use batches::{control_batch, data_batch};
+pub use broker::{METADATA_VERSION, METADATA_VERSION_LEVEL, ProducerIdBlock, bootstrap_records};
+pub(crate) use broker::{METADATA_VERSION_LEVEL_MAX, METADATA_VERSION_WITH_ADDRESS_RANGES};
 pub use control::{ControlRecord, ControlRecordError, KRAFT_VERSION_DYNAMIC, Voter, VoterEndpoint};
 pub use delta::{MetadataDelta, TopicChange, Touched};
 pub use features::{
-    GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL,
-    supported_features, unserved_groups,
-};
-pub use follower::{
-    Followed, FollowerIdentity, LogChange, METADATA_VERSIONS, MetadataFollower, MetadataRequest, cluster_features,
+    ELR_VERSION, GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, METADATA_VERSIONS, SHARE_VERSION, STREAMS_VERSION,
+    TRANSACTION_VERSION, TRANSACTION_VERSION_LEVEL, cluster_features, unserved_groups,
 };
 pub use image::{
     BrokerEpoch, BrokerRegistration, ConfigOverrides, ConfigResource, ConfigResourceKind, Endpoint, MetadataImage,
     MetadataPosition, Partition, PartitionEpoch, SupportedFeature, Topic, directory,
 };
-pub use metadata_log::{Append, LeadError, MetadataLog, NodeIdentity, ProposeError};
-pub use quorum_state::{QuorumState, QuorumStateError};
 pub use quotas::named_address;
 pub(crate) use quotas::quota_record;
 pub use record_codec::{MetadataRecordError, decode_record, encode_record};

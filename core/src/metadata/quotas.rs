@@ -22,9 +22,7 @@ impl MetadataImage {
 
 /// The records that set all quotas.
 pub(super) fn quota_records(quotas: &ClientQuotas) -> impl Iterator<Item = MetadataRecord> {
-    quotas
-        .iter()
-        .flat_map(|(entity, values)| values.iter().map(|(key, value)| quota_record(entity, key, Some(*value))))
+    quotas.iter().flat_map(|(entity, values)| values.iter().map(|(key, value)| quota_record(entity, key, Some(*value))))
 }
 
 /// The record that sets a quota, or with `None` removes it.

@@ -40,7 +40,7 @@ pub fn decode_record(value: Bytes) -> Result<MetadataRecord, MetadataRecordError
 }
 
 /// Reads the frame of a record: its type and version.
-pub(super) fn read_frame(reader: &mut Reader) -> Result<(u32, i16), MetadataRecordError> {
+fn read_frame(reader: &mut Reader) -> Result<(u32, i16), MetadataRecordError> {
     let field = |reader: &mut Reader| reader.unsigned_varint().map_err(|e| MetadataRecordError::Malformed("frame", e));
     let frame_version = field(reader)?;
     if frame_version != FRAME_VERSION {
@@ -64,6 +64,8 @@ pub fn encode_record(record: &MetadataRecord) -> Result<Bytes, EncodeError> {
         MetadataRecord::BrokerRegistrationChange(change) if change.cordoned_log_dirs.is_some() => 3,
         MetadataRecord::BrokerRegistrationChange(change) if !change.log_dirs.is_empty() => 2,
         MetadataRecord::BrokerRegistrationChange(change) if change.in_controlled_shutdown != 0 => 1,
+        // The list of a broker whose last directory has failed is empty.
+        MetadataRecord::BrokerRegistrationChange(change) if change.fenced == 0 => 2,
         _ => 0,
     })
 }

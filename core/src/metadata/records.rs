@@ -90,7 +90,7 @@ metadata_records! {
     RemoveUserScramCredential(RemoveUserScramCredentialRecord);
     /// A client, or several, have this quota, or no longer have it.
     ClientQuota(ClientQuotaRecord);
-    /// A controller registered. The image does not use this.
+    /// A controller registered, or came back as another process.
     RegisterController(RegisterControllerRecord);
     /// A controller left for good (Kafka 4.4).
     UnregisterController(UnregisterControllerRecord);

@@ -7,7 +7,6 @@ use corelane_protocol::records::ProducerIdsRecord;
 use corelane_protocol::wire::EncodeError;
 
 use super::batches::{EncodeBatchError, control_batch, data_batch};
-use super::broker::bootstrap_records;
 use super::control::{ControlRecord, KRAFT_VERSION_DYNAMIC, Voter};
 use super::image::{BrokerEpoch, ConfigResource, ConfigResourceKind, MetadataImage};
 use super::quotas::quota_records;
@@ -37,8 +36,8 @@ pub fn encode_snapshot(
 ///
 /// # Errors
 /// None in practice.
-pub fn bootstrap_checkpoint(formatted: &[MetadataRecord], now: Timestamp) -> Result<Bytes, EncodeBatchError> {
-    let values = bootstrap_records().into_iter().chain(formatted.iter().cloned()).map(|record| encode_record(&record));
+pub fn bootstrap_checkpoint(records: &[MetadataRecord], now: Timestamp) -> Result<Bytes, EncodeBatchError> {
+    let values = records.iter().map(encode_record);
     encode(values, Timestamp(0), &[], now).map(|batches| batches.concat().into())
 }
 
@@ -67,6 +66,7 @@ pub fn last_contained_timestamp(mut beginning: Bytes) -> Option<Timestamp> {
 pub fn image_records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> {
     let features = image.features.iter().map(|(name, level)| MetadataRecord::feature_level(name, *level));
     let brokers = image.brokers.values().map(|broker| MetadataRecord::RegisterBroker((**broker).clone()));
+    let controllers = image.controllers().map(|controller| controller.clone().into());
     let topics = image.topics().flat_map(|topic| {
         let id = topic.id;
         let partition = move |(index, partition): (PartitionIndex, &std::sync::Arc<_>)| {
@@ -92,7 +92,7 @@ pub fn image_records(image: &MetadataImage) -> impl Iterator<Item = MetadataReco
     let acls = image.acls.iter().map(|(id, acl)| acl.to_record(id).into());
     let quotas = quota_records(&image.quotas);
     let security = scram.chain(tokens).chain(acls).chain(quotas);
-    features.chain(brokers).chain(topics).chain(configs).chain(producer_ids).chain(security)
+    features.chain(brokers).chain(controllers).chain(topics).chain(configs).chain(producer_ids).chain(security)
 }
 
 fn encode(

@@ -3,14 +3,19 @@
 //! AlterConfigs replaces all settings of a resource, and IncrementalAlterConfigs (KIP-339) changes some. Checks run in
 //! Kafka's order. Only changed settings are validated individually, so one that another broker stored does not block
 //! the others.
+//!
+//! In Kafka the broker that receives the request validates broker settings, and the controller only stores them. Our
+//! brokers forward the request as it is, so the checks that hold for every broker are made here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::min_isr::{check_min_isr_change, clear_elr_records};
 use super::topics::{Decision, repeated, too_many_records};
 use crate::base::NodeId;
 use crate::config::{
-    BROKER, BrokerConfig, CLIENT_METRICS, ConfigType, Definition, GROUP, TOPIC, find, list_elements,
-    validate_broker_config, validate_group_configs, validate_topic_config, validate_topic_configs,
+    BROKER, BrokerConfig, CLIENT_METRICS, ConfigType, Definition, GROUP, InvalidBrokerConfig, InvalidTopicConfig,
+    TOPIC, find, list_elements, validate_broker_config, validate_group_configs, validate_topic_config,
+    validate_topic_configs,
 };
 use crate::limits::CONFIG_TEXT_BYTES_MAX;
 use crate::metadata::{
@@ -18,6 +23,10 @@ use crate::metadata::{
 };
 use crate::protocol::{ApiError, ErrorCode};
 use crate::telemetry::Subscription;
+
+/// Topic settings that only tune features which our controller keeps off: share groups and tiered storage. No broker
+/// acts on them, so a cluster may store them for its Kafka brokers.
+const WITHOUT_EFFECT: &[&str] = &["errors.deadletterqueue.group.enable", "remote.copy.lag.bytes", "remote.copy.lag.ms"];
 
 /// An operation on one setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +72,7 @@ pub struct ConfigAlteration<'a> {
 
 /// Decides a request to alter settings; one answer for each resource, in the order of the request.
 ///
-/// `broker` is the static configuration of this node, which is the only broker.
+/// `broker` is the configuration of the controller's node.
 pub fn alter_configs(
     image: &MetadataImage,
     wanted: &[ConfigAlteration<'_>],
@@ -82,6 +91,7 @@ pub fn alter_configs(
             Ok(())
         })
         .collect();
+    records.extend(clear_elr_records(image, &records));
     if let Some(error) = too_many_records(&records) {
         records.clear();
         answers.iter_mut().filter(|answer| answer.is_ok()).for_each(|answer| *answer = Err(error.clone()));
@@ -90,6 +100,16 @@ pub fn alter_configs(
         records.clear();
     }
     Decision { records, answers }
+}
+
+/// Checks the settings of a new topic. `broker` is the configuration of the controller's node.
+///
+/// # Errors
+/// A setting is invalid, two contradict each other, or a Corelane broker would break the promise of one.
+pub fn validate_new_topic(broker: &BrokerConfig, configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
+    configs.iter().try_for_each(|(name, value)| check_of_topic(broker, name, value))?;
+    let overrides = configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+    validate_topic_configs(broker, &overrides)
 }
 
 fn invalid_request(message: impl Into<String>) -> ApiError {
@@ -114,7 +134,7 @@ fn alter(
     if !without_value.is_empty() {
         return Err(invalid_request(format!("Null value not supported for : {}", without_value.join(", "))));
     }
-    check_resource(resource, broker.node_id)?;
+    check_resource(resource, broker)?;
     let none = ConfigOverrides::new();
     let present = image.config(resource).map_or(&none, |overrides| overrides);
     let mut changes: BTreeMap<&str, Option<String>> = BTreeMap::new();
@@ -123,12 +143,13 @@ fn alter(
     }
     for (name, operation) in operations {
         let old = present.get(*name).map(String::as_str);
-        let value = new_value(resource.kind, name, *operation, old, broker)?;
+        let value = new_value(resource, name, *operation, old, broker)?;
         if let Some(value) = &value {
             check(resource, name, value, broker)?;
         }
         changes.insert(name, value);
     }
+    changes.iter().try_for_each(|(name, value)| check_min_isr_change(image, resource, name, value.as_deref()))?;
     if matches!(
         resource.kind,
         ConfigResourceKind::CLIENT_METRICS | ConfigResourceKind::GROUP | ConfigResourceKind::TOPIC
@@ -151,20 +172,33 @@ fn alter(
         checked.map_err(invalid_config)?;
     }
     // Kafka validates the settings first, so an invalid one is the error even if the topic does not exist.
-    if resource.kind == ConfigResourceKind::TOPIC && image.topic(&resource.name).is_none() {
-        let message = format!("The topic '{}' does not exist.", resource.name);
-        return Err(ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
-    }
+    check_existence(image, resource, broker.node_id)?;
     // As in Kafka, a broker setting gets a record even if its value is unchanged. That makes the broker reload a
     // renewed certificate.
-    let is_renewed = |value: &Option<String>| resource.kind == ConfigResourceKind::BROKER && value.is_some();
-    let changed = changes.into_iter().filter(|(name, value)| is_renewed(value) || present.get(*name) != value.as_ref());
+    let is_renewed = resource.kind == ConfigResourceKind::BROKER;
+    let changed = changes.into_iter().filter(|(name, value)| is_renewed || present.get(*name) != value.as_ref());
     let record = |(name, value): (&str, Option<String>)| MetadataRecord::config(resource, name, value.as_deref());
     Ok(changed.map(record).collect())
 }
 
-fn check_resource(resource: &ConfigResource, node: NodeId) -> Result<(), ApiError> {
+fn check_existence(image: &MetadataImage, resource: &ConfigResource, controller: NodeId) -> Result<(), ApiError> {
     let name = &resource.name;
+    let is_registered = |id: NodeId| {
+        id == controller || image.broker(id).is_some() || image.controllers().any(|other| other.controller_id == id)
+    };
+    match (resource.kind, name.parse().map(NodeId)) {
+        (ConfigResourceKind::TOPIC, _) if image.topic(name).is_none() => {
+            Err(ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, format!("The topic '{name}' does not exist.")))
+        }
+        (ConfigResourceKind::BROKER, Ok(id)) if !is_registered(id) => {
+            Err(ApiError::new(ErrorCode::BROKER_ID_NOT_REGISTERED, format!("No node with id {id} found.")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_resource(resource: &ConfigResource, broker: &BrokerConfig) -> Result<(), ApiError> {
+    let (name, node) = (&resource.name, broker.node_id);
     match resource.kind {
         ConfigResourceKind::TOPIC if name.is_empty() => {
             Err(invalid_request("Default topic resources are not allowed."))
@@ -173,6 +207,11 @@ fn check_resource(resource: &ConfigResource, node: NodeId) -> Result<(), ApiErro
             check_topic_name(name).map_err(|error| ApiError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, error.to_string()))
         }
         ConfigResourceKind::BROKER if name.is_empty() || *name == node.to_string() => Ok(()),
+        ConfigResourceKind::BROKER if broker.takes_members() => match name.parse::<i32>() {
+            Ok(0..) => Ok(()),
+            Ok(_) => Err(invalid_request("Invalid negative broker ID.")),
+            Err(_) => Err(invalid_request("Unable to parse broker name as a base 10 number.")),
+        },
         ConfigResourceKind::BROKER if name.parse::<i32>().is_err() => {
             Err(invalid_request(format!("Node id must be an integer, but it is: {name}")))
         }
@@ -206,7 +245,7 @@ fn definition(kind: ConfigResourceKind, name: &str) -> Option<&'static Definitio
 
 /// The value that an operation results in; `None` is the default.
 fn new_value(
-    kind: ConfigResourceKind,
+    resource: &ConfigResource,
     name: &str,
     operation: ConfigOperation<'_>,
     old: Option<&str>,
@@ -222,6 +261,7 @@ fn new_value(
         }
         ConfigOperation::Append(elements) | ConfigOperation::Subtract(elements) => elements.unwrap_or_default(),
     };
+    let kind = resource.kind;
     let known = definition(kind, name);
     let list = known.filter(|definition| definition.kind == ConfigType::List).ok_or_else(|| {
         let verb = if matches!(operation, ConfigOperation::Append(_)) { "append" } else { "subtract" };
@@ -233,7 +273,11 @@ fn new_value(
     })?;
     // Without an override, the list starts from the broker's value or the default.
     let inherited = || list.inherits.iter().find_map(|name| broker.set(name)).or(list.default);
-    let own = if kind == ConfigResourceKind::BROKER { broker.value(name) } else { inherited() };
+    let own = match kind {
+        ConfigResourceKind::BROKER if concerns_other_nodes(resource, broker) => list.default,
+        ConfigResourceKind::BROKER => broker.value(name),
+        _ => inherited(),
+    };
     let mut result: Vec<&str> = list_elements(old.or(own).unwrap_or_default()).collect();
     match operation {
         ConfigOperation::Append(_) => {
@@ -258,15 +302,34 @@ fn check(resource: &ConfigResource, name: &str, value: &str, broker: &BrokerConf
     }
     match resource.kind {
         ConfigResourceKind::TOPIC => {
-            validate_topic_config(name, value).map_err(|error| invalid_config(error.to_string()))
+            check_of_topic(broker, name, value).map_err(|error| invalid_config(error.to_string()))
         }
         // `alter` validates these as a whole.
         ConfigResourceKind::CLIENT_METRICS | ConfigResourceKind::GROUP => Ok(()),
-        _ => {
-            let for_all = resource.name.is_empty();
-            validate_broker_config(broker, name, value, for_all).map_err(|error| invalid_request(error.to_string()))
-        }
+        _ => match validate_broker_config(broker, name, value, resource.name.is_empty()) {
+            // These depend on this node's software and file. Another node may be able to apply the setting.
+            Err(
+                InvalidBrokerConfig::NeedsRestart(_)
+                | InvalidBrokerConfig::DefaultOnly { .. }
+                | InvalidBrokerConfig::OutOfBounds { .. },
+            ) if !resource.name.is_empty() && concerns_other_nodes(resource, broker) => Ok(()),
+            checked => checked.map_err(|error| invalid_request(error.to_string())),
+        },
     }
+}
+
+fn check_of_topic(broker: &BrokerConfig, name: &str, value: &str) -> Result<(), InvalidTopicConfig> {
+    match validate_topic_config(name, value) {
+        Err(InvalidTopicConfig::DefaultOnly { .. }) if broker.takes_members() && WITHOUT_EFFECT.contains(&name) => {
+            Ok(())
+        }
+        checked => checked,
+    }
+}
+
+/// Whether the settings of a broker resource hold for a node other than the controller's.
+fn concerns_other_nodes(resource: &ConfigResource, broker: &BrokerConfig) -> bool {
+    broker.takes_members() && resource.name != broker.node_id.to_string()
 }
 
 #[cfg(test)]

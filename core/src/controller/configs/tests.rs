@@ -1,7 +1,9 @@
 use super::*;
 use crate::base::{PartitionIndex, Uuid};
 use crate::config::{Setting, SettingSource, describe_all_brokers};
-use crate::metadata::{Partition, apply};
+use crate::controller::activation::tests::controller_config;
+use crate::metadata::{BrokerRegistration, ELR_VERSION, Partition, apply};
+use crate::protocol::records::{ClearElrRecord, RegisterControllerRecord};
 
 const SET: fn(&str) -> ConfigOperation<'_> = |value| ConfigOperation::Set(Some(value));
 
@@ -191,4 +193,63 @@ fn what_is_set_at_run_time_is_stronger_than_the_file_and_weaker_than_the_topic()
     }
     let changed = fixed.with_dynamic(&ConfigOverrides::from([("num.partitions".to_owned(), "9".to_owned())]), &none);
     assert_eq!(changed.value("num.partitions"), Some("1"), "what cannot change at run time does not");
+}
+
+/// The records of one change under controller 1, with broker 2, controller 3, and ELR at that level.
+fn in_cluster(
+    elr: i16,
+    resource: &ConfigResource,
+    name: &str,
+    operation: ConfigOperation<'_>,
+) -> Result<Vec<MetadataRecord>, ErrorCode> {
+    let cluster = [
+        BrokerRegistration { broker_id: NodeId(2), ..Default::default() }.into(),
+        RegisterControllerRecord { controller_id: NodeId(3), ..Default::default() }.into(),
+        MetadataRecord::feature_level(ELR_VERSION, elr),
+    ];
+    let wanted = [alteration(resource.clone(), true, &[(name, operation)])];
+    let decision = alter_configs(&applied(&image(), &cluster), &wanted, false, &controller_config(""));
+    decision.answers[0].as_ref().map_err(|error| error.code)?;
+    Ok(decision.records)
+}
+
+#[test]
+fn every_registered_node_has_settings_of_its_own() {
+    let set = |node, name, value| {
+        in_cluster(0, &resource(ConfigResourceKind::BROKER, node), name, SET(value)).map(|records| records.len())
+    };
+    for node in ["", "1", "2", "3"] {
+        assert_eq!(set(node, "log.retention.ms", "5"), Ok(1), "{node}");
+        assert_eq!(set(node, "log.retention.ms", "x"), Err(ErrorCode::INVALID_REQUEST), "{node}");
+    }
+    assert_eq!(set("4", "log.retention.ms", "5"), Err(ErrorCode::BROKER_ID_NOT_REGISTERED));
+    assert_eq!(set("-4", "log.retention.ms", "5"), Err(ErrorCode::INVALID_REQUEST));
+    for (name, value) in [("cordoned.log.dirs", "/a"), ("listeners", "PLAINTEXT://:1")] {
+        assert_eq!(set("2", name, value), Ok(1), "a Kafka broker can change {name}");
+        assert_eq!(set("1", name, value), Err(ErrorCode::INVALID_REQUEST), "this node cannot change {name}");
+    }
+}
+
+#[test]
+fn a_cluster_stores_topic_settings_that_promise_nothing() {
+    let set = |name, value| in_cluster(0, &topic("orders"), name, SET(value)).is_ok();
+    assert!(set("remote.copy.lag.ms", "5") && !set("remote.copy.lag.ms", "x"));
+    assert!(!set("remote.storage.enable", "true") && !set("max.decompressed.message.bytes", "5"));
+}
+
+#[test]
+fn eligible_leaders_need_one_minimum_and_are_cleared_when_it_changes() {
+    const NAME: &str = "min.insync.replicas";
+    let (all, one) = (resource(ConfigResourceKind::BROKER, ""), resource(ConfigResourceKind::BROKER, "2"));
+    for (resource, cleared) in [(&all, ""), (&topic("orders"), "orders")] {
+        let set = MetadataRecord::config(resource, NAME, Some("2"));
+        assert_eq!(in_cluster(0, resource, NAME, SET("2")), Ok(vec![set.clone()]));
+        let clear = ClearElrRecord { topic_name: cleared.into() }.into();
+        assert_eq!(in_cluster(1, resource, NAME, SET("2")), Ok(vec![set, clear]));
+    }
+    assert_eq!(in_cluster(1, &topic("orders"), NAME, ConfigOperation::Delete), Ok(Vec::new()));
+    for (resource, operation) in [(&all, ConfigOperation::Delete), (&one, ConfigOperation::Delete), (&one, SET("2"))] {
+        assert_eq!(in_cluster(0, resource, NAME, operation).map(|records| records.len()), Ok(1));
+        assert_eq!(in_cluster(1, resource, NAME, operation), Err(ErrorCode::INVALID_CONFIG));
+    }
 }

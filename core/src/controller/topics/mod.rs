@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use corelane_protocol::records::RemoveTopicRecord;
 
+use super::min_isr::clear_elr_records;
 use super::placement::Placement;
 use crate::base::{PartitionIndex, TopicId, Uuid};
 use crate::config::InvalidTopicConfig;
@@ -315,6 +316,7 @@ fn create_topic(
     };
     let mut records = vec![MetadataRecord::topic(topic.name, id)];
     records.extend(configs.into_iter().map(|(name, value)| MetadataRecord::config(&resource, name, Some(value))));
+    records.extend(clear_elr_records(image, &records));
     let partitions = (0..).zip(partitions);
     records.extend(partitions.map(|(index, new)| MetadataRecord::partition(id, PartitionIndex(index), new)));
     Ok((created, records))
@@ -378,7 +380,7 @@ fn assign_manually(image: &MetadataImage, assignments: &[(i32, Vec<i32>)]) -> Re
     let mut by_index = BTreeMap::new();
     let replicas = assignments.first().map(|(_, replicas)| replicas.len());
     for (index, nodes) in assignments {
-        let partition = placement.manual(nodes, replicas)?;
+        let partition = placement.manual(*index, nodes, replicas)?;
         if by_index.insert(*index, partition).is_some() {
             return Err(refuse(format!("Found multiple manual partition assignments for partition {index}")));
         }
@@ -433,7 +435,8 @@ fn grow_topic(
             return Err(ApiError::new(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         }
         Some(assignments) => {
-            assignments.iter().map(|nodes| placement.manual(nodes, Some(replicas))).collect::<Result<_, _>>()?
+            let assigned = (present..).zip(assignments);
+            assigned.map(|(index, nodes)| placement.manual(index, nodes, Some(replicas))).collect::<Result<_, _>>()?
         }
     };
     let partitions = (present..).zip(partitions);
@@ -456,7 +459,8 @@ fn requested_partitions(topic: &NewTopic<'_>, defaults: TopicDefaults) -> i64 {
 pub(super) fn too_many_records(records: &[MetadataRecord]) -> Option<ApiError> {
     (records.len() > METADATA_CHANGE_RECORDS_MAX).then(|| {
         let message = format!(
-            "the request makes {} metadata records, one for each topic, new partition and setting; at most {METADATA_CHANGE_RECORDS_MAX} are possible at once",
+            "the request makes {} metadata records, one for each topic, new partition and setting; at most \
+             {METADATA_CHANGE_RECORDS_MAX} are possible at once",
             records.len()
         );
         ApiError::new(ErrorCode::POLICY_VIOLATION, message)
