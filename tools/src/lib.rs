@@ -34,7 +34,7 @@ struct CommandLine {
 enum Command {
     /// Start a broker.
     Start(start::Start),
-    /// Prepare the data directories of a broker of a cluster.
+    /// Prepare the data directories of a broker or controller of a cluster.
     Format(format::Format),
     /// List, create, describe, change and delete topics.
     Topics(topics::Topics),

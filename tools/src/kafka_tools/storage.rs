@@ -9,13 +9,10 @@ use clap::{Args, Parser, Subcommand};
 use corelane_core::config::BrokerConfig;
 use corelane_core::log::MetaProperties;
 
-use crate::commands::format::{self, Directories, check_cluster_id, identity, random_id};
+use crate::commands::format::{self, Directories, NewCluster, check_cluster_id, identity, random_id};
 use crate::support::arguments::read_settings;
 use crate::support::failure::Failure;
 use crate::support::output::{line, note};
-
-/// The metadata version of the Kafka release that we imitate. It is only printed.
-const METADATA_VERSION: &str = "4.3-IV0";
 
 /// Inspect data directories, and format new ones.
 #[derive(Debug, Parser)]
@@ -50,24 +47,8 @@ struct Format {
     /// Succeed if a directory is already formatted.
     #[arg(long, short = 'g')]
     ignore_formatted: bool,
-    /// The node is a cluster of its own.
-    #[arg(long, short = 's', group = "quorum")]
-    standalone: bool,
-    /// Without effect: a single node is its only controller, and a broker of a cluster has none.
-    #[arg(long, short = 'N', group = "quorum")]
-    no_initial_controllers: bool,
-    /// The controllers, of which a single node is the only one: id@host:port:directory.
-    #[arg(long, short = 'I', value_name = "CONTROLLERS", group = "quorum")]
-    initial_controllers: Option<String>,
-    /// Without effect: the features are those of this release.
-    #[arg(long, short = 'r', value_name = "VERSION")]
-    release_version: Option<String>,
-    /// Without effect: the features are those of this release.
-    #[arg(long, short = 'f', value_name = "FEATURE=LEVEL")]
-    feature: Vec<String>,
-    /// A SCRAM user that exists from the first start: SCRAM-SHA-256=[name=alice,password=secret].
-    #[arg(long, short = 'S', value_name = "CREDENTIAL")]
-    add_scram: Vec<String>,
+    #[command(flatten)]
+    cluster: NewCluster,
 }
 
 impl Storage {
@@ -129,32 +110,28 @@ fn info(config: &BrokerConfig) -> Result<(), Failure> {
 impl Format {
     fn run(&self) -> Result<(), Failure> {
         check_cluster_id(&self.cluster_id, "kafka-storage.sh")?;
-        if self.release_version.is_some() || !self.feature.is_empty() {
-            note(
-                "kafka-storage: --release-version and --feature have no effect: the features are those of this release",
-            );
-        }
-        let config = read_config(&self.config)?;
-        if self.standalone && config.cluster.is_some() {
-            return Err(Failure::new("You can only use --standalone on a controller."));
-        }
-        let are_several = self.initial_controllers.as_ref().is_some_and(|all| all.contains(','));
-        if are_several && config.cluster.is_none() {
-            return Err(Failure::new("--initial-controllers: a single node is its only controller"));
-        }
+        let config = self.cluster.read(read_settings(&self.config)?)?;
         let mut directories = Directories::scan(&config, &self.cluster_id)?;
-        directories.add_users(&self.add_scram)?;
+        directories.choose_voters(&self.cluster)?;
+        match directories.choose_levels(&self.cluster) {
+            // Scripts that were written for a single Kafka node name the levels of its release.
+            Err(why) if !config.takes_members() => {
+                let why = why.to_string();
+                note(format!(
+                    "kafka-storage: --release-version and --feature have no effect: {}",
+                    why.lines().next().unwrap_or_default()
+                ));
+            }
+            chosen => chosen?,
+        }
+        directories.add_users(&self.cluster)?;
         directories.check_formatted(self.ignore_formatted)?;
         if directories.empty.is_empty() {
             return line("All of the log directories are already formatted.");
         }
         for directory in &directories.empty {
-            let kind = if *directory == Path::new(config.metadata_log_dir()) {
-                "metadata directory"
-            } else {
-                "data directory"
-            };
-            line(format!("Formatting {kind} {} with metadata.version {METADATA_VERSION}.", directory.display()))?;
+            let (kind, version) = (directories.kind_of(directory), directories.version_name());
+            line(format!("Formatting {kind} {} with metadata.version {version}.", directory.display()))?;
             directories.format(directory)?;
         }
         Ok(())

@@ -33,7 +33,7 @@ impl BrokerSettings {
     }
 
     /// All settings; later ones override earlier ones. Without a file, the broker listens on localhost only.
-    fn all(&self) -> Result<Vec<Setting>, Failure> {
+    pub(crate) fn all(&self) -> Result<Vec<Setting>, Failure> {
         let mut settings = match self.file()? {
             Some(settings) => settings,
             None => vec![

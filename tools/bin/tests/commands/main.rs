@@ -3,6 +3,7 @@
 mod administration;
 mod check;
 mod command_line;
+mod format;
 mod kafka_tools;
 mod log_dump;
 mod perf;

@@ -1,4 +1,10 @@
-//! `corelane format`: writes the cluster id and node id to a broker's data directories before it joins its cluster.
+//! `corelane format`: writes the cluster id and node id to a node's data directories before its first start.
+//!
+//! A controller's directory also gets the first feature levels, users and voters of its cluster. Options and files are
+//! those of `kafka-storage format`, so Kafka's nodes start on the result too.
+
+mod levels;
+mod voters;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -7,17 +13,17 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use corelane_core::base::{LeaderEpoch, Offset, Uuid};
-use corelane_core::config::BrokerConfig;
+use corelane_core::config::{BrokerConfig, Setting};
 use corelane_core::log::MetaProperties;
 use corelane_core::log::names::metadata_snapshot_name;
 use corelane_core::metadata::{
-    METADATA_TOPIC_NAME, MetadataRecord, NodeIdentity, VoterEndpoint, bootstrap_checkpoint, scram_record,
-    voters_snapshot,
+    METADATA_TOPIC_NAME, MetadataRecord, Voter, bootstrap_checkpoint, scram_record, voters_snapshot,
 };
 use corelane_core::security::sasl::NewUser;
 use corelane_perf::report::wall_clock;
 
-use crate::support::broker_settings::BrokerSettings;
+use self::levels::Levels;
+use crate::support::broker_settings::{BrokerSettings, refused};
 use crate::support::failure::Failure;
 use crate::support::output::{line, note};
 
@@ -38,12 +44,73 @@ pub(crate) struct Format {
     /// Skip directories that are already formatted.
     #[arg(long, short = 'g')]
     ignore_formatted: bool,
+    #[command(flatten)]
+    cluster: NewCluster,
+}
+
+/// The options that describe a new cluster. They act on a controller; a broker learns all this from its controller.
+#[derive(Args, Debug)]
+pub(crate) struct NewCluster {
+    /// This node is the only controller of a new cluster.
+    #[arg(long, short = 's', group = "quorum")]
+    standalone: bool,
+    /// The controllers of a new cluster, the same on each of them: id@host:port:directory,...
+    #[arg(long, short = 'I', value_name = "CONTROLLERS", group = "quorum")]
+    initial_controllers: Option<String>,
+    /// This node joins controllers that exist already. A broker needs no such option.
+    #[arg(long, short = 'N', group = "quorum")]
+    no_initial_controllers: bool,
+    /// The Kafka release whose metadata.version the cluster starts with; 4.3 by default.
+    #[arg(long, short = 'r', value_name = "VERSION")]
+    release_version: Option<String>,
+    /// The first level of a feature, if it is not to have its default; may be given several times.
+    #[arg(long, short = 'f', value_name = "FEATURE=LEVEL")]
+    feature: Vec<String>,
     /// A SCRAM user that exists from the first start: SCRAM-SHA-256=[name=alice,password=secret].
     #[arg(long, short = 'S', value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
-    /// Has no effect, since a broker hosts no controllers. Accepted for scripts that call Kafka's tool.
-    #[arg(long, short = 'N')]
-    no_initial_controllers: bool,
+}
+
+impl NewCluster {
+    /// Validates the settings of the node that is to be formatted.
+    pub(crate) fn read(&self, mut settings: Vec<Setting>) -> Result<BrokerConfig, Failure> {
+        let are_several = self.initial_controllers.as_ref().is_some_and(|all| all.contains(','));
+        voters::ignore_other_controllers(&mut settings, are_several);
+        // `corelane start` prints the notices.
+        let (config, _) = BrokerConfig::from_settings(&settings).map_err(|errors| refused(&errors))?;
+        if are_several && !config.takes_members() {
+            return Err(Failure::new("--initial-controllers: a single node is its only controller"));
+        }
+        Ok(config)
+    }
+
+    /// The voters that the options name; `None` if they leave the choice to the settings.
+    fn voters(&self, config: &BrokerConfig) -> Result<Option<Vec<Voter>>, Failure> {
+        let (has_controller, is_static) = (config.controller.is_some(), voters::is_static(config));
+        if is_static && (self.standalone || self.initial_controllers.is_some()) {
+            return Err(Failure::new(
+                "You cannot specify controller.quorum.voters and format the node with --initial-controllers or \
+                 --standalone.",
+            )
+            .remedy("For a dynamic quorum, set controller.quorum.bootstrap.servers instead of the voters."));
+        }
+        match &self.initial_controllers {
+            Some(list) => voters::parse(config, list).map(Some),
+            None if self.no_initial_controllers => Ok(Some(Vec::new())),
+            None if self.standalone && !has_controller => {
+                Err(Failure::new("You can only use --standalone on a controller."))
+            }
+            None if !self.standalone && has_controller && config.takes_members() && !is_static => Err(Failure::new(
+                "Because controller.quorum.voters is not set on this controller, you must specify one of the \
+                 following: --standalone, --initial-controllers, or --no-initial-controllers.",
+            )),
+            None => Ok(None),
+        }
+    }
+
+    fn chooses_metadata(&self) -> bool {
+        self.release_version.is_some() || !self.feature.is_empty() || !self.add_scram.is_empty()
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -59,13 +126,15 @@ impl Format {
         }
         let cluster_id = self.cluster_id.as_deref().unwrap_or_default();
         check_cluster_id(cluster_id, "corelane format")?;
-        // `corelane start` prints the notices.
-        let (config, _) = self.settings.read()?;
+        let config = self.cluster.read(self.settings.all()?)?;
         let mut directories = Directories::scan(&config, cluster_id)?;
-        directories.add_users(&self.add_scram)?;
-        if config.cluster.is_none() && config.log_dirs.len() == 1 && self.add_scram.is_empty() {
+        directories.choose_voters(&self.cluster)?;
+        directories.choose_levels(&self.cluster)?;
+        directories.add_users(&self.cluster)?;
+        if !config.takes_members() && config.log_dirs.len() == 1 && !self.cluster.chooses_metadata() {
             note(
-                "corelane: a single node needs no formatted directory; its first start makes one, with a new cluster id",
+                "corelane: a single node needs no formatted directory; its first start makes one, with a new cluster \
+                 id",
             );
         }
         directories.check_formatted(self.ignore_formatted)?;
@@ -88,15 +157,23 @@ pub(crate) struct Directories<'a> {
     pub(crate) formatted: Vec<PathBuf>,
     /// The others, which may not exist yet.
     pub(crate) empty: Vec<PathBuf>,
+    /// The first voters; none if the settings name them, or if they exist already.
+    voters: Vec<Voter>,
+    levels: Levels,
     /// The records that create the initial users.
     users: Vec<MetadataRecord>,
 }
 
 impl<'a> Directories<'a> {
     /// Finds the directories that are already formatted. The error texts are those of Kafka's tool.
+    ///
+    /// Unless other choices follow, a controller is the only voter of a cluster with the default levels.
     pub(crate) fn scan(config: &'a BrokerConfig, cluster_id: &'a str) -> Result<Self, Failure> {
         let (formatted, empty, users) = (Vec::new(), Vec::new(), Vec::new());
-        let mut directories = Self { config, cluster_id, formatted, empty, users };
+        let is_standalone = config.controller.is_some() && !voters::is_static(config);
+        let voters = if is_standalone { vec![voters::standalone(config)?] } else { Vec::new() };
+        let levels = Levels::default_for(config);
+        let mut directories = Self { config, cluster_id, formatted, empty, voters, levels, users };
         for directory in all(config) {
             match identity(&directory)? {
                 None => directories.empty.push(directory),
@@ -109,8 +186,50 @@ impl<'a> Directories<'a> {
         Ok(directories)
     }
 
+    /// Takes the voters that the cluster starts with.
+    pub(crate) fn choose_voters(&mut self, cluster: &NewCluster) -> Result<(), Failure> {
+        if let Some(voters) = cluster.voters(self.config)? {
+            self.voters = voters;
+        }
+        Ok(())
+    }
+
+    /// Takes the feature levels that the cluster starts with. After an error the defaults stay.
+    pub(crate) fn choose_levels(&mut self, cluster: &NewCluster) -> Result<(), Failure> {
+        let (release, is_dynamic) = (cluster.release_version.as_deref(), !voters::is_static(self.config));
+        self.levels = Levels::choose(self.config, release, &cluster.feature, is_dynamic)?;
+        Ok(())
+    }
+
+    /// Kafka's name of the chosen `metadata.version`.
+    pub(crate) fn version_name(&self) -> &'static str {
+        self.levels.version_name()
+    }
+
+    /// Kafka's description of a directory.
+    pub(crate) fn kind_of(&self, directory: &Path) -> &'static str {
+        if !self.has_metadata_log(directory) {
+            "data directory"
+        } else if self.voters.is_empty() || !self.config.takes_members() {
+            "metadata directory"
+        } else if self.own_voter().is_some() {
+            "dynamic metadata voter directory"
+        } else {
+            "dynamic metadata directory"
+        }
+    }
+
+    fn has_metadata_log(&self, directory: &Path) -> bool {
+        directory == Path::new(self.config.metadata_log_dir())
+    }
+
+    fn own_voter(&self) -> Option<&Voter> {
+        self.voters.iter().find(|voter| voter.id == self.config.node_id)
+    }
+
     /// Adds the SCRAM users that the cluster starts with.
-    pub(crate) fn add_users(&mut self, arguments: &[String]) -> Result<(), Failure> {
+    pub(crate) fn add_users(&mut self, cluster: &NewCluster) -> Result<(), Failure> {
+        let arguments = &cluster.add_scram;
         let mut known = BTreeSet::new();
         for argument in arguments {
             let failed = |why: &dyn std::fmt::Display| Failure::new(format!("--add-scram: {why}"));
@@ -120,7 +239,7 @@ impl<'a> Directories<'a> {
             }
             self.users.push(scram_record(&user.name, user.hash.number(), &user.credential));
         }
-        if !arguments.is_empty() && self.config.cluster.is_some() {
+        if !arguments.is_empty() && self.config.controller.is_none() {
             note("--add-scram has no effect on a broker of a cluster: give it when the controllers are formatted");
         }
         Ok(())
@@ -137,9 +256,9 @@ impl<'a> Directories<'a> {
         }
         if found.node_id != node_id {
             return Err(Failure::new(format!(
-                "Stored node id {} doesn't match previous node id {node_id} in {path}. If you moved your data, make sure \
-                 your configured node id matches. If you intend to create a new node, you should remove all data in your \
-                 data directories.",
+                "Stored node id {} doesn't match previous node id {node_id} in {path}. If you moved your data, make \
+                 sure your configured node id matches. If you intend to create a new node, you should remove all data \
+                 in your data directories.",
                 found.node_id
             )));
         }
@@ -161,24 +280,24 @@ impl<'a> Directories<'a> {
     /// Writes the files that Kafka's tool writes. `meta.properties` marks the directory as formatted, so it comes last.
     pub(crate) fn format(&self, directory: &Path) -> Result<(), Failure> {
         let node_id = self.config.node_id;
-        let directory_id = random_id()?;
+        let has_metadata_log = self.has_metadata_log(directory);
+        let directory_id = match self.own_voter().filter(|_| has_metadata_log) {
+            Some(voter) => voter.directory_id,
+            None => random_id()?,
+        };
         let now = wall_clock();
         let encoded = |error| Failure::new(format!("{error}"));
         let write = |directory: &Path, name: &str, content: &[u8]| {
             let written = write_durably(directory, name, content);
             written.map_err(|error| Failure::from(error).during(&directory.display().to_string()))
         };
-        if self.config.cluster.is_none() && directory == Path::new(self.config.metadata_log_dir()) {
-            // Without a voters record, Kafka never elects a controller. It replaces this address with its own when it
-            // starts, and a single Corelane node does not use it.
-            let controller =
-                VoterEndpoint { listener: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 };
-            let voter = NodeIdentity { id: node_id, directory_id, controller }.voter();
+        if has_metadata_log && !self.voters.is_empty() {
             let metadata = directory.join(format!("{METADATA_TOPIC_NAME}-0"));
             let snapshot = metadata_snapshot_name(Offset(0), LeaderEpoch(0));
-            write(&metadata, &snapshot, &voters_snapshot(&[voter], now).map_err(encoded)?)?;
+            write(&metadata, &snapshot, &voters_snapshot(&self.voters, now).map_err(encoded)?)?;
         }
-        write(directory, BOOTSTRAP, &bootstrap_checkpoint(&self.users, now).map_err(encoded)?)?;
+        let records = [self.levels.records(), self.users.clone()].concat();
+        write(directory, BOOTSTRAP, &bootstrap_checkpoint(&records, now).map_err(encoded)?)?;
         let cluster_id = self.cluster_id.to_owned();
         let meta = MetaProperties { cluster_id, node_id, directory_id: Some(directory_id) };
         write(directory, META_PROPERTIES, meta.to_text().as_bytes())
