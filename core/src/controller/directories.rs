@@ -1,0 +1,107 @@
+//! The log directories of brokers: failed ones, cordoned ones, and the directory of each replica (KIP-858).
+
+use std::collections::BTreeSet;
+
+use super::changes::{Cause, Changes};
+use super::heartbeats::unchanged;
+use super::requests::Context;
+use super::sessions::registered;
+use crate::base::{PartitionIndex, TopicId, Uuid};
+use crate::limits::METADATA_CHANGE_RECORDS_MAX;
+use crate::metadata::{BrokerRegistration, MetadataRecord, directory};
+use crate::protocol::ErrorCode;
+use crate::protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
+use crate::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
+use crate::protocol::records::BrokerRegistrationChangeRecord;
+
+/// Whether a replica in that directory of the broker can serve.
+pub(super) fn is_online(broker: &BrokerRegistration, id: Uuid) -> bool {
+    match id {
+        directory::LOST => false,
+        directory::MIGRATING | directory::UNASSIGNED => true,
+        _ => broker.log_dirs.is_empty() || broker.log_dirs.contains(&id),
+    }
+}
+
+/// Takes the broker out of the ISRs of the partitions in directories that have newly failed.
+///
+/// A record cannot say that no directory is left. A broker in that state stays registered with its directories, and
+/// each of its heartbeats comes here again.
+pub(super) fn take_offline(changes: &mut Changes<'_>, broker: &BrokerRegistration, reported: &[Uuid]) {
+    let reported: BTreeSet<&Uuid> = reported.iter().collect();
+    let (failed, mut log_dirs): (Vec<Uuid>, Vec<Uuid>) = broker.log_dirs.iter().partition(|id| reported.contains(id));
+    if failed.is_empty() {
+        return;
+    }
+    let cause = Cause::Leaves(broker.broker_id);
+    changes.revise(cause, |partition| partition.directories.iter().any(|id| failed.contains(id)));
+    // Kafka sorts ids as two signed numbers.
+    log_dirs.sort_unstable_by_key(|id| u128::from_be_bytes(id.0) ^ (1 << 127 | 1 << 63));
+    changes.push(BrokerRegistrationChangeRecord { log_dirs, ..unchanged(broker) });
+}
+
+/// Notes the directories that get no new partitions (KIP-1066).
+pub(super) fn cordon(changes: &mut Changes<'_>, broker: &BrokerRegistration, cordoned: Vec<Uuid>) {
+    let set = |ids: &Vec<Uuid>| ids.iter().copied().collect::<BTreeSet<_>>();
+    if broker.cordoned_log_dirs.as_ref().map(set) != Some(set(&cordoned)) {
+        changes.push(BrokerRegistrationChangeRecord { cordoned_log_dirs: Some(cordoned), ..unchanged(broker) });
+    }
+}
+
+/// Records where the broker keeps its replicas. A replica in an offline directory leaves the ISR.
+pub(super) fn assign_replicas(
+    context: &Context<'_>,
+    request: &AssignReplicasToDirsRequest,
+) -> (Vec<MetadataRecord>, AssignReplicasToDirsResponse) {
+    let Some(broker) = registered(context.image, request.broker_id, request.broker_epoch) else {
+        let error_code = ErrorCode::STALE_BROKER_EPOCH;
+        return (Vec::new(), AssignReplicasToDirsResponse { error_code, ..Default::default() });
+    };
+    let mut changes = Changes::new(context);
+    let mut directories = Vec::new();
+    for wanted in &request.directories {
+        let topics = wanted.topics.iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|partition| {
+                let partition_index = partition.partition_index;
+                let error_code = assign(&mut changes, broker, topic.topic_id, partition_index, wanted.id);
+                PartitionData { partition_index, error_code }
+            });
+            TopicData { topic_id: topic.topic_id, partitions: partitions.collect() }
+        });
+        directories.push(DirectoryData { id: wanted.id, topics: topics.collect() });
+    }
+    let mut offline = BTreeSet::new();
+    for topic in directories.iter().filter(|answer| !is_online(broker, answer.id)).flat_map(|answer| &answer.topics) {
+        let assigned = topic.partitions.iter().filter(|partition| partition.error_code.is_none());
+        offline.extend(assigned.map(|partition| (topic.topic_id, partition.partition_index)));
+    }
+    for (topic_id, index) in offline {
+        if let Some(topic) = context.image.topic_by_id(topic_id)
+            && let Some(partition) = changes.partition(topic, index)
+        {
+            changes.revise_one(topic, index, &partition, Cause::Leaves(broker.broker_id));
+        }
+    }
+    (changes.into_records(), AssignReplicasToDirsResponse { directories, ..Default::default() })
+}
+
+fn assign(
+    changes: &mut Changes<'_>,
+    broker: &BrokerRegistration,
+    topic_id: TopicId,
+    index: PartitionIndex,
+    directory: Uuid,
+) -> ErrorCode {
+    let Some(topic) = changes.image_before().topic_by_id(topic_id) else { return ErrorCode::UNKNOWN_TOPIC_ID };
+    let Some(partition) = changes.partition(topic, index) else { return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION };
+    if !partition.replicas.contains(&broker.broker_id) {
+        return ErrorCode::NOT_LEADER_OR_FOLLOWER;
+    }
+    if changes.record_count() >= METADATA_CHANGE_RECORDS_MAX {
+        return ErrorCode::POLICY_VIOLATION;
+    }
+    let mut change = changes.begin(topic, index, &partition);
+    change.directory = Some((broker.broker_id, directory));
+    changes.finish(change);
+    ErrorCode::NONE
+}

@@ -1,0 +1,220 @@
+//! Turns the targets for one partition into a record. Every change of a leader, an ISR or an assignment comes here.
+//!
+//! The steps and their order are Kafka's: end a reassignment that is complete, update the eligible leader replicas
+//! (ELR), elect, and write the fields that differ. The leader epoch is not a field. Applying a record raises it
+//! whenever the record names a leader.
+
+use super::changes::Cause;
+use super::directories::is_online;
+use crate::base::{NodeId, PartitionIndex, TopicId, Uuid};
+use crate::metadata::{MetadataImage, Partition, directory};
+use crate::protocol::records::PartitionChangeRecord;
+
+/// The recovery states of a leader. It is recovering after an unclean election, until it says otherwise (KIP-704).
+pub(super) const RECOVERED: i8 = 0;
+pub(super) const RECOVERING: i8 = 1;
+
+/// The leader of a record that leaves the leader and its epoch alone.
+pub(super) const LEADER_UNCHANGED: NodeId = NodeId(-2);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Election {
+    /// The leader stays if it can.
+    Clean,
+    /// The first replica leads if it can.
+    Preferred,
+    /// As `Clean`, but any replica is better than none.
+    Unclean,
+}
+
+/// The targets for a partition.
+pub(super) struct PartitionChange<'a> {
+    topic_id: TopicId,
+    index: PartitionIndex,
+    before: &'a Partition,
+    /// The size below which the ISR's former members stay eligible; `None` if the cluster has no ELR.
+    min_isr: Option<usize>,
+    elr: Vec<NodeId>,
+    pub(super) isr: Vec<NodeId>,
+    pub(super) replicas: Vec<NodeId>,
+    pub(super) removing: Vec<NodeId>,
+    pub(super) adding: Vec<NodeId>,
+    pub(super) recovery_state: i8,
+    /// A new directory for one replica.
+    pub(super) directory: Option<(NodeId, Uuid)>,
+    pub(super) election: Election,
+    pub(super) cause: Option<Cause>,
+}
+
+impl<'a> PartitionChange<'a> {
+    pub(super) fn new(topic_id: TopicId, index: PartitionIndex, before: &'a Partition, min_isr: Option<usize>) -> Self {
+        Self {
+            topic_id,
+            index,
+            before,
+            min_isr,
+            elr: before.eligible_leader_replicas.clone(),
+            isr: before.isr.clone(),
+            replicas: before.replicas.clone(),
+            removing: before.removing_replicas.clone(),
+            adding: before.adding_replicas.clone(),
+            recovery_state: before.leader_recovery_state,
+            directory: None,
+            election: Election::Clean,
+            cause: None,
+        }
+    }
+
+    /// Returns `None` if nothing changes.
+    pub(super) fn into_record(mut self, image: &MetadataImage) -> Option<PartitionChangeRecord> {
+        let unchanged =
+            PartitionChangeRecord { topic_id: self.topic_id, partition_id: self.index, ..Default::default() };
+        let (mut record, before) = (unchanged.clone(), self.before);
+        self.complete_reassignment();
+        self.update_elr();
+        self.set_leader(image, &mut record);
+
+        let has_elr = self.min_isr.is_some();
+        let is_unclean = record.isr.is_some();
+        if is_unclean || !has_elr {
+            self.elr.clear();
+        }
+        if has_elr {
+            record.last_known_elr = self.last_known_leader(record.leader);
+        }
+        if self.recovery_state != before.leader_recovery_state {
+            record.leader_recovery_state = self.recovery_state;
+        }
+        let directories = self.replicas.iter().map(|id| self.target_directory(image, *id)).collect();
+        record.directories = if_changed(directories, &before.directories);
+        // Without an ELR, the last member stays in the ISR. Nothing else would tell which replica has all records.
+        if !is_unclean && (has_elr || !self.isr.is_empty()) {
+            record.isr = if_changed(self.isr, &before.isr);
+        }
+        record.eligible_leader_replicas = if_changed(self.elr, &before.eligible_leader_replicas);
+        record.replicas = if_changed(self.replicas, &before.replicas);
+        record.removing_replicas = if_changed(self.removing, &before.removing_replicas);
+        record.adding_replicas = if_changed(self.adding, &before.adding_replicas);
+        (record != unchanged).then_some(record)
+    }
+
+    fn complete_reassignment(&mut self) {
+        if self.removing.is_empty() && self.adding.is_empty() {
+            return;
+        }
+        let (isr, replicas) = (without(&self.isr, &self.removing), without(&self.replicas, &self.removing));
+        // With fewer replicas than before, the ISR would shrink needlessly unless all that stay are in it.
+        let awaited = if self.adding.len() < self.removing.len() { replicas.as_slice() } else { &[] };
+        if isr.is_empty() || replicas.is_empty() || !self.adding.iter().chain(awaited).all(|id| isr.contains(id)) {
+            return;
+        }
+        (self.isr, self.replicas) = (isr, replicas);
+        self.removing.clear();
+        self.adding.clear();
+    }
+
+    /// The high watermark stands still while the ISR is below its minimum, so replicas that leave the ISR then have
+    /// every committed record.
+    fn update_elr(&mut self) {
+        let Some(min_isr) = self.min_isr else { return };
+        if self.isr.len() >= min_isr {
+            self.elr.clear();
+            return;
+        }
+        self.elr.extend(&self.before.isr);
+        self.elr.sort_unstable();
+        self.elr.dedup();
+        // A reassignment can leave a removed replica in the ELR. If another one adds it again, its log is empty.
+        let is_new = |id: &NodeId| self.replicas.contains(id) && !self.before.replicas.contains(id);
+        self.elr.retain(|id| !self.isr.contains(id) && self.cause != Some(Cause::StoppedUncleanly(*id)) && !is_new(id));
+    }
+
+    /// Sets the leader, and after an unclean election also the ISR.
+    fn set_leader(&mut self, image: &MetadataImage, record: &mut PartitionChangeRecord) {
+        let clean = self.clean_leader(image);
+        let leader = clean.or_else(|| self.unclean_leader(image));
+        if leader == self.before.leader {
+            // A new leader epoch stops the fetches of a removed replica.
+            if !self.before.replicas.iter().all(|id| self.replicas.contains(id)) {
+                record.leader = leader.unwrap_or(NodeId::NONE);
+            }
+            return;
+        }
+        record.leader = leader.unwrap_or(NodeId::NONE);
+        let Some(leader) = leader else { return };
+        if self.elr.contains(&leader) {
+            self.isr = vec![leader];
+            self.elr.retain(|id| *id != leader);
+        }
+        if clean.is_none() {
+            record.isr = Some(vec![leader]);
+            if self.before.leader_recovery_state != RECOVERING {
+                record.leader_recovery_state = RECOVERING;
+            }
+        }
+    }
+
+    fn clean_leader(&self, image: &MetadataImage) -> Option<NodeId> {
+        let complete = if self.isr.is_empty() { &self.elr } else { &self.isr };
+        let preferred = self.replicas.first().filter(|_| self.election == Election::Preferred);
+        let mut candidates = preferred.into_iter().chain(&self.before.leader).chain(&self.replicas).copied();
+        candidates.find(|id| complete.contains(id) && self.can_lead(image, *id))
+    }
+
+    /// The last known leader needs no permission once no replica is known to be complete.
+    fn unclean_leader(&self, image: &MetadataImage) -> Option<NodeId> {
+        if let [last] = *self.before.last_known_elr.as_slice()
+            && self.min_isr.is_some()
+            && self.isr.is_empty()
+            && self.elr.is_empty()
+            && self.can_lead(image, last)
+        {
+            return Some(last);
+        }
+        self.replicas.iter().copied().find(|id| self.election == Election::Unclean && self.can_lead(image, *id))
+    }
+
+    fn can_lead(&self, image: &MetadataImage, id: NodeId) -> bool {
+        let Some(broker) = image.broker(id) else { return false };
+        let is_active = match self.cause {
+            Some(Cause::Leaves(other) | Cause::StoppedUncleanly(other)) if other == id => false,
+            Some(Cause::Returns(other)) if other == id => true,
+            _ => !broker.fenced && !broker.in_controlled_shutdown,
+        };
+        is_active && self.directory_before(id).is_some_and(|directory| is_online(broker, directory))
+    }
+
+    /// The new value of `last_known_elr`, in which Kafka keeps the last leader of a partition that has none.
+    fn last_known_leader(&self, recorded_leader: NodeId) -> Option<Vec<NodeId>> {
+        match (recorded_leader, self.before.last_known_elr.is_empty()) {
+            (NodeId::NONE, true) => Some(vec![self.before.leader.unwrap_or(NodeId::NONE)]),
+            (NodeId(0..), false) => Some(Vec::new()),
+            _ => None,
+        }
+    }
+
+    fn directory_before(&self, id: NodeId) -> Option<Uuid> {
+        let position = self.before.replicas.iter().position(|replica| *replica == id)?;
+        self.before.directories.get(position).copied()
+    }
+
+    /// A broker with several directories chooses one for a new replica, and tells the controller later.
+    fn target_directory(&self, image: &MetadataImage, id: NodeId) -> Uuid {
+        let assigned = self.directory.filter(|(replica, _)| *replica == id).map(|(_, directory)| directory);
+        assigned.or_else(|| self.directory_before(id)).unwrap_or_else(|| {
+            match image.broker(id).map(|broker| broker.log_dirs.as_slice()) {
+                Some([]) => directory::MIGRATING,
+                Some([only]) => *only,
+                _ => directory::UNASSIGNED,
+            }
+        })
+    }
+}
+
+fn if_changed<T: PartialEq>(target: Vec<T>, before: &[T]) -> Option<Vec<T>> {
+    (target != before).then_some(target)
+}
+
+pub(super) fn without(ids: &[NodeId], others: &[NodeId]) -> Vec<NodeId> {
+    ids.iter().copied().filter(|id| !others.contains(id)).collect()
+}

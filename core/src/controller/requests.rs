@@ -1,0 +1,77 @@
+//! The requests about brokers and partitions, and the circumstances in which one is decided.
+
+use crate::base::Monotonic;
+use crate::config::BrokerConfig;
+use crate::metadata::MetadataImage;
+use crate::protocol::messages;
+
+macro_rules! requests {
+    ($($name:ident($request:ident) => $response:ident;)*) => {
+        /// A request that [`ClusterControl`](super::ClusterControl) decides.
+        #[derive(Clone, Debug)]
+        pub enum Request {
+            $($name(messages::$request),)*
+        }
+
+        /// The answer to the [`Request`] of the same name.
+        #[derive(Clone, Debug)]
+        pub enum Response {
+            $($name(messages::$response),)*
+        }
+
+        crate::typed_requests! {
+            Request => Response;
+            $(messages::$request, Request::$name => $name(messages::$response);)*
+        }
+    };
+}
+
+requests! {
+    BrokerRegistration(BrokerRegistrationRequest) => BrokerRegistrationResponse;
+    BrokerHeartbeat(BrokerHeartbeatRequest) => BrokerHeartbeatResponse;
+    AlterPartition(AlterPartitionRequest) => AlterPartitionResponse;
+    AllocateProducerIds(AllocateProducerIdsRequest) => AllocateProducerIdsResponse;
+    AssignReplicasToDirs(AssignReplicasToDirsRequest) => AssignReplicasToDirsResponse;
+    ElectLeaders(ElectLeadersRequest) => ElectLeadersResponse;
+    AlterPartitionReassignments(AlterPartitionReassignmentsRequest) => AlterPartitionReassignmentsResponse;
+    ListPartitionReassignments(ListPartitionReassignmentsRequest) => ListPartitionReassignmentsResponse;
+    UnregisterBroker(UnregisterBrokerRequest) => UnregisterBrokerResponse;
+    ControllerRegistration(ControllerRegistrationRequest) => ControllerRegistrationResponse;
+}
+
+impl Request {
+    /// Whether its records may use the reserved disk space, because partitions would be unavailable without them.
+    #[must_use]
+    pub fn may_use_reserve(&self) -> bool {
+        match self {
+            Self::BrokerRegistration(_)
+            | Self::ControllerRegistration(_)
+            | Self::BrokerHeartbeat(_)
+            | Self::AlterPartition(_)
+            | Self::ElectLeaders(_)
+            | Self::AssignReplicasToDirs(_) => true,
+            Self::AllocateProducerIds(_)
+            | Self::AlterPartitionReassignments(_)
+            | Self::ListPartitionReassignments(_)
+            | Self::UnregisterBroker(_) => false,
+        }
+    }
+}
+
+/// Everything that a decision reads.
+#[derive(Clone, Copy)]
+pub struct Context<'a> {
+    /// The image with all proposed records. Its end offset is the offset of the next record.
+    pub image: &'a MetadataImage,
+    /// The controller's settings, with the dynamic ones.
+    pub config: &'a BrokerConfig,
+    pub now: Monotonic,
+}
+
+/// The origin of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sender {
+    /// The broker in the controller's process.
+    OwnProcess,
+    Network,
+}
