@@ -5,10 +5,10 @@ use std::path::Path;
 use bytes::Bytes;
 use corelane_core::base::{FilePosition, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, Timestamp, Uuid};
 use corelane_core::metadata::{
-    BrokerEpoch, ConfigResource, ConfigResourceKind, ControlRecord, MetadataImage, MetadataLog, MetadataRecord,
-    NodeIdentity, Partition, QuorumState, RecoveredMetadata, Replay, StartingBroker, VoterEndpoint, apply,
-    decode_record, encode_record,
+    BrokerEpoch, ConfigResource, ConfigResourceKind, ControlRecord, MetadataImage, MetadataRecord, Partition,
+    RecoveredMetadata, Replay, apply, decode_record, encode_record,
 };
+use corelane_core::quorum::{Candidacy, Leader, NodeIdentity, Proposal, QuorumState};
 use corelane_core::record::Batches;
 
 const LOG: &str = "00000000000000000000.log";
@@ -159,32 +159,19 @@ fn a_node_of_ours_takes_over_where_kafka_stopped() {
     let state = QuorumState::parse(std::str::from_utf8(&file("quorum-state")).unwrap()).unwrap();
     assert_eq!(state, QuorumState::leading(NODE, LeaderEpoch(4)));
     let directory_id = id("P7sJxB2GQoqmnOUFlpNtpg");
-    let controller = VoterEndpoint { listener: "CONTROLLER".into(), host: "localhost".into(), port: 9093 };
-    let node = NodeIdentity { id: NODE, directory_id, controller };
-    let (mut log, state) =
-        MetadataLog::lead(read(SNAPSHOT, file(LOG)), Some(state), node, Timestamp(1_795_256_400_000)).unwrap();
-    assert_eq!(state.epoch, LeaderEpoch(5));
-    let broker = StartingBroker {
-        id: NODE,
-        incarnation_id: Uuid([3; 16]),
-        endpoints: vec![],
-        rack: None,
-        log_dirs: vec![directory_id],
-        cleanly_stopped: Some(BrokerEpoch(93)),
-    };
-    log.start_broker(&broker, Timestamp(1_795_256_400_000)).unwrap();
+    let node = NodeIdentity { id: NODE, directory_id, cluster_id: "cluster".into() };
+    let candidacy = Candidacy { node, endpoints: Vec::new(), is_static: false };
+    let (recovered, now) = (read(SNAPSHOT, file(LOG)), Timestamp(1_795_256_400_000));
+    let voters = recovered.voters.clone();
+    let mut log = Leader::lead(recovered, Some(state), candidacy, now).unwrap();
+    assert_eq!((log.epoch(), log.end_offset(), log.voters()), (LeaderEpoch(5), Offset(115), &voters[..]));
+    let how = Proposal { is_atomic: true, may_use_reserve: false };
+    log.propose(&[MetadataRecord::topic("ours", Uuid([3; 16]))], how, now).unwrap();
     let mut bytes = file(LOG).to_vec();
     while let Some(append) = log.next_append().unwrap() {
         bytes.extend_from_slice(&append.bytes);
         log.synced();
     }
-    let image = log.durable();
-    assert_eq!(read(VOTERS, bytes.into()).image, **image);
-    assert_eq!(image.broker(NODE).unwrap().broker_epoch, BrokerEpoch(115));
-    for topic in image.topics() {
-        for (_, partition) in topic.partitions() {
-            assert_eq!((partition.leader, partition.isr.as_slice()), (Some(NODE), &[NODE][..]), "{}", topic.name);
-            assert!(partition.eligible_leader_replicas.is_empty());
-        }
-    }
+    assert_eq!(read(VOTERS, bytes.into()).image, **log.committed());
+    assert!(log.committed().topic("ours").is_some());
 }

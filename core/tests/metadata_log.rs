@@ -1,48 +1,59 @@
-//! The metadata log as a whole: changes through [`MetadataLog`] to bytes, and back through [`Replay`] to an image.
+//! The metadata log as a whole: changes through [`Leader`] to bytes, and back through [`Replay`] to an image.
 
 use bytes::Bytes;
-use corelane_core::base::{FilePosition, LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
+use corelane_core::base::{FilePosition, LeaderEpoch, NodeId, Offset, ProducerId, Timestamp, Uuid};
+use corelane_core::controller::{
+    NewPartitions, NewTopic, TopicDefaults, TopicToDelete, create_partitions, create_topics, delete_topics,
+};
 use corelane_core::metadata::{
-    Append, ApplyError, BrokerEpoch, BrokerId, ConfigResource, ConfigResourceKind, ControlRecord, Endpoint, LeadError,
-    MetadataImage, MetadataLog, MetadataRecord, MetadataRecordError, NewPartitions, NewTopic, NodeIdentity,
-    ProposeError, QuorumState, RecoveredMetadata, Replay, ReplayError, ReplayFault, StartingBroker, TopicDefaults,
-    TopicToDelete, VoterEndpoint, allocate_producer_ids, apply, create_partitions, create_topics, decode_record,
-    delete_topics, encode_record, encode_snapshot, image_records, last_contained_timestamp, voters_snapshot,
+    ApplyError, BrokerEpoch, BrokerRegistration, ConfigResource, ConfigResourceKind, ControlRecord, Endpoint,
+    MetadataImage, MetadataRecord, MetadataRecordError, RecoveredMetadata, Replay, ReplayError, ReplayFault, Voter,
+    apply, bootstrap_records, decode_record, encode_record, encode_snapshot, image_records, last_contained_timestamp,
+    voters_snapshot,
 };
 use corelane_core::protocol::records::{
-    AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, NoOpRecord,
+    AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord, NoOpRecord, ProducerIdsRecord,
 };
+use corelane_core::quorum::{Append, Candidacy, LeadError, Leader, NodeIdentity, Proposal, ProposeError, QuorumState};
 use corelane_core::record::{Batch, BatchBuilder, BatchOptions};
 use proptest::prelude::*;
 
 const NODE: NodeId = NodeId(1);
 const LOG: &str = "00000000000000000000.log";
 const DEFAULTS: TopicDefaults = TopicDefaults { partition_count: 1, replication_factor: 1 };
+const ATOMIC: Proposal = Proposal { is_atomic: true, may_use_reserve: false };
 
-fn node() -> NodeIdentity {
-    NodeIdentity {
-        id: NODE,
-        directory_id: Uuid([7; 16]),
-        controller: VoterEndpoint { listener: "CONTROLLER".into(), host: "localhost".into(), port: 9093 },
-    }
+fn candidacy(id: NodeId, directory: u8) -> Candidacy {
+    let node = NodeIdentity { id, directory_id: Uuid([directory; 16]), cluster_id: "cluster".into() };
+    Candidacy { node, endpoints: Vec::new(), is_static: false }
 }
 
-fn starting(cleanly_stopped: Option<BrokerEpoch>) -> StartingBroker {
+fn node() -> Candidacy {
+    candidacy(NODE, 7)
+}
+
+fn register(log: &mut Leader, now: Timestamp) {
     let (name, host) = ("PLAINTEXT".into(), "broker.example".into());
-    StartingBroker {
-        id: NODE,
+    let broker = BrokerRegistration {
+        broker_id: NODE,
+        broker_epoch: BrokerEpoch(log.end_offset().0),
         incarnation_id: Uuid([3; 16]),
-        endpoints: vec![Endpoint { name, host, port: 9092, security_protocol: 0 }],
+        end_points: vec![Endpoint { name, host, port: 9092, security_protocol: 0 }],
         rack: Some("r1".into()),
+        fenced: false,
         log_dirs: vec![Uuid([7; 16])],
-        cleanly_stopped,
-    }
+        ..Default::default()
+    };
+    log.propose(&[broker.into()], ATOMIC, now).unwrap();
+}
+
+fn state_of(log: &Leader) -> QuorumState {
+    QuorumState::parse(&log.quorum_state()).unwrap()
 }
 
 /// A metadata log with a disk of plain bytes behind it.
 struct Disk {
-    log: MetadataLog,
-    state: QuorumState,
+    log: Leader,
     bytes: Vec<u8>,
     /// End of each batch, and the image at that point.
     images: Vec<(usize, MetadataImage)>,
@@ -52,9 +63,10 @@ struct Disk {
 
 impl Disk {
     fn new() -> Self {
-        let (log, state) = MetadataLog::lead(RecoveredMetadata::default(), None, node(), Timestamp(1_000)).unwrap();
-        let mut disk = Self { log, state, bytes: Vec::new(), images: Vec::new(), now: 1_000, random: 1 };
-        disk.log.start_broker(&starting(None), Timestamp(1_000)).unwrap();
+        let log = Leader::lead(RecoveredMetadata::default(), None, node(), Timestamp(1_000)).unwrap();
+        let mut disk = Self { log, bytes: Vec::new(), images: Vec::new(), now: 1_000, random: 1 };
+        disk.log.propose(&bootstrap_records(), ATOMIC, Timestamp(1_000)).unwrap();
+        register(&mut disk.log, Timestamp(1_000));
         disk.sync();
         disk
     }
@@ -62,25 +74,25 @@ impl Disk {
     fn sync(&mut self) {
         while let Some(append) = self.log.next_append().unwrap() {
             self.bytes.extend_from_slice(&append.bytes);
-            let image = self.log.synced();
+            self.log.synced();
+            let image = self.log.committed();
             assert_eq!(image.position.end_offset, append.end_offset);
-            self.images.push((self.bytes.len(), MetadataImage::clone(&image)));
+            self.images.push((self.bytes.len(), MetadataImage::clone(image)));
         }
     }
 
     fn propose(&mut self, records: &[MetadataRecord]) -> Offset {
         self.now += 10;
-        self.log.propose(records, Timestamp(self.now)).unwrap()
+        self.log.propose(records, ATOMIC, Timestamp(self.now)).unwrap()
     }
 
-    fn restart(&mut self, clean: bool) {
+    fn restart(&mut self) {
         let recovered = replay(&self.bytes).unwrap();
-        assert_eq!(recovered.image, **self.log.durable());
-        let epoch = recovered.image.broker(NODE).map(|broker| broker.broker_epoch).filter(|_| clean);
-        let before = self.state.epoch;
-        (self.log, self.state) = MetadataLog::lead(recovered, Some(self.state), node(), Timestamp(self.now)).unwrap();
-        assert!(self.state.epoch > before);
-        self.log.start_broker(&starting(epoch), Timestamp(self.now)).unwrap();
+        assert_eq!(recovered.image, **self.log.committed());
+        let before = state_of(&self.log);
+        self.log = Leader::lead(recovered, Some(before), node(), Timestamp(self.now)).unwrap();
+        assert!(self.log.epoch() > before.epoch);
+        register(&mut self.log, Timestamp(self.now));
         self.sync();
     }
 
@@ -116,7 +128,7 @@ enum Step {
     Grow(u8, i32),
     ProducerIds,
     Sync,
-    Restart(bool),
+    Restart,
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -126,7 +138,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         2 => (0u8..6, 1i32..6).prop_map(|(topic, count)| Step::Grow(topic, count)),
         1 => Just(Step::ProducerIds),
         3 => Just(Step::Sync),
-        1 => any::<bool>().prop_map(Step::Restart),
+        1 => Just(Step::Restart),
     ];
     prop::collection::vec(step, 0..25)
 }
@@ -149,14 +161,13 @@ fn run(steps: &[Step]) -> Disk {
             }
             Step::ProducerIds => {
                 let broker_epoch = disk.log.proposed().broker(NODE).unwrap().broker_epoch;
-                let broker = BrokerId { id: NODE, broker_epoch };
-                let (record, _) = allocate_producer_ids(disk.log.proposed(), broker).unwrap();
-                disk.propose(&[record]);
+                let next_producer_id = ProducerId(disk.log.proposed().next_producer_id.0 + 1_000);
+                disk.propose(&[ProducerIdsRecord { broker_id: NODE, broker_epoch, next_producer_id }.into()]);
             }
             Step::Sync => disk.sync(),
-            Step::Restart(clean) => {
+            Step::Restart => {
                 disk.sync();
-                disk.restart(clean);
+                disk.restart();
             }
         }
     }
@@ -202,8 +213,8 @@ proptest! {
         prop_assert_eq!(&recovered.voters, disk.log.voters());
         from_snapshot.segment(LOG, Bytes::from(disk.bytes.clone()), true).unwrap();
         let recovered = from_snapshot.finish().unwrap();
-        prop_assert_eq!(&recovered.image, &**disk.log.durable());
-        prop_assert_eq!(recovered.image.position, disk.log.durable().position);
+        prop_assert_eq!(&recovered.image, &**disk.log.committed());
+        prop_assert_eq!(recovered.image.position, disk.log.committed().position);
 
         for length in 0..snapshot.len() {
             prop_assert!(Replay::new().snapshot(&name, snapshot.slice(..length)).is_err());
@@ -313,22 +324,23 @@ fn nothing_is_durable_before_it_is_synced() {
     disk.create("b", 1, &[]);
     let end = disk.log.end_offset();
     assert!(disk.log.proposed().topic("b").is_some());
-    assert!(disk.log.durable().topic("a").is_none());
+    assert!(disk.log.committed().topic("a").is_none());
 
     let append = disk.log.next_append().unwrap().unwrap();
     assert_eq!(append.end_offset, end, "what waits goes out together");
-    assert!(disk.log.durable().topic("a").is_none(), "written is not synced");
+    assert!(disk.log.committed().topic("a").is_none(), "written is not synced");
     disk.create("c", 1, &[]);
     assert_eq!(disk.log.next_append(), Ok(None), "one append at a time");
-    assert!(disk.log.synced().topic("b").is_some());
-    assert!(disk.log.durable().topic("c").is_none());
+    disk.log.synced();
+    assert!(disk.log.committed().topic("b").is_some());
+    assert!(disk.log.committed().topic("c").is_none());
     let Append { base_offset, .. } = disk.log.next_append().unwrap().unwrap();
     assert_eq!(base_offset, end);
 
     disk.log.fail();
     assert_eq!(disk.log.next_append(), Ok(None));
     assert!(disk.log.proposed().topic("c").is_none());
-    assert_eq!(disk.log.propose(&[NoOpRecord {}.into()], Timestamp(9)), Err(ProposeError::Failed));
+    assert_eq!(disk.log.propose(&[NoOpRecord {}.into()], ATOMIC, Timestamp(9)), Err(ProposeError::Failed));
 }
 
 #[test]
@@ -345,7 +357,8 @@ fn after_a_refused_append_the_log_goes_on_from_what_is_durable() {
     disk.create("a", 2, &[]);
     let second = disk.log.next_append().unwrap().unwrap();
     assert_eq!(second.base_offset, first.base_offset);
-    assert_eq!(disk.log.synced().topic("a").unwrap().partition_count(), 2);
+    disk.log.synced();
+    assert_eq!(disk.log.committed().topic("a").unwrap().partition_count(), 2);
 }
 
 #[test]
@@ -353,10 +366,10 @@ fn a_change_is_taken_whole_or_not_at_all() {
     let mut disk = Disk::new();
     let topic = MetadataRecord::topic("t", Uuid([9; 16]));
     let before = disk.log.end_offset();
-    let twice = disk.log.propose(&[topic.clone(), topic], Timestamp(9));
+    let twice = disk.log.propose(&[topic.clone(), topic], ATOMIC, Timestamp(9));
     assert_eq!(twice, Err(ProposeError::Contradiction(ApplyError::TopicExists("t".into()))));
     let many = vec![NoOpRecord {}.into(); 10_001];
-    assert_eq!(disk.log.propose(&many, Timestamp(9)), Err(ProposeError::TooLarge));
+    assert_eq!(disk.log.propose(&many, ATOMIC, Timestamp(9)), Err(ProposeError::TooLarge));
     assert_eq!((disk.log.end_offset(), disk.log.next_append()), (before, Ok(None)));
     assert!(disk.log.proposed().topic("t").is_none());
 
@@ -364,48 +377,48 @@ fn a_change_is_taken_whole_or_not_at_all() {
     let value = "x".repeat(32_000);
     let setting = |number| MetadataRecord::config(&resource, &format!("n{number}"), Some(&value));
     let large: Vec<_> = (0..200).map(setting).collect();
-    assert!(disk.log.propose(&large, Timestamp(9)).is_ok());
-    assert!(disk.log.propose(&large, Timestamp(9)).is_ok());
-    assert_eq!(disk.log.propose(&large, Timestamp(9)), Err(ProposeError::QueueFull));
+    assert!(disk.log.propose(&large, ATOMIC, Timestamp(9)).is_ok());
+    assert!(disk.log.propose(&large, ATOMIC, Timestamp(9)).is_ok());
+    assert_eq!(disk.log.propose(&large, ATOMIC, Timestamp(9)), Err(ProposeError::QueueFull));
     disk.sync();
-    assert!(disk.log.propose(&large, Timestamp(9)).is_ok());
+    assert!(disk.log.propose(&large, ATOMIC, Timestamp(9)).is_ok());
     disk.sync();
-    assert_eq!(replay(&disk.bytes).unwrap().image, **disk.log.durable());
+    assert_eq!(replay(&disk.bytes).unwrap().image, **disk.log.committed());
 }
 
 #[test]
 fn an_epoch_is_never_used_twice() {
     let mut disk = Disk::new();
-    assert_eq!(disk.state, QuorumState::leading(NODE, LeaderEpoch(1)));
+    assert_eq!(state_of(&disk.log), QuorumState::leading(NODE, LeaderEpoch(1)));
     // The vote was written, the crash came before the first batch of its epoch.
     let voted = QuorumState::leading(NODE, LeaderEpoch(6));
     let recovered = replay(&disk.bytes).unwrap();
-    let (log, state) = MetadataLog::lead(recovered.clone(), Some(voted), node(), Timestamp(9)).unwrap();
-    assert_eq!((log.leader_epoch(), state.epoch), (LeaderEpoch(7), LeaderEpoch(7)));
+    let log = Leader::lead(recovered.clone(), Some(voted), node(), Timestamp(9)).unwrap();
+    assert_eq!((log.epoch(), state_of(&log).epoch), (LeaderEpoch(7), LeaderEpoch(7)));
     // The vote was lost, the log was not.
-    let (log, _) = MetadataLog::lead(recovered, None, node(), Timestamp(9)).unwrap();
-    assert_eq!(log.leader_epoch(), LeaderEpoch(2));
-    disk.restart(true);
-    assert_eq!(disk.state.epoch, LeaderEpoch(2));
+    let log = Leader::lead(recovered, None, node(), Timestamp(9)).unwrap();
+    assert_eq!(log.epoch(), LeaderEpoch(2));
+    disk.restart();
+    assert_eq!(disk.log.epoch(), LeaderEpoch(2));
     let voted = QuorumState::leading(NODE, LeaderEpoch(i32::MAX));
-    let lead = MetadataLog::lead(RecoveredMetadata::default(), Some(voted), node(), Timestamp(9));
+    let lead = Leader::lead(RecoveredMetadata::default(), Some(voted), node(), Timestamp(9));
     assert_eq!(lead.err(), Some(LeadError::EpochsUsedUp));
 }
 
 #[test]
 fn a_log_of_other_voters_is_left_alone() {
     let recovered = replay(&Disk::new().bytes).unwrap();
-    let other_disk = NodeIdentity { directory_id: Uuid([8; 16]), ..node() };
-    let lead = MetadataLog::lead(recovered.clone(), None, other_disk, Timestamp(9));
+    let other_disk = candidacy(NODE, 8);
+    let lead = Leader::lead(recovered.clone(), None, other_disk, Timestamp(9));
     assert_eq!(lead.err(), Some(LeadError::OtherDirectory(Uuid([7; 16]))));
-    let other_node = NodeIdentity { id: NodeId(2), ..node() };
-    let lead = MetadataLog::lead(recovered, None, other_node.clone(), Timestamp(9));
+    let lead = Leader::lead(recovered, None, candidacy(NodeId(2), 7), Timestamp(9));
     assert_eq!(lead.err(), Some(LeadError::OtherVoters(vec![NODE])));
 
-    let snapshot = voters_snapshot(&[node().voter(), other_node.voter()], Timestamp(9)).unwrap();
+    let voters = [NODE, NodeId(2)].map(|id| Voter::new(id, Uuid([7; 16]), Vec::new()));
+    let snapshot = voters_snapshot(&voters, Timestamp(9)).unwrap();
     let mut several = Replay::new();
     several.snapshot("00000000000000000000-0000000000.checkpoint", snapshot).unwrap();
-    let lead = MetadataLog::lead(several.finish().unwrap(), None, node(), Timestamp(9));
+    let lead = Leader::lead(several.finish().unwrap(), None, node(), Timestamp(9));
     assert_eq!(lead.err(), Some(LeadError::OtherVoters(vec![NODE, NodeId(2)])));
 }
 
@@ -450,8 +463,8 @@ fn a_transaction_counts_from_its_end_on() {
     }
 
     // Leading such a log aborts what is open before anything else.
-    let (mut log, _) = MetadataLog::lead(recovered, None, node(), Timestamp(9)).unwrap();
-    log.start_broker(&starting(None), Timestamp(9)).unwrap();
+    let mut log = Leader::lead(recovered, None, node(), Timestamp(9)).unwrap();
+    register(&mut log, Timestamp(9));
     let mut bytes = followed_by(&disk, &open);
     while let Some(append) = log.next_append().unwrap() {
         bytes.extend_from_slice(&append.bytes);
@@ -459,7 +472,7 @@ fn a_transaction_counts_from_its_end_on() {
     }
     let recovered = replay(&bytes).unwrap();
     assert!(!recovered.in_transaction);
-    assert_eq!(recovered.image, **log.durable());
+    assert_eq!(recovered.image, **log.committed());
     assert!(recovered.image.topic("b").is_none());
 }
 
@@ -499,7 +512,7 @@ fn an_image_is_the_records_that_make_it() {
     let resource = ConfigResource { kind: ConfigResourceKind::BROKER, name: "1".into() };
     disk.propose(&[MetadataRecord::config(&resource, "x", Some("y"))]);
     disk.sync();
-    let image = disk.log.durable();
+    let image = disk.log.committed();
     let mut again = MetadataImage::default();
     for record in image_records(image) {
         apply(&mut again, &record).unwrap();

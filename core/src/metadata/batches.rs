@@ -18,7 +18,7 @@ pub enum EncodeBatchError {
 }
 
 /// Builds one batch from encoded metadata records and their timestamps.
-pub(super) fn data_batch<'a>(
+pub(crate) fn data_batch<'a>(
     base_offset: Offset,
     leader_epoch: LeaderEpoch,
     values: impl IntoIterator<Item = (Timestamp, &'a Bytes)>,
@@ -30,7 +30,7 @@ pub(super) fn data_batch<'a>(
     builder.build().map_err(EncodeBatchError::Batch)
 }
 
-pub(super) fn control_batch(
+pub(crate) fn control_batch(
     base_offset: Offset,
     leader_epoch: LeaderEpoch,
     at: Timestamp,

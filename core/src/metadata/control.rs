@@ -46,6 +46,14 @@ pub struct Voter {
     pub kraft_version_max: i16,
 }
 
+impl Voter {
+    /// A voter that speaks both quorum protocols.
+    #[must_use]
+    pub fn new(id: NodeId, directory_id: Uuid, endpoints: Vec<VoterEndpoint>) -> Self {
+        Self { id, directory_id, endpoints, kraft_version_min: 0, kraft_version_max: KRAFT_VERSION_DYNAMIC }
+    }
+}
+
 /// Where a voter listens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VoterEndpoint {

@@ -11,7 +11,6 @@ use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL, METADATA_VERSION_L
 use super::control::{ControlRecord, ControlRecordError, Voter};
 use super::delta::Touched;
 use super::image::{MetadataImage, MetadataPosition};
-use super::kept::keep;
 use super::record_codec::{MetadataRecordError, decode_record};
 use super::records::MetadataRecord;
 use crate::base::{FilePosition, LeaderEpoch, Offset, Timestamp};
@@ -80,6 +79,8 @@ pub struct RecoveredMetadata {
     pub voters: Vec<Voter>,
     /// Whether the log ends in an open transaction, which is not applied and must be aborted.
     pub in_transaction: bool,
+    /// The records of the snapshot at offset 0, if it has any and they were [set aside](Replay::set_formatted_aside).
+    pub formatted: Option<MetadataImage>,
 }
 
 /// How much of a log file is good.
@@ -98,6 +99,7 @@ pub struct Replay {
     /// The image with the records of a transaction that is not ended yet.
     transaction: Option<MetadataImage>,
     voters: Vec<Voter>,
+    formatted: Option<MetadataImage>,
     /// End offset of the snapshot. Log records before it are skipped.
     snapshot_end: Offset,
     /// Where the log goes on; `None` before its first batch.
@@ -105,8 +107,7 @@ pub struct Replay {
     last_epoch: LeaderEpoch,
     last_append: Timestamp,
     last_file: String,
-    /// Present while a cluster's log is followed. Unknown records are then stored as raw bytes; a single node rejects
-    /// them.
+    /// Present while a cluster's log is followed. Unknown records are then stored as raw bytes; a leader rejects them.
     following: Option<Touched>,
 }
 
@@ -117,7 +118,7 @@ impl Replay {
     }
 
     /// A replay of a cluster's log, which is fed batch by batch to [`follow`](Self::follow).
-    pub(super) fn following() -> Self {
+    pub(crate) fn following() -> Self {
         Self { following: Some(Touched::default()), ..Self::default() }
     }
 
@@ -125,7 +126,7 @@ impl Replay {
     ///
     /// # Errors
     /// A record is malformed, or contradicts those before it.
-    pub(super) fn follow(&mut self, batch: &Batch) -> Result<(), ReplayFault> {
+    pub(crate) fn follow(&mut self, batch: &Batch) -> Result<(), ReplayFault> {
         self.apply_batch(batch, self.snapshot_end)?;
         let header = batch.header();
         self.next_offset = Some(header.last_offset().plus(1));
@@ -146,12 +147,16 @@ impl Replay {
     }
 
     /// The voters, if they are in the log.
-    pub(super) fn voters(&self) -> &[Voter] {
+    pub(crate) fn voters(&self) -> &[Voter] {
         &self.voters
     }
 
-    /// Takes the topics and resources that were touched since the last call.
-    pub(super) fn take_touched(&mut self) -> Touched {
+    /// Takes the topics and resources that were touched since the last call. Those of an open transaction are returned
+    /// again, because they change only at its end.
+    pub(crate) fn take_touched(&mut self) -> Touched {
+        if self.transaction.is_some() {
+            return self.following.clone().unwrap_or_default();
+        }
         self.following.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
@@ -198,11 +203,22 @@ impl Replay {
         read.last_append = appended_at;
         if let Some(touched) = &mut read.following {
             // The snapshot replaces the image, so everything in either may have changed.
+            touched.merge(self.following.take().unwrap_or_default());
             touched.note_all(&self.image);
             touched.note_all(&read.image);
         }
         *self = read;
         Ok(())
+    }
+
+    /// Sets the records of the snapshot at offset 0 aside. Kafka 4.4 formats them into it, and they take effect only
+    /// when the first leader appends them to the log.
+    pub fn set_formatted_aside(&mut self) {
+        if self.snapshot_end == Offset(0) && !self.image.features.is_empty() {
+            let formatted = std::mem::take(&mut self.image);
+            self.image.kraft_version = formatted.kraft_version;
+            self.formatted = Some(formatted);
+        }
     }
 
     /// End offset of the snapshot. The log is read from there on.
@@ -271,14 +287,16 @@ impl Replay {
         let end_offset = self.next_offset.map_or(self.snapshot_end, |next| next.max(self.snapshot_end));
         let mut image = self.image;
         image.position = MetadataPosition { end_offset, epoch: self.last_epoch, appended_at: self.last_append };
-        let level = image.feature_level(METADATA_VERSION);
+        let formatted = self.formatted;
+        let begun = formatted.as_ref().filter(|_| image.features.is_empty()).unwrap_or(&image);
+        let level = begun.feature_level(METADATA_VERSION);
         let is_known = (METADATA_VERSION_LEVEL..=METADATA_VERSION_LEVEL_MAX).contains(&level);
         let is_new = level == 0 && image.topic_count() == 0 && image.brokers.is_empty();
         if !is_known && !is_new {
             let (file, position) = (self.last_file, FilePosition(0));
             return Err(ReplayError { file, position, fault: ReplayFault::MetadataVersion(level) });
         }
-        Ok(RecoveredMetadata { image, voters: self.voters, in_transaction: self.transaction.is_some() })
+        Ok(RecoveredMetadata { image, voters: self.voters, in_transaction: self.transaction.is_some(), formatted })
     }
 
     fn good_until(&self, position: u64) -> ReplayedSegment {
@@ -311,6 +329,7 @@ impl Replay {
                         for image in self.transaction.iter_mut().chain([&mut self.image]) {
                             image.kraft_version = *level;
                         }
+                        self.following.iter_mut().for_each(Touched::note_other);
                     }
                     ControlRecord::Voters(voters) => self.voters.clone_from(voters),
                     _ => {}
@@ -320,27 +339,22 @@ impl Replay {
                 let value = payload.slice_ref(value);
                 let record = match decode_record(value.clone()) {
                     Err(MetadataRecordError::UnknownType(_)) if self.following.is_some() => {
-                        self.keep_record(&value).map_err(|error| ReplayFault::Record(offset, error))?;
+                        self.keep_record(&value);
                         continue;
                     }
                     decoded => decoded.map_err(|error| ReplayFault::Record(offset, error))?,
                 };
-                if matches!(record, MetadataRecord::RegisterController(_) | MetadataRecord::UnregisterController(_))
-                    && self.following.is_some()
-                {
-                    self.keep_record(&value).map_err(|error| ReplayFault::Record(offset, error))?;
-                }
                 self.apply_record(&record).map_err(|error| ReplayFault::Contradiction(offset, error))?;
             }
         }
         Ok(control)
     }
 
-    fn keep_record(&mut self, value: &Bytes) -> Result<(), MetadataRecordError> {
+    fn keep_record(&mut self, value: &Bytes) {
         if let Some(touched) = &mut self.following {
-            touched.note_kept();
+            touched.note_other();
         }
-        keep(self.transaction.as_mut().unwrap_or(&mut self.image), value)
+        self.transaction.as_mut().unwrap_or(&mut self.image).keep_unknown_record(value);
     }
 
     fn apply_record(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {

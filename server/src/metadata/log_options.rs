@@ -1,5 +1,4 @@
-//! The options for opening the metadata log. The controller of a single node writes this log, and a broker of a cluster
-//! keeps a copy.
+//! The options for opening the metadata log. Its leader writes this log, and every other node keeps a copy.
 
 use std::rc::Rc;
 
@@ -15,25 +14,25 @@ use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionKey;
 use crate::storage::recovery::open::OpenOptions;
 
-/// The options for the metadata log of this node. It is synced after every `flush_messages` records.
+/// The options for the metadata log of this node. The leader syncs each record before it takes effect.
 pub(crate) fn metadata_log<'a, S: ShardSys>(
     shard: &'a Shard<S>,
     start: &'a StartFacts,
-    flush_messages: i64,
     leadership: Leadership,
 ) -> OpenOptions<'a, S> {
     let settings = &shard.settings;
+    let is_copy = matches!(leadership, Leadership::Theirs(_));
     OpenOptions {
         root: &settings.data_directory,
         root_syncs: shard.metadata_syncs(),
         topic: METADATA_TOPIC_NAME,
         key: PartitionKey { topic: Uuid::METADATA_TOPIC, index: METADATA_PARTITION },
-        settings: metadata_log_settings(&settings.config, flush_messages),
+        settings: metadata_log_settings(&settings.config, if is_copy { i64::MAX } else { 1 }),
         leadership,
         node: settings.config.node_id,
         checkpoints: &start.directories.metadata().checkpoints,
-        // A broker of a cluster fetches missing records from the controllers.
-        is_cache: shard.is_in_cluster(),
+        // An observer fetches missing records from the leader.
+        is_cache: is_copy,
         // A start reads and checks every batch of this log, wherever its recovery point is.
         lower_entries: Rc::new(|_, _| Box::pin(std::future::ready(Ok(())))),
         // Metadata records do not count as topic traffic.

@@ -1,5 +1,5 @@
-//! The parts that a single node's controller and a cluster's broker share: the metadata log's options and snapshots,
-//! the publication of images to the shards, and the settings of internal topics.
+//! The parts of the metadata that do not depend on the node's role: the metadata log's options and snapshots, the
+//! publication of images to the shards, and the settings of internal topics.
 
 pub(crate) mod first_publication;
 pub(crate) mod internal_topics;

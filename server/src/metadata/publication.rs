@@ -21,7 +21,8 @@ pub(crate) async fn next_catalog<S: ShardSys>(
     warn_of_ignored_settings(&before.image, &image, delta);
     let mut catalog = Catalog::next(&before, image, delta, &shard.settings.config);
     let is_start = is_first(shard);
-    if is_start {
+    // A node that is no broker may have the partitions of an earlier role, which a later one needs again.
+    if is_start && shard.settings.config.is_broker {
         first_publication::prepare_directories(shard, &catalog).await;
     }
     if delta.configs.contains(&broker_resource(shard.settings.config.node_id.to_string())) {

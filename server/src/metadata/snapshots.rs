@@ -29,9 +29,11 @@ use corelane_core::log::names::{
     SegmentFile, SegmentFileKind, is_metadata_snapshot_remnant, metadata_snapshot_name, parse_metadata_snapshot_name,
 };
 use corelane_core::metadata::{
-    MetadataFollower, MetadataImage, MetadataPosition, RecoveredMetadata, Replay, SinceSnapshot, SnapshotFile,
-    SnapshotRules, SnapshottedSegment, Voter, encode_snapshot, last_contained_timestamp,
+    MetadataImage, MetadataPosition, RecoveredMetadata, Replay, SinceSnapshot, SnapshotFile, SnapshotRules,
+    SnapshottedSegment, Voter, encode_snapshot, last_contained_timestamp,
 };
+use corelane_core::protocol::ErrorCode;
+use corelane_core::quorum::{Observer, SnapshotPart};
 use corelane_core::record::BatchHeader;
 use corelane_core::record::header::HEADER_BYTES;
 
@@ -74,9 +76,11 @@ pub(crate) struct FoundSnapshots {
     files: BTreeMap<(Offset, LeaderEpoch), SnapshotFile>,
     /// Bytes of the log that were read because no snapshot has them.
     bytes_since: u64,
+    /// The directory has a segment of the log, if only an empty one.
+    pub(crate) has_segments: bool,
 }
 
-/// The contents of a snapshot: the durable metadata and the voters.
+/// The contents of a snapshot: the committed metadata and the voters.
 pub(crate) struct Contents {
     pub(crate) image: Arc<MetadataImage>,
     pub(crate) voters: Vec<Voter>,
@@ -95,6 +99,27 @@ impl Snapshots {
             idle: Signal::default(),
             closed: Cell::new(false),
         }
+    }
+
+    /// The complete snapshots, in ascending order.
+    pub(crate) fn files(&self) -> Vec<SnapshotFile> {
+        self.files.borrow().values().copied().collect()
+    }
+
+    /// Reads a part of a snapshot for another node.
+    ///
+    /// # Errors
+    /// The snapshot was deleted meanwhile, or cannot be read.
+    pub(crate) async fn read_part<S: Sys>(&self, sys: &S, part: SnapshotPart) -> Result<Bytes, ErrorCode> {
+        let path = self.directory.join(metadata_snapshot_name(part.snapshot.end_offset, part.snapshot.epoch));
+        let read = async { sys.read_at(&sys.open(path, OpenMode::Read).await?, part.position, part.bytes_max).await };
+        read.await.map_err(|error| {
+            if error.kind() == io::ErrorKind::NotFound {
+                return ErrorCode::SNAPSHOT_NOT_FOUND;
+            }
+            tracing::error!(target: loggers::SNAPSHOTS, %error, "snapshot of the metadata log could not be read");
+            ErrorCode::KAFKA_STORAGE_ERROR
+        })
     }
 
     /// Counts bytes that were appended to the log.
@@ -185,7 +210,7 @@ impl Snapshots {
 
     /// Deletes the segments and snapshots that exceed the retention limits.
     async fn clean<S: Sys>(&self, log: &Rc<PartitionLog<S>>) -> io::Result<()> {
-        let snapshots: Vec<SnapshotFile> = self.files.borrow().values().copied().collect();
+        let snapshots = self.files();
         let segments: Vec<SnapshottedSegment> = log
             .machine
             .borrow()
@@ -249,6 +274,7 @@ pub(crate) trait LogReader {
 impl LogReader for Replay {
     fn snapshot(&mut self, file: &str, bytes: Bytes) -> io::Result<Offset> {
         Self::snapshot(self, file, bytes).map_err(io::Error::other)?;
+        self.set_formatted_aside();
         Ok(self.snapshot_end())
     }
 
@@ -257,7 +283,7 @@ impl LogReader for Replay {
     }
 }
 
-impl LogReader for MetadataFollower {
+impl LogReader for Observer {
     fn snapshot(&mut self, file: &str, bytes: Bytes) -> io::Result<Offset> {
         self.restore_snapshot(file, bytes).map_err(io::Error::other)
     }
@@ -318,7 +344,7 @@ pub(crate) async fn read_into<S: Sys>(
         bytes_since += bytes.len() as u64;
         reader.records(&name, from, bytes, next_base.is_none())?;
     }
-    Ok(FoundSnapshots { files: snapshots, bytes_since })
+    Ok(FoundSnapshots { files: snapshots, bytes_since, has_segments: !segments.is_empty() })
 }
 
 /// The position of the last indexed batch at or below `offset`. Falls back to the start of the segment if the index is

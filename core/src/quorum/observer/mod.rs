@@ -1,71 +1,32 @@
 //! The metadata log as a broker of a cluster follows it: an observer of the quorum (KIP-595, KIP-630).
 //!
-//! No I/O. The server sends the result of [`request`](MetadataFollower::request) to the active controller, passes the
-//! response in, and publishes the result of [`publish`](MetadataFollower::publish).
+//! No I/O. The server sends the result of [`request`](Observer::request) to the active controller, passes the
+//! response in, and publishes the result of [`publish`](Observer::publish).
 //!
 //! Records arrive before they are committed. They are not applied until the high watermark passes them, because another
 //! leader may replace them. A snapshot replaces the whole image.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
-use super::broker::{METADATA_VERSION, METADATA_VERSION_LEVEL_MAX};
-use super::control::Voter;
-use super::delta::MetadataDelta;
-use super::features::{
-    GROUP_VERSION, GROUP_VERSION_LEVEL, KRAFT_VERSION, SHARE_VERSION, STREAMS_VERSION, TRANSACTION_VERSION,
-    TRANSACTION_VERSION_LEVEL,
-};
-use super::image::{MetadataImage, SupportedFeature};
-use super::replay::{Replay, ReplayError, ReplayFault};
-use super::topic_name::METADATA_TOPIC_NAME;
+use super::publication::Unpublished;
+use super::{NodeIdentity, QuorumStatus};
 use crate::base::{LeaderEpoch, NodeId, Offset, Uuid};
 use crate::limits::{METADATA_FETCH_BYTES_MAX, METADATA_FETCH_WAIT_MS, METADATA_SNAPSHOT_BYTES_MAX};
 use crate::log::epochs::LeaderEpochs;
 use crate::log::names::metadata_snapshot_name;
+use crate::metadata::{
+    METADATA_TOPIC_NAME, METADATA_VERSION, METADATA_VERSIONS, MetadataDelta, MetadataImage, Replay, ReplayError,
+    ReplayFault, Voter,
+};
 use crate::protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use crate::protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
 use crate::protocol::messages::fetch_snapshot_request::{PartitionSnapshot, SnapshotId, TopicSnapshot};
 use crate::protocol::messages::{FetchRequest, FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse};
 use crate::protocol::{ErrorCode, KafkaString};
 use crate::record::{Batch, Batches};
-
-/// The levels of `metadata.version` with which a broker of a cluster works: from 3.9-IV0 to 4.4-IV2.
-pub const METADATA_VERSIONS: RangeInclusive<i16> = 21..=METADATA_VERSION_LEVEL_MAX;
-
-/// The features that a broker of a cluster registers with. A controller rejects a broker that lacks a finalized
-/// feature, even one that the broker would never use.
-#[must_use]
-pub fn cluster_features() -> Vec<SupportedFeature> {
-    let feature = |name: &'static str, min_supported_version, max_supported_version| SupportedFeature {
-        name: name.into(),
-        min_supported_version,
-        max_supported_version,
-    };
-    vec![
-        feature(METADATA_VERSION, *METADATA_VERSIONS.start(), *METADATA_VERSIONS.end()),
-        feature(KRAFT_VERSION, 0, 1),
-        feature(TRANSACTION_VERSION, 0, TRANSACTION_VERSION_LEVEL),
-        feature(GROUP_VERSION, 0, GROUP_VERSION_LEVEL),
-        feature("eligible.leader.replicas.version", 0, 1),
-        // Neither kind of group is served. A default cluster has both finalized, so a broker must list them to join.
-        feature(SHARE_VERSION, 0, 2),
-        feature(STREAMS_VERSION, 0, 1),
-    ]
-}
-
-/// The identity that the follower sends to the controllers.
-#[derive(Clone, Debug)]
-pub struct FollowerIdentity {
-    pub node: NodeId,
-    /// Id of the directory that has the metadata log.
-    pub directory_id: Uuid,
-    /// The cluster that the directory was formatted for.
-    pub cluster_id: KafkaString,
-}
 
 /// The next request for the active controller.
 #[derive(Clone, Debug)]
@@ -126,8 +87,8 @@ struct Download {
 
 /// The metadata log of a cluster, as far as this broker has it.
 #[derive(Debug)]
-pub struct MetadataFollower {
-    identity: FollowerIdentity,
+pub struct Observer {
+    identity: NodeIdentity,
     /// Epoch of the quorum, as far as known.
     epoch: LeaderEpoch,
     leader: Option<NodeId>,
@@ -141,18 +102,20 @@ pub struct MetadataFollower {
     epochs: LeaderEpochs,
     /// Epoch at the beginning of the log: that of the snapshot which it continues.
     first_epoch: LeaderEpoch,
-    /// The high watermark of the leader's first response. The follower has caught up once it has applied up to it.
+    /// The high watermark of the leader's first response. The observer has caught up once it has applied up to it.
     known_at_start: Option<Offset>,
     download: Option<Download>,
     /// Changes that are not yet written to disk.
     changes: Vec<LogChange>,
-    published: Arc<MetadataImage>,
+    unpublished: Unpublished,
+    committed_batches: u64,
+    committed_records: u64,
 }
 
-impl MetadataFollower {
-    /// A follower that knows nothing yet.
+impl Observer {
+    /// An observer that knows nothing yet.
     #[must_use]
-    pub fn new(identity: FollowerIdentity) -> Self {
+    pub fn new(identity: NodeIdentity) -> Self {
         Self {
             identity,
             epoch: LeaderEpoch(0),
@@ -166,7 +129,9 @@ impl MetadataFollower {
             known_at_start: None,
             download: None,
             changes: Vec::new(),
-            published: Arc::default(),
+            unpublished: Unpublished::default(),
+            committed_batches: 0,
+            committed_records: 0,
         }
     }
 
@@ -206,10 +171,15 @@ impl MetadataFollower {
         std::mem::take(&mut self.changes)
     }
 
-    /// The contents of a snapshot: the committed image, and the voters if they are in the log.
     #[must_use]
-    pub fn committed(&self) -> (Arc<MetadataImage>, Vec<Voter>) {
-        (Arc::new(self.replay.image().clone()), self.replay.voters().to_vec())
+    pub fn committed(&self) -> Arc<MetadataImage> {
+        Arc::new(self.replay.image().clone())
+    }
+
+    /// The voters in the committed log; none if they are in the settings.
+    #[must_use]
+    pub fn voters(&self) -> &[Voter] {
+        self.replay.voters()
     }
 
     /// The active controller, if its address is known.
@@ -234,7 +204,7 @@ impl MetadataFollower {
     /// The next request.
     #[must_use]
     pub fn request(&self) -> MetadataRequest {
-        let FollowerIdentity { node, directory_id, cluster_id } = &self.identity;
+        let NodeIdentity { id: node, directory_id, cluster_id } = &self.identity;
         let name = KafkaString::from_static(METADATA_TOPIC_NAME);
         if let Some(Download { end_offset, epoch, bytes }) = &self.download {
             let partition = PartitionSnapshot {
@@ -381,6 +351,8 @@ impl MetadataFollower {
         {
             let offset = batch.header().base_offset();
             self.replay.follow(&batch).map_err(|source| FollowError::Batch { offset, source })?;
+            self.committed_batches += 1;
+            self.committed_records += u64::from(batch.header().record_count().unsigned_abs());
         }
         self.check_version()
     }
@@ -453,23 +425,23 @@ impl MetadataFollower {
 
     /// The new image and its delta from the last published one; `None` if only the position has changed.
     pub fn publish(&mut self) -> Option<(Arc<MetadataImage>, MetadataDelta)> {
-        let touched = self.replay.take_touched();
-        let has_others = touched.has_others();
-        let image = self.replay.image();
-        let delta = MetadataDelta::between(&self.published, image, touched);
-        let before = &self.published;
-        let is_same = delta == MetadataDelta::default()
-            && Arc::ptr_eq(&before.features, &image.features)
-            && before.kraft_version == image.kraft_version
-            && Arc::ptr_eq(&before.brokers, &image.brokers)
-            && Arc::ptr_eq(&before.acls, &image.acls)
-            && !has_others
-            && Arc::ptr_eq(&before.unknown_records, &image.unknown_records);
-        if is_same {
-            return None;
+        self.unpublished.add(self.replay.take_touched());
+        self.unpublished.take(|| Arc::new(self.replay.image().clone()))
+    }
+
+    #[must_use]
+    pub fn status(&self) -> QuorumStatus {
+        QuorumStatus {
+            leader: self.leader,
+            epoch: self.epoch,
+            high_watermark: self.uncommitted.front().map_or(self.log_end, |batch| batch.header().base_offset()),
+            log_end: self.log_end,
+            log_end_epoch: self.last_epoch(),
+            applied: self.replay.image().position,
+            committed_batches: self.committed_batches,
+            committed_records: self.committed_records,
+            ..QuorumStatus::default()
         }
-        self.published = Arc::new(image.clone());
-        Some((Arc::clone(&self.published), delta))
     }
 }
 

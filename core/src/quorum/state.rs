@@ -1,8 +1,7 @@
 //! The file `quorum-state` beside the metadata log: the latest epoch, leader and vote that this node knows.
 //!
 //! The format is Kafka's JSON. The file must be durable before the first batch of a new epoch, so that no crash lets an
-//! epoch be used twice. Version 1 is for voters that are in the log. Version 0, for voters from the configuration, is
-//! only read.
+//! epoch be used twice. Version 1 is for voters that are in the log, and version 0 for voters from the settings.
 
 use serde_json::{Map, Value};
 
@@ -51,6 +50,16 @@ impl QuorumState {
         )
     }
 
+    /// The file's text, version 0.
+    #[must_use]
+    pub fn to_static_text(&self, voters: &[NodeId]) -> String {
+        let (leader, voted) = (self.leader.map_or(-1, |id| id.0), self.voted.map_or(-1, |(id, _)| id.0));
+        let voters: Vec<String> = voters.iter().map(|id| format!(r#"{{"voterId":{}}}"#, id.0)).collect();
+        let (epoch, voters) = (self.epoch, voters.join(","));
+        let election = format!(r#""leaderId":{leader},"leaderEpoch":{epoch},"votedId":{voted}"#);
+        format!(r#"{{"clusterId":"",{election},"appliedOffset":0,"currentVoters":[{voters}],"data_version":0}}"#)
+    }
+
     /// Reads either version, and ignores other fields.
     ///
     /// # Errors
@@ -90,6 +99,7 @@ mod tests {
         let fixed = r#"{"clusterId":"","leaderId":-1,"leaderEpoch":3,"votedId":7,"appliedOffset":0,"currentVoters":[{"voterId":1},{"voterId":7}],"data_version":0}"#;
         let voted = QuorumState { epoch: LeaderEpoch(3), leader: None, voted: Some((NodeId(7), Uuid::ZERO)) };
         assert_eq!(QuorumState::parse(fixed), Ok(voted));
+        assert_eq!(voted.to_static_text(&[NodeId(1), NodeId(7)]), fixed);
     }
 
     #[test]

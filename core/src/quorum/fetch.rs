@@ -1,0 +1,180 @@
+//! The leader's answer to Fetch.
+//!
+//! A replica names the end of its log and the epoch of its last record. The leader sends the records that follow, the
+//! point at which the two logs diverge, or the id of a snapshot to load instead. Every answer names the leader and its
+//! epoch. A replica that starts in epoch 0 is fenced, and so learns both.
+
+use bytes::Bytes;
+
+use super::{Leader, is_metadata_partition};
+use crate::base::{LeaderEpoch, Monotonic, NodeId, Offset, Timestamp, Uuid};
+use crate::limits::METADATA_FETCH_BYTES_MAX;
+use crate::log::epochs::LeaderEpochs;
+use crate::metadata::{METADATA_TOPIC_NAME, SnapshotFile};
+use crate::protocol::messages::fetch_request::FetchPartition;
+use crate::protocol::messages::fetch_response::{
+    EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, SnapshotId,
+};
+use crate::protocol::messages::{FetchRequest, FetchResponse};
+use crate::protocol::{ErrorCode, KafkaString};
+
+const VERSION_WITH_LEADER: i16 = 12;
+const VERSION_WITH_TOPIC_IDS: i16 = 13;
+const VERSION_WITH_REPLICA_STATE: i16 = 15;
+const VERSION_WITH_ENDPOINTS: i16 = 16;
+
+/// The leader's files, as far as they are synced.
+#[derive(Clone, Copy, Debug)]
+pub struct LogView<'a> {
+    pub start: Offset,
+    pub end: Offset,
+    pub epochs: &'a LeaderEpochs,
+    /// In ascending order.
+    pub snapshots: &'a [SnapshotFile],
+}
+
+/// The next step for a Fetch.
+#[derive(Clone, Debug, PartialEq)]
+pub enum FetchPlan {
+    /// Answer with this error at the top level.
+    Reject(ErrorCode),
+    /// Answer with this partition.
+    Answer(PartitionData),
+    /// Read whole batches, at least one, and answer with them.
+    Read { offset: Offset, bytes_max: i32 },
+    /// The replica has everything. Plan again after the next commit, or answer without records when its time is up.
+    Wait,
+}
+
+impl LogView<'_> {
+    /// The snapshot that a replica must load, because the log cannot continue or check what it has.
+    fn snapshot_for(&self, offset: Offset, last_epoch: LeaderEpoch) -> Option<&SnapshotFile> {
+        // The snapshot at offset 0 comes from formatting, and is never sent.
+        let latest = self.snapshots.last().filter(|latest| latest.end_offset > Offset(0))?;
+        let earliest = self.earliest_snapshot().unwrap_or(latest);
+        let is_needed = offset == Offset(0)
+            || offset < self.start
+            || (offset == self.start && last_epoch != earliest.epoch)
+            || last_epoch < earliest.epoch;
+        is_needed.then_some(latest)
+    }
+
+    fn earliest_snapshot(&self) -> Option<&SnapshotFile> {
+        self.snapshots.iter().find(|snapshot| snapshot.end_offset >= self.start)
+    }
+
+    /// The latest epoch of this log that is not above `epoch`, and its end.
+    fn end_of(&self, epoch: LeaderEpoch) -> EpochEndOffset {
+        let Some(end) = self.epochs.end_of(epoch, self.end) else {
+            let epoch = self.epochs.latest().map_or(LeaderEpoch(0), |latest| latest.epoch);
+            return EpochEndOffset { epoch, end_offset: self.end };
+        };
+        // An epoch before the log's first one is known only from the snapshot that the log continues.
+        let snapshot = self.earliest_snapshot().filter(|it| it.end_offset == end.end_offset && end.epoch == epoch);
+        EpochEndOffset { epoch: snapshot.map_or(end.epoch, |snapshot| snapshot.epoch), end_offset: end.end_offset }
+    }
+}
+
+/// The one partition of a request, if it is that of the metadata log.
+fn only_partition(request: &FetchRequest, version: i16) -> Option<&FetchPartition> {
+    let [topic] = request.topics.as_slice() else { return None };
+    let [partition] = topic.partitions.as_slice() else { return None };
+    let is_metadata = if version >= VERSION_WITH_TOPIC_IDS {
+        topic.topic_id == Uuid::METADATA_TOPIC && partition.partition == 0
+    } else {
+        is_metadata_partition(&topic.topic, partition.partition)
+    };
+    is_metadata.then_some(partition)
+}
+
+impl Leader {
+    /// Checks a Fetch against the log, and notes the progress of its sender.
+    pub fn plan_fetch(
+        &mut self,
+        request: &FetchRequest,
+        version: i16,
+        log: &LogView<'_>,
+        time: (Monotonic, Timestamp),
+    ) -> FetchPlan {
+        if self.node.is_other_cluster(request.cluster_id.as_ref()) {
+            return FetchPlan::Reject(ErrorCode::INCONSISTENT_CLUSTER_ID);
+        }
+        let Some(wanted) = only_partition(request, version) else {
+            return FetchPlan::Reject(ErrorCode::INVALID_REQUEST);
+        };
+        let (offset, last_epoch) = (Offset(wanted.fetch_offset), LeaderEpoch(wanted.last_fetched_epoch));
+        let is_possible = (0..=wanted.current_leader_epoch).contains(&last_epoch.0);
+        if request.max_wait_ms < 0 || offset < Offset(0) || !is_possible {
+            return FetchPlan::Answer(Self::fetch_error(ErrorCode::INVALID_REQUEST));
+        }
+        if let Err(error) = self.check_epoch(wanted.current_leader_epoch) {
+            return FetchPlan::Answer(Self::fetch_error(error));
+        }
+        if let Some(snapshot) = log.snapshot_for(offset, last_epoch) {
+            let snapshot_id = SnapshotId { end_offset: snapshot.end_offset, epoch: snapshot.epoch };
+            return FetchPlan::Answer(PartitionData { snapshot_id, ..self.fetched(Bytes::new()) });
+        }
+        let end = log.end_of(last_epoch);
+        if offset > Offset(0) && (end.epoch != last_epoch || end.end_offset < offset) {
+            return FetchPlan::Answer(PartitionData { diverging_epoch: end, ..self.fetched(Bytes::new()) });
+        }
+        let replica =
+            if version >= VERSION_WITH_REPLICA_STATE { request.replica_state.replica_id } else { request.replica_id };
+        if NodeId(replica) == self.node.id {
+            // As in Kafka, no other node can follow under the leader's id.
+            return FetchPlan::Answer(Self::fetch_error(ErrorCode::UNKNOWN_SERVER_ERROR));
+        }
+        if replica >= 0 {
+            self.observers.note_fetch((NodeId(replica), wanted.replica_directory_id), offset, log.end, time);
+        }
+        if offset < log.end {
+            return FetchPlan::Read { offset, bytes_max: request.max_bytes.clamp(1, METADATA_FETCH_BYTES_MAX) };
+        }
+        // Before version 18 the replica's high watermark counts as infinite.
+        if self.high_watermark().is_some_and(|committed| committed.0 > wanted.high_watermark) {
+            return FetchPlan::Answer(self.fetched(Bytes::new()));
+        }
+        FetchPlan::Wait
+    }
+
+    /// The partition of a response with these records.
+    #[must_use]
+    pub fn fetched(&self, records: Bytes) -> PartitionData {
+        let high_watermark = self.high_watermark().unwrap_or(Offset(-1));
+        PartitionData { high_watermark, records: Some(records), ..PartitionData::default() }
+    }
+
+    /// The partition of a response with an error.
+    #[must_use]
+    pub fn fetch_error(error_code: ErrorCode) -> PartitionData {
+        PartitionData { error_code, high_watermark: Offset(-1), records: Some(Bytes::new()), ..Default::default() }
+    }
+
+    /// Completes a response. The leader's address is that of the listener which received the request.
+    #[must_use]
+    pub fn fetch_response(
+        &self,
+        mut partition: PartitionData,
+        log_start: Offset,
+        version: i16,
+        listener: &str,
+    ) -> FetchResponse {
+        partition.log_start_offset = log_start;
+        if version >= VERSION_WITH_LEADER {
+            partition.current_leader = LeaderIdAndEpoch { leader_id: self.node.id, leader_epoch: self.epoch() };
+        }
+        let endpoint = self.endpoint(listener).filter(|_| version >= VERSION_WITH_ENDPOINTS);
+        let endpoint = endpoint.map(|endpoint| NodeEndpoint {
+            node_id: self.node.id,
+            host: KafkaString::copied(&endpoint.host),
+            port: endpoint.port.into(),
+            rack: None,
+        });
+        let topic = FetchableTopicResponse {
+            topic: KafkaString::from_static(METADATA_TOPIC_NAME),
+            topic_id: Uuid::METADATA_TOPIC,
+            partitions: vec![partition],
+        };
+        FetchResponse { responses: vec![topic], node_endpoints: endpoint.into_iter().collect(), ..Default::default() }
+    }
+}

@@ -1,0 +1,102 @@
+//! The changes that wait for the next append, and their grouping into batches.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::base::{LeaderEpoch, Offset, Timestamp};
+use crate::limits::{METADATA_BATCH_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
+use crate::metadata::{ControlRecord, EncodeBatchError, MetadataImage, Touched, control_batch, data_batch};
+use crate::record::Batch;
+
+/// Upper bound of a record's overhead in a batch: length, attributes, two deltas, two lengths, header count.
+pub(super) const RECORD_FRAME_BYTES_MAX: usize = 32;
+
+/// The image after some records, and the subjects of those records.
+#[derive(Debug)]
+pub(super) struct Effect {
+    pub(super) image: Arc<MetadataImage>,
+    pub(super) touched: Touched,
+}
+
+/// Records that go into the same batch.
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) content: Content,
+    pub(super) bytes: usize,
+    pub(super) may_use_reserve: bool,
+    pub(super) effect: Effect,
+}
+
+#[derive(Debug)]
+pub(super) enum Content {
+    Control(Vec<ControlRecord>),
+    Data(Vec<Bytes>),
+}
+
+/// A batch of one or more changes.
+pub(super) struct Group {
+    pub(super) batch: Batch,
+    pub(super) may_use_reserve: bool,
+    pub(super) effect: Effect,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    changes: VecDeque<Change>,
+    bytes: usize,
+}
+
+/// Whether one batch can have that many records and bytes.
+pub(super) fn fits(records: usize, bytes: usize) -> bool {
+    records <= METADATA_CHANGE_RECORDS_MAX && bytes <= METADATA_BATCH_BYTES_MAX
+}
+
+impl Queue {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn push(&mut self, change: Change) {
+        self.bytes += change.bytes;
+        self.changes.push_back(change);
+    }
+
+    /// Takes as many changes as fit into one batch. A change that may not use the reserved disk space never shares a
+    /// batch with one that may.
+    pub(super) fn take(&mut self, base_offset: Offset, epoch: LeaderEpoch) -> Result<Option<Group>, EncodeBatchError> {
+        let Some(Change { content, mut bytes, may_use_reserve, mut effect }) = self.changes.pop_front() else {
+            return Ok(None);
+        };
+        let at = effect.image.position.appended_at;
+        let batch = match content {
+            Content::Control(records) => control_batch(base_offset, epoch, at, &records),
+            Content::Data(values) => {
+                let mut values: Vec<(Timestamp, Bytes)> = values.into_iter().map(|value| (at, value)).collect();
+                while self.next_joins(values.len(), bytes, may_use_reserve)
+                    && let Some(next) = self.changes.pop_front()
+                {
+                    bytes += next.bytes;
+                    effect.image = next.effect.image;
+                    effect.touched.merge(next.effect.touched);
+                    if let Content::Data(more) = next.content {
+                        values.extend(more.into_iter().map(|value| (effect.image.position.appended_at, value)));
+                    }
+                }
+                data_batch(base_offset, epoch, values.iter().map(|(at, value)| (*at, value)))
+            }
+        };
+        self.bytes -= bytes;
+        Ok(Some(Group { batch: batch?, may_use_reserve, effect }))
+    }
+
+    fn next_joins(&self, records: usize, bytes: usize, may_use_reserve: bool) -> bool {
+        self.changes.front().is_some_and(|next| match &next.content {
+            Content::Control(_) => false,
+            Content::Data(more) => {
+                next.may_use_reserve == may_use_reserve && fits(records + more.len(), bytes + next.bytes)
+            }
+        })
+    }
+}
