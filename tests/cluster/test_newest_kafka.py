@@ -1,13 +1,16 @@
-"""Does a broker join a cluster of Kafka 4.4.0 with its default features, and obey what only that release can store?"""
+"""Does a broker join a cluster of Kafka 4.4.0 with its default features, and obey what only that release can store?
+
+Does our controller serve a broker of that release?
+"""
 
 import uuid
 
 import pytest
 
 from harness.batch import decode_all, small
+from harness.cluster import KINDS, Cluster
 from harness.errors import TOPIC_AUTHORIZATION_FAILED
-from harness.messages.api import APIS, define
-from harness.newest_kafka import NewestCluster
+from harness.newest_kafka import NewestBroker, NewestCluster
 from harness.session import Session
 from harness.waiting import until
 
@@ -17,22 +20,6 @@ GUARDED = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "allow.everyone.if.no.acl.found": "true",
 }
-REGISTRATION = """
-controller_id i32
-incarnation_id uuid
-zk_migration_ready bool
-listeners []
-  name string
-features []
-  name string
-  min_version i16
-  max_version i16
-"""
-OUTCOME = """
-throttle_time_ms i32
-error i16
-error_message ?string
-"""
 
 
 @pytest.fixture(scope="module")
@@ -92,16 +79,7 @@ def test_acls_hold_for_address_ranges(newest, topic, host, permission, may_write
         assert error == (0 if may_write else TOPIC_AUTHORIZATION_FAILED)
 
 
-@pytest.fixture
-def controller_apis():
-    """No broker lists these, so they do not stay in the table that other tests compare with ApiVersions."""
-    define("ControllerRegistration", 70, 0, 0, 0, REGISTRATION, OUTCOME)
-    define("UnregisterController", 94, 0, 0, 0, "controller_id i32", OUTCOME)
-    yield
-    del APIS["ControllerRegistration"], APIS["UnregisterController"]
-
-
-def test_a_controller_is_unregistered(newest, controller_apis):
+def test_a_controller_is_unregistered(newest):
     """The broker follows the record, drops the controller from its snapshots, and starts from those."""
     incarnation = uuid.uuid4()
     features = [{"name": "metadata.version", "min_version": 7, "max_version": 33}]
@@ -118,3 +96,27 @@ def test_a_controller_is_unregistered(newest, controller_apis):
     until("the controller has left the snapshots", lambda: not is_in_snapshot())
     broker.stop()
     newest.start_broker(1)
+
+
+def test_its_broker_works_under_our_controller(cluster_toolbox, tmp_path, monkeypatch):
+    monkeypatch.setitem(KINDS, "newest", NewestBroker)
+    cluster = Cluster(tmp_path, ["newest", "corelane"], cluster_toolbox, controller="corelane")
+    try:
+        cluster.start()
+        cluster.create_topic("orders", [1, 2], [2, 1], min_insync_replicas=2)
+        for partition in range(2):
+            assert write(cluster, "orders", partition) == 0
+            cluster.await_equal_logs("orders", partition)
+        with Session(cluster.brokers[1].address) as session:
+            assert session.call("CreateTopics", 7, topics=[{"name": "forwarded"}]).topics[0].error == 0
+            assert session.producer_id()[0] >= 0
+        # It asks for a change of the ISR, and then for a controlled shutdown.
+        cluster.brokers[2].stop()
+        cluster.start_broker(2)
+        for partition in range(2):
+            cluster.await_isr("orders", 1, 2, index=partition)
+        cluster.brokers[1].stop()
+        cluster.settle()
+        assert cluster.partition("orders").leader_id == 2
+    finally:
+        cluster.end()

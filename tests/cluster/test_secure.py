@@ -84,6 +84,23 @@ def test_settings_are_changed_by_the_rights_of_the_client(secure_cluster, api, v
     assert "retention.ms=123456" in told
 
 
+def test_the_controller_asks_for_logins_and_rights(secure_cluster, tmp_path):
+    cluster = secure_cluster
+
+    def status_as(properties):
+        target = ["--bootstrap-controller", cluster.secure_controller_address, "--command-config", properties]
+        status, output, errors = cluster.toolbox.run("kafka-metadata-quorum", *target, "describe", "--status")
+        return status == 0, output + errors
+
+    is_served, told = status_as(cluster.admin)
+    assert is_served and "LeaderId:" in told, told
+    is_served, told = status_as(cluster.security.properties("alice", tmp_path / "alice"))
+    assert not is_served and "ClusterAuthorizationException" in told, told
+    wrong = cluster.security.properties("admin", tmp_path / "wrong", sasl_jaas_config=login("admin", "Wrong"))
+    is_served, told = status_as(wrong)
+    assert not is_served and "SaslAuthenticationException" in told, told
+
+
 def test_sessions_are_renewed_before_they_end(secure_cluster):
     cluster = secure_cluster
     cluster.create_topic("renewed", [1, 2, 3], [2, 3, 1], [3, 1, 2])

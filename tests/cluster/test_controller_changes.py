@@ -1,0 +1,76 @@
+"""Does a cluster go on while its one controller is killed, or is replaced by the other program?"""
+
+import pytest
+
+from harness.cluster import Cluster
+from harness.connection import Connection
+from harness.session import Session
+
+RECORDS_PER_SECOND = 300
+KILLS_DEFAULT, KILLS_FULL = 2, 20
+TOPICS_IN_FLIGHT = 20
+
+
+@pytest.fixture
+def started(tmp_path, cluster_toolbox):
+    made = []
+
+    def start(kinds, **how):
+        made.append(Cluster(tmp_path, kinds, cluster_toolbox, **how))
+        return made[-1].start()
+
+    yield start
+    for cluster in made:
+        cluster.end()
+
+
+def has_the_controller_decide(cluster, work, topic):
+    """A broker leaves and comes back, and a topic is created through it."""
+    cluster.brokers[3].stop()
+    cluster.start_broker(3)
+    for name in work.topics:
+        for index in range(3):
+            cluster.await_isr(name, 1, 2, 3, index=index)
+    cluster.elect_preferred_leaders()
+    with Session(cluster.brokers[3].address) as session:
+        assert session.call("CreateTopics", 7, topics=[{"name": topic, "replication_factor": 3}]).topics[0].error == 0
+    work.await_progress()
+
+
+# Under load, sessions of brokers that live end too.
+@pytest.mark.alone
+@pytest.mark.parametrize(("voters", "first_broker"), [("dynamic", "corelane"), ("static", "kafka")])
+@pytest.mark.default_cases(voters=["dynamic"])
+def test_ours_replaces_the_controller_of_kafka_and_back(started, work_on, voters, first_broker):
+    cluster = started([first_broker, "corelane", "corelane"], has_static_voters=voters == "static", controller="kafka")
+    work = work_on(cluster, RECORDS_PER_SECOND)
+    work.await_progress()
+    for kind in ("corelane", "kafka"):
+        cluster.change_controller(kind)
+        has_the_controller_decide(cluster, work, f"under-{kind}")
+    assert cluster.partitions("under-corelane") == 1
+    work.finish()
+
+
+@pytest.mark.parametrize("voters", ["dynamic", "static"])
+def test_a_killed_controller_forgets_nothing_that_it_has_answered(started, voters, full):
+    cluster = started(["corelane"] * 2, has_static_voters=voters == "static", controller="corelane")
+    cluster.create_topic("steady", [1, 2])
+    before = cluster.partition("steady")
+    for kill in range(KILLS_FULL if full else KILLS_DEFAULT):
+        names = [f"topic-{kill}-{number}" for number in range(TOPICS_IN_FLIGHT)]
+        answered = names[: TOPICS_IN_FLIGHT // 2]
+        with Connection(cluster.controller.address) as connection:
+            sent = [connection.send("CreateTopics", 7, topics=[{"name": name}]) for name in names]
+            for correlation_id in sent[: len(answered)]:
+                assert connection.receive("CreateTopics", 7, correlation_id).topics[0].error == 0
+            cluster.controller.kill()
+        cluster.restart_controller()
+        for broker in cluster.brokers.values():
+            assert [cluster.partitions(name, broker) for name in answered] == [1] * len(answered)
+    assert cluster.partition("steady") == before, "a broker was fenced"
+    # The new controller has never heard of this broker, and misses it all the same.
+    cluster.controller.kill()
+    cluster.kill(1)
+    cluster.restart_controller()
+    cluster.await_leader("steady", 2)
