@@ -3,15 +3,17 @@
 use bytes::{Bytes, BytesMut};
 use corelane_core::base::{LeaderEpoch, NodeId, Offset, Timestamp, Uuid};
 use corelane_core::config::{BrokerConfig, parse_override, parse_properties, validate_topic_config};
+use corelane_core::controller::{NewTopic, TopicDefaults, create_topics};
 use corelane_core::log::fuzz::fuzz_recovery;
 use corelane_core::metadata::{
-    Endpoint, MetadataLog, NewTopic, NodeIdentity, QuorumState, RecoveredMetadata, Replay, StartingBroker,
-    TopicDefaults, VoterEndpoint, bootstrap_checkpoint, create_topics, decode_record, encode_record, encode_snapshot,
+    BrokerRegistration, Endpoint, MetadataRecord, RecoveredMetadata, Replay, bootstrap_checkpoint, bootstrap_records,
+    decode_record, encode_record, encode_snapshot,
 };
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::Message;
 use corelane_core::protocol::messages::RequestHeader;
 use corelane_core::protocol::wire::{Frame, KafkaString, Reader, Writer, next_frame};
+use corelane_core::quorum::{Candidacy, Leader, NodeIdentity, Proposal, QuorumState};
 use corelane_core::record::fuzz::{fuzz_batch_validation, fuzz_down_conversion, fuzz_legacy_produce};
 use corelane_core::record::{BatchHeader, header::HEADER_BYTES};
 use corelane_core::test_support::{random_batch, random_message_set, random_options, with_producer};
@@ -216,7 +218,9 @@ pub fn metadata_replay() -> Target {
             let mut data = vec![random.next_u64().to_le_bytes()[0]];
             match random.below(4) {
                 0 => data.extend_from_slice(&snapshot),
-                1 => data.extend_from_slice(&bootstrap_checkpoint(&[], Timestamp(5)).expect("can be built")),
+                1 => data.extend_from_slice(
+                    &bootstrap_checkpoint(&bootstrap_records(), Timestamp(5)).expect("can be built"),
+                ),
                 _ => data.extend_from_slice(&metadata().0),
             }
             data
@@ -262,27 +266,29 @@ fn make_checksums_right(mut run: &mut [u8]) {
 
 /// The log of a young cluster with a topic, and its snapshot.
 fn metadata() -> (Vec<u8>, Vec<u8>) {
-    let controller = VoterEndpoint { listener: "CONTROLLER".into(), host: "localhost".into(), port: 9093 };
-    let node = NodeIdentity { id: NodeId(1), directory_id: Uuid([7; 16]), controller };
-    let (mut log, _) =
-        MetadataLog::lead(RecoveredMetadata::default(), None, node, Timestamp(1)).expect("an empty log is anybody's");
-    let broker = StartingBroker {
-        id: NodeId(1),
-        incarnation_id: Uuid([3; 16]),
-        endpoints: vec![Endpoint { name: "PLAINTEXT".into(), host: "host".into(), port: 9092, security_protocol: 0 }],
-        rack: None,
-        log_dirs: vec![Uuid([7; 16])],
-        cleanly_stopped: None,
-    };
-    log.start_broker(&broker, Timestamp(2)).expect("there is room");
+    let node = NodeIdentity { id: NodeId(1), directory_id: Uuid([7; 16]), cluster_id: "cluster".into() };
+    let candidacy = Candidacy { node, endpoints: Vec::new(), is_static: false };
+    let mut log =
+        Leader::lead(RecoveredMetadata::default(), None, candidacy, Timestamp(1)).expect("an empty log is anybody's");
     let mut bytes = Vec::new();
-    let mut write = |log: &mut MetadataLog| {
+    let mut write = |log: &mut Leader, records: &[MetadataRecord]| {
+        let how = Proposal { is_atomic: true, may_use_reserve: false };
+        log.propose(records, how, Timestamp(2)).expect("there is room");
         while let Some(append) = log.next_append().expect("can be built") {
             bytes.extend_from_slice(&append.bytes);
             log.synced();
         }
     };
-    write(&mut log);
+    write(&mut log, &bootstrap_records());
+    let broker = BrokerRegistration {
+        broker_id: NodeId(1),
+        incarnation_id: Uuid([3; 16]),
+        end_points: vec![Endpoint { name: "PLAINTEXT".into(), host: "host".into(), port: 9092, security_protocol: 0 }],
+        fenced: false,
+        log_dirs: vec![Uuid([7; 16])],
+        ..Default::default()
+    };
+    write(&mut log, &[MetadataRecord::RegisterBroker(broker)]);
     let topic = NewTopic {
         name: "topic",
         partition_count: 3,
@@ -292,9 +298,8 @@ fn metadata() -> (Vec<u8>, Vec<u8>) {
     };
     let defaults = TopicDefaults { partition_count: 1, replication_factor: 1 };
     let created = create_topics(log.proposed(), &[topic], false, defaults, &|_| Ok(()), &mut || 5);
-    log.propose(&created.records, Timestamp(3)).expect("there is room");
-    write(&mut log);
-    let snapshot = encode_snapshot(log.durable(), log.voters(), Timestamp(4)).expect("can be built");
+    write(&mut log, &created.records);
+    let snapshot = encode_snapshot(log.committed(), log.voters(), Timestamp(4)).expect("can be built");
     (bytes, snapshot.concat())
 }
 

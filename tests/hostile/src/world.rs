@@ -31,6 +31,7 @@ const LIMIT_MS: u64 = 600 * 1000;
 /// How often the broker checks whether it must stop.
 const LOOK_MS: u64 = 5;
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
+const CONTROLLER_ADDRESS: SocketAddr = SocketAddr::new(ADDRESS.ip(), 9093);
 
 /// Runs a broker during `story`, and then stops it cleanly.
 ///
@@ -65,6 +66,26 @@ pub fn with_configured_broker<F: Future<Output = ()> + 'static>(
     run(0, shards, settings(configured), story);
 }
 
+/// Runs a node with an open controller listener. `story` gets the clients of the broker, then those of the controller.
+///
+/// # Panics
+/// As [`with_broker`].
+pub fn with_controller<F: Future<Output = ()> + 'static>(
+    configured: &[(&str, &str)],
+    story: impl FnOnce(Clients, Clients) -> F,
+) {
+    let listeners = format!("PLAINTEXT://{ADDRESS},CONTROLLER://{CONTROLLER_ADDRESS}");
+    let combined = [
+        ("process.roles", "broker,controller"),
+        ("listeners", &listeners),
+        ("controller.listener.names", "CONTROLLER"),
+        ("corelane.controller.listen", "true"),
+    ];
+    let addresses = vec![vec![ADDRESS], vec![CONTROLLER_ADDRESS]];
+    let settings = Settings { addresses, ..settings(&[&combined, configured].concat()) };
+    run(0, 1, settings, |broker| story(broker.clone(), Clients { address: CONTROLLER_ADDRESS, ..broker }));
+}
+
 fn run<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, settings: Settings, story: impl FnOnce(Clients) -> F) {
     let simulation = Simulation::new(seed);
     let machine = simulation.machine("node");
@@ -72,7 +93,7 @@ fn run<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, settings: Setti
     let settings = Arc::new(settings);
     let stopping = Rc::new(Cell::new(false));
     let stop_requested = Rc::clone(&stopping);
-    let process = machine.start(shards, move |sys| {
+    let process = machine.start_node(shards, move |sys| {
         let (settings, stopping) = (Arc::clone(&settings), Rc::clone(&stop_requested));
         async move {
             let leads = sys.shard() == ShardId(0);

@@ -13,7 +13,7 @@ use corelane_server::settings::Settings;
 use crate::signal::Signal;
 use crate::sys::SimulatedSys;
 
-/// Runs one shard until `stop` is raised, and raises `ready` once the node serves clients.
+/// Runs one shard or the control thread until `stop` is raised, and raises `ready` once the node serves clients.
 pub fn run(
     sys: SimulatedSys,
     settings: Arc<Settings>,

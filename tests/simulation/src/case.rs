@@ -311,7 +311,7 @@ impl Broker {
     fn start(&self) -> Process {
         let settings = Arc::new(self.settings());
         let broker = self.clone();
-        self.machine.start(self.shards, move |sys| {
+        self.machine.start_node(self.shards, move |sys| {
             let (settings, broker) = (Arc::clone(&settings), broker.clone());
             async move {
                 let (leads, stop) = (sys.shard() == ShardId(0), broker.clients_done.clone());

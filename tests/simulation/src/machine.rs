@@ -131,7 +131,9 @@ pub(crate) struct ProcessInner {
     pub(crate) mailboxes: RefCell<Mailboxes<Mail>>,
     /// Disk operations that are under way, which outlive the shard that asked for them.
     pub(crate) operations: Group,
-    /// One for each shard.
+    /// The number of data shards.
+    shards: u16,
+    /// One for each shard, and the last one for the control thread if there is one.
     groups: Vec<Group>,
     /// False from the instant of the crash on, while the task that met it may still be running.
     pub(crate) alive: Cell<bool>,
@@ -144,21 +146,37 @@ pub(crate) struct ProcessInner {
 impl Machine {
     /// Starts a process. Each shard is one call of `main` with its handle; the shard is over when that future is.
     pub fn start<F: Future<Output = ()> + 'static>(&self, shards: u16, main: impl Fn(SimulatedSys) -> F) -> Process {
+        self.start_threads(shards, shards, main)
+    }
+
+    /// Starts a process that also has a control thread, as a node needs it.
+    pub fn start_node<F>(&self, shards: u16, main: impl Fn(SimulatedSys) -> F) -> Process
+    where
+        F: Future<Output = ()> + 'static,
+    {
+        self.start_threads(shards, shards + 1, main)
+    }
+
+    fn start_threads<F>(&self, shards: u16, threads: u16, main: impl Fn(SimulatedSys) -> F) -> Process
+    where
+        F: Future<Output = ()> + 'static,
+    {
         let executor = &self.0.executor;
         self.0.network.restore_power(self.0.address);
         let process = Process(Rc::new(ProcessInner {
             machine: self.clone(),
             mailboxes: RefCell::new(Mailboxes::new(shards)),
             operations: executor.group(),
-            groups: (0..shards).map(|_| executor.group()).collect(),
+            shards,
+            groups: (0..threads).map(|_| executor.group()).collect(),
             alive: Cell::new(true),
             finished: RefCell::default(),
-            running: Cell::new(usize::from(shards)),
+            running: Cell::new(usize::from(threads)),
             ended: Slot::default(),
         }));
         executor.trace(format_args!("{}: process starts with {shards} shards", self.0.name));
         self.0.processes.borrow_mut().push(process.clone());
-        for shard in (0..shards).map(ShardId) {
+        for shard in (0..threads).map(ShardId) {
             let future = main(SimulatedSys::new(&process, shard));
             let finishing = process.clone();
             executor.spawn(process.group(shard), format!("shard {shard}"), async move {
@@ -363,9 +381,9 @@ impl Process {
         self.0.groups[usize::from(shard.0)]
     }
 
-    /// How many shards it has.
+    /// How many data shards it has.
     pub(crate) fn shards(&self) -> u16 {
-        u16::try_from(self.0.groups.len()).expect("was made from one")
+        self.0.shards
     }
 
     /// Waits for the end of the process. Only one task may call this.

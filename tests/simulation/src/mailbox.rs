@@ -10,7 +10,10 @@ use crate::random::Random;
 
 /// All rings of a process: one each way for each pair of shards.
 pub struct Mailboxes<M> {
+    /// Data shards, and one more for the control thread.
     shards: usize,
+    /// Messages that a ring holds.
+    capacity: usize,
     rings: Vec<Ring<M>>,
     /// The waker of each shard that waits for a message.
     readers: Vec<Option<Waker>>,
@@ -23,13 +26,14 @@ struct Ring<M> {
 }
 
 impl<M> Mailboxes<M> {
-    /// Empty rings.
+    /// Empty rings between so many data shards and the control thread.
     #[must_use]
     pub fn new(shards: u16) -> Self {
-        let shards = usize::from(shards);
+        let (capacity, shards) = (mailbox_messages(usize::from(shards)), usize::from(shards) + 1);
         let ring = || Ring { messages: VecDeque::new(), writers: Vec::new() };
         Self {
             shards,
+            capacity,
             rings: (0..shards * shards).map(|_| ring()).collect(),
             readers: (0..shards).map(|_| None).collect(),
         }
@@ -44,7 +48,7 @@ impl<M> Mailboxes<M> {
     /// # Errors
     /// Gives it back if the ring is full.
     pub fn post(&mut self, from: ShardId, to: ShardId, due: Monotonic, message: M) -> Result<Monotonic, M> {
-        let capacity = mailbox_messages(self.shards);
+        let capacity = self.capacity;
         let ring = self.ring(from, to);
         if ring.messages.len() == capacity {
             return Err(message);
@@ -56,7 +60,7 @@ impl<M> Mailboxes<M> {
 
     /// How many more messages a ring takes.
     pub fn free_slots(&mut self, from: ShardId, to: ShardId) -> usize {
-        mailbox_messages(self.shards) - self.ring(from, to).messages.len()
+        self.capacity - self.ring(from, to).messages.len()
     }
 
     /// Waits until a ring has room.

@@ -28,7 +28,7 @@ const LIMIT_MS: u64 = 60_000;
 
 fn start(machine: &Machine, address: SocketAddr) -> Process {
     let settings = Arc::new(settings(machine, address, &[]));
-    machine.start(1, move |sys| {
+    machine.start_node(1, move |sys| {
         let settings = Arc::clone(&settings);
         async move {
             let ended = broker::run(sys, settings, Signal::default(), Signal::default()).await;

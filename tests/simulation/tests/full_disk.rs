@@ -120,7 +120,7 @@ impl World {
         loop {
             let settings = Arc::new(settings(&self.machine, self.address, &[]));
             let (world, stopping) = (self.clone(), stop.clone());
-            let process = self.machine.start(SHARDS, move |sys| {
+            let process = self.machine.start_node(SHARDS, move |sys| {
                 let (world, settings, stop) = (world.clone(), Arc::clone(&settings), stopping.clone());
                 async move {
                     let leads = sys.shard() == ShardId(0);

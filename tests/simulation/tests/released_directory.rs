@@ -68,7 +68,7 @@ fn open(simulation: &Simulation, machine: &Machine, crashes: Vec<(u64, Crash)>) 
                 of_main.crash_at(of_main.points() + point, crash);
             }
             let settings = Arc::new(settings(&of_main, SocketAddr::from(([127, 0, 0, 1], 9092)), &[]));
-            let process = of_main.start(2, move |sys| {
+            let process = of_main.start_node(2, move |sys| {
                 let (settings, ready) = (Arc::clone(&settings), Signal::default());
                 async move {
                     let leads = sys.shard() == ShardId(0);

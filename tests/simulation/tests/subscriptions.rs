@@ -219,7 +219,7 @@ fn a_reader_gets_the_same_responses_with_and_without_its_subscription() {
         let address = SocketAddr::from(([127, 0, 0, 1], 9092));
         let mut random = Random::new(seed, "readers");
         let settings = Arc::new(settings(&machine, address, &[]));
-        let _process = machine.start(draw_shards(&mut random), move |sys| {
+        let _process = machine.start_node(draw_shards(&mut random), move |sys| {
             let run = broker::run(sys, Arc::clone(&settings), Signal::default(), Signal::default());
             async move { panic!("nobody stops it: {:?}", run.await) }
         });

@@ -181,7 +181,7 @@ impl Node {
         let further: Vec<(&str, &str)> = further.into_iter().chain(self.0.settings.iter().copied()).collect();
         let settings = Arc::new(case::settings(&self.0.machine, self.address(), &further));
         let node = self.clone();
-        self.0.machine.start(self.0.shards, move |sys| {
+        self.0.machine.start_node(self.0.shards, move |sys| {
             let (settings, stop, node) = (Arc::clone(&settings), stop.clone(), node.clone());
             async move {
                 let leads = sys.shard() == ShardId(0);

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use corelane_core::base::ProducerId;
 use corelane_core::config::InvalidTopicConfig;
-use corelane_core::metadata::{
-    BrokerId, Decision, MetadataRecord, NewTopic, TopicDefaults, TopicToDelete, allocate_producer_ids, create_topics,
-    delete_topics,
-};
+use corelane_core::controller::{Decision, NewTopic, TopicDefaults, TopicToDelete, create_topics, delete_topics};
+use corelane_core::metadata::MetadataRecord;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, CreateTopicsRequest, CreateTopicsResponse,
     DeleteTopicsRequest, DeleteTopicsResponse, ElectLeadersRequest, ElectLeadersResponse, create_topics_request,
     create_topics_response, delete_topics_response, elect_leaders_response,
 };
+use corelane_core::protocol::records::ProducerIdsRecord;
 
 use super::state::State;
 
@@ -109,12 +109,13 @@ impl State {
     ) -> (Vec<MetadataRecord>, AllocateProducerIdsResponse) {
         let id = request.broker_id;
         let known = self.image.broker(id).filter(|broker| broker.broker_epoch == request.broker_epoch);
-        let broker = known.map(|broker| BrokerId { id, broker_epoch: broker.broker_epoch });
-        let Some((record, mut block)) = broker.and_then(|broker| allocate_producer_ids(&self.image, broker)) else {
+        let Some(broker_epoch) = known.map(|broker| broker.broker_epoch) else {
             let error_code = ErrorCode::STALE_BROKER_EPOCH;
             return (Vec::new(), AllocateProducerIdsResponse { error_code, ..Default::default() });
         };
-        let producer_id_start = block.take().expect("a new block has ids");
+        let producer_id_start = self.image.next_producer_id;
+        let next_producer_id = ProducerId(producer_id_start.0 + i64::from(PRODUCER_IDS));
+        let record = ProducerIdsRecord { broker_id: id, broker_epoch, next_producer_id }.into();
         let response =
             AllocateProducerIdsResponse { producer_id_start, producer_id_len: PRODUCER_IDS, ..Default::default() };
         (vec![record], response)
