@@ -98,7 +98,7 @@ pub(super) fn log_idle<'a, S: ShardSys>(
         _ => return,
     };
     for name in names {
-        if let Some(reason) = why_idle(table, name, shard.settings.config.takes_members()) {
+        if let Some(reason) = why_idle(table, name, &shard.settings.config) {
             tracing::warn!(setting = name, reason, "a setting was stored that has no effect");
         }
     }

@@ -5,6 +5,7 @@
 
 mod allocations;
 mod clients;
+mod controller_listener;
 mod cost_of_a_record;
 mod crowded_requests;
 mod fuzz;

@@ -20,7 +20,7 @@ pub(in crate::api) async fn fetch<S: ShardSys>(services: &Services<S>, request: 
     if let Err(code) = check_node(services, request) {
         return refuse::<S, FetchRequest>(request, code);
     }
-    request.respond(&services.control().quorum.fetch(body, request.version).await)
+    request.respond(&services.control().quorum.fetch(body, request.version, request.origin.listener).await)
 }
 
 pub(in crate::api) async fn fetch_snapshot<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
@@ -28,7 +28,7 @@ pub(in crate::api) async fn fetch_snapshot<S: ShardSys>(services: &Services<S>, 
     if let Err(code) = check_node(services, request) {
         return refuse::<S, FetchSnapshotRequest>(request, code);
     }
-    request.respond(&services.control().quorum.fetch_snapshot(body, request.version).await)
+    request.respond(&services.control().quorum.fetch_snapshot(body, request.version, request.origin.listener).await)
 }
 
 pub(in crate::api) async fn vote<S: ShardSys>(services: &Services<S>, request: &Request) -> HandlerResult<S> {
