@@ -122,9 +122,20 @@ fn only_directory(broker: &BrokerRegistration) -> Uuid {
 struct Rack {
     unfenced: Vec<NodeId>,
     fenced: Vec<NodeId>,
+    /// The number of new partitions that each broker leads.
+    leads: BTreeMap<NodeId, usize>,
 }
 
 impl Rack {
+    /// Skips to the next broker that leads the fewest partitions. With as many racks as brokers in each, a plain
+    /// rotation would give all leaderships of a rack to one broker.
+    fn next_leader(&mut self) -> Option<NodeId> {
+        let (at, &leader) = self.unfenced.iter().enumerate().min_by_key(|(_, id)| self.leads.get(id))?;
+        self.unfenced.rotate_left(at);
+        *self.leads.entry(leader).or_default() += 1;
+        Some(leader)
+    }
+
     fn broker(&self, turn: usize) -> Option<NodeId> {
         self.unfenced.iter().chain(&self.fenced).nth(turn).copied()
     }
@@ -158,7 +169,7 @@ impl Stripes {
             self.shuffle();
         }
         // The leader is from the first rack that has an unfenced broker. Then each rack gives one broker in turn.
-        let leader = self.racks.iter().find_map(|rack| rack.unfenced.first().copied());
+        let leader = self.racks.iter_mut().find_map(Rack::next_leader);
         let turns = (0..count).flat_map(|turn| self.racks.iter().filter_map(move |rack| rack.broker(turn)));
         let replicas: Vec<NodeId> =
             leader.into_iter().chain(turns.filter(|id| Some(*id) != leader)).take(count).collect();
