@@ -15,7 +15,7 @@ use corelane_core::protocol::messages::{
 };
 use serde::Serialize;
 
-use crate::support::admin::Admin;
+use crate::support::admin::{Admin, CONTROLLERS};
 use crate::support::arguments::{ClusterArguments, read_properties};
 use crate::support::failure::Failure;
 use crate::support::output::{OutputArguments, line, print_json};
@@ -179,6 +179,10 @@ impl Entity {
         let brokers = admin.brokers()?;
         if brokers.contains(&NodeId(*id)) {
             return Ok(Destination::Node(NodeId(*id)));
+        }
+        if admin.endpoint_type() == CONTROLLERS {
+            return Err(Failure::new(format!("node {id} is no controller, and only it can tell its settings"))
+                .remedy("Use --bootstrap-server."));
         }
         let there: Vec<String> = brokers.iter().map(ToString::to_string).collect();
         Err(Failure::new(format!("there is no broker {id}; there are {}", there.join(", ")))
@@ -471,7 +475,9 @@ pub(crate) fn alter(admin: &mut Admin, wanted: &EntityArguments, changes: &Chang
         resource_name: KafkaString::from(entity.name()),
         configs: set.chain(delete).collect(),
     };
-    let destination = entity.destination(admin)?;
+    // A controller also changes the settings of a broker that is down.
+    let is_for_controller = admin.endpoint_type() == CONTROLLERS && matches!(entity, Entity::Broker(_));
+    let destination = if is_for_controller { Destination::Controller } else { entity.destination(admin)? };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
     for result in admin.call(destination, request)?.responses {
         let code = result.error_code;
