@@ -13,13 +13,16 @@ const SYNC: &str = "sync";
 
 pub(super) fn write(page: &mut Page, reports: &Reports) {
     let mut counts: BTreeMap<(&str, usize), u64> = BTreeMap::new();
-    for request in reports.threads().flat_map(|thread| &thread.requests) {
+    let of_shards = reports.shards.iter().flat_map(|shard| &shard.requests).map(|it| (it, it.of_followers));
+    // No consumer fetches the metadata log.
+    let of_control = reports.control.requests.iter().map(|it| (it, it.count));
+    for (request, of_followers) in of_shards.chain(of_control) {
         let mut add = |name, count| *counts.entry((name, request.version)).or_default() += count;
         add(request.key.name(), request.count);
         // As in Kafka, a Fetch counts a second time by who sent it.
         if request.key == ApiKey::Fetch {
-            add("FetchFollower", request.of_followers);
-            add("FetchConsumer", request.count - request.of_followers);
+            add("FetchFollower", of_followers);
+            add("FetchConsumer", request.count - of_followers);
         }
     }
     let mut samples = page.metric(&n::REQUESTS);
