@@ -60,8 +60,8 @@ impl<S: ShardSys> Quorum<S> {
         }
         self.observe(node).await.map_err(|error| {
             StartError(format!(
-                "the copy of the cluster's metadata log in {} cannot be used: {}; the controllers have it, so the folder \
-                 {METADATA_TOPIC_NAME}-0 can be removed",
+                "the copy of the cluster's metadata log in {} cannot be used: {}; the controllers have it, so the \
+                 folder {METADATA_TOPIC_NAME}-0 can be removed",
                 settings.data_directory.display(),
                 WithRemedy(&error)
             ))
@@ -135,8 +135,8 @@ fn unusable(directory: &Path, error: &io::Error) -> StartError {
 /// A new log under the same cluster id would make the brokers put all their partitions aside.
 fn lost_log(directory: &Path) -> StartError {
     StartError(format!(
-        "the metadata log in {} is missing, although {QUORUM_STATE} shows that this node has had one; restore its files \
-         from a backup, or format all nodes again with a new cluster id",
+        "the metadata log in {} is missing, although {QUORUM_STATE} shows that this node has had one; restore its \
+         files from a backup, or format all nodes again with a new cluster id",
         directory.display()
     ))
 }
@@ -179,9 +179,9 @@ async fn prepare_empty_log<S: ShardSys>(
     let is_formatted = has_bootstrap || found.formatted.is_some();
     if is_formatted && found.voters.is_empty() && !candidacy.is_static && shard.settings.config.takes_members() {
         return Err(StartError(format!(
-            "{} was formatted without voters, as for a controller that joins a running quorum (--no-initial-controllers), \
-             and this version runs only one voter; format it again with --standalone, or name this node in \
-             controller.quorum.voters",
+            "{} was formatted without voters, as for a controller that joins a running quorum \
+             (--no-initial-controllers), and this version runs only one voter; format it again with --standalone, or \
+             name this node in controller.quorum.voters",
             root.display()
         )));
     }
