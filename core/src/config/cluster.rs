@@ -59,7 +59,7 @@ const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
 const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
 
 impl BrokerConfig {
-    /// The directory of the metadata log: `metadata.log.dir` unless this is a single node, else the first of `log.dirs`.
+    /// The directory of the metadata log: `metadata.log.dir` in a cluster, else the first of `log.dirs`.
     #[must_use]
     pub fn metadata_log_dir(&self) -> &str {
         let named = self.set("metadata.log.dir").filter(|_| self.takes_members());

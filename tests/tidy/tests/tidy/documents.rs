@@ -8,7 +8,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::Path;
 
-use corelane_core::config::{Allowed, BROKER, ConfigType, Definition, Dynamic, Effect, TOPIC};
+use corelane_core::config::{Allowed, BROKER, ConfigType, Definition, Dynamic, Effect, NodeKind, TOPIC};
 use corelane_server::SERVED;
 use corelane_tidy::{files, root};
 
@@ -64,10 +64,10 @@ fn acting_of_brokers() -> String {
     text
 }
 
-/// The settings that act on a broker of a cluster and not on a single node.
-fn acting_in_clusters() -> String {
+/// The settings that act. `effect` returns `None` for a setting that the table leaves out.
+fn acting_where(effect: fn(&Definition) -> Option<Effect>) -> String {
     let mut text = "| name | default | values |\n| --- | --- | --- |\n".to_owned();
-    for row in BROKER.iter().filter(|row| row.effect_in_cluster == Some(Effect::Acts) && !row.internal) {
+    for row in BROKER.iter().filter(|row| effect(row) == Some(Effect::Acts) && !row.internal) {
         let _ = writeln!(text, "| `{}` | {} | {} |", row.name, default(row), values(row));
     }
     text
@@ -102,6 +102,11 @@ fn idle(effect: fn(&Definition) -> Option<Effect>) -> String {
     text
 }
 
+/// The effect on a node that is only a controller, if it differs from that on a node with both roles.
+fn effect_without_broker(row: &Definition) -> Option<Effect> {
+    Some(row.effect_on(NodeKind::Controller)).filter(|effect| *effect != row.effect_on(NodeKind::Combined))
+}
+
 fn default_only(table: &[Definition]) -> String {
     let names: Vec<String> = table
         .iter()
@@ -118,8 +123,11 @@ fn the_tables_of_settings_are_those_of_the_code() {
     for (mark, table) in [
         ("<!-- broker settings that act", acting_of_brokers()),
         ("<!-- broker settings that are accepted", idle(|row| Some(row.effect))),
-        ("<!-- cluster settings that act", acting_in_clusters()),
+        ("<!-- cluster settings that act", acting_where(|row| row.effect_in_cluster)),
         ("<!-- cluster settings that are accepted", idle(|row| row.effect_in_cluster)),
+        ("<!-- controller settings that act", acting_where(|row| row.effect_on_controller)),
+        ("<!-- controller settings that are accepted", idle(|row| row.effect_on_controller)),
+        ("<!-- settings that only a controller accepts", idle(effect_without_broker)),
         ("<!-- broker settings at their default only", default_only(BROKER)),
         ("<!-- topic settings that act", acting_of_topics()),
         ("<!-- topic settings at their default only", default_only(TOPIC)),
