@@ -12,6 +12,7 @@ pub mod log;
 pub mod metadata;
 pub mod partition;
 pub mod pattern;
+pub mod quorum;
 pub mod quota;
 pub mod record;
 pub mod replication;

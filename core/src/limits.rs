@@ -21,6 +21,18 @@ pub const SNAPSHOT_BATCH_RECORDS_MAX: usize = 1_000;
 /// Interval of the check for old metadata snapshots and segments to delete, as in Kafka.
 pub const METADATA_CLEAN_INTERVAL_MS: u64 = 60_000;
 
+/// Periodic elections in one decision, as in Kafka.
+pub const PERIODIC_ELECTIONS_MAX: usize = 1_000;
+
+/// Pause before the next such decision while elections remain.
+pub const PERIODIC_ELECTIONS_PAUSE_MS: u64 = 10;
+
+/// Listeners, features or directories in the registration of one node.
+pub const REGISTRATION_ENTRIES_MAX: usize = 1_024;
+
+/// Bytes of the names and hosts in such a registration.
+pub const REGISTRATION_TEXT_BYTES_MAX: usize = 256 * 1024;
+
 /// Partitions in one AlterPartition request. Kafka's controller writes no more records at once.
 pub const ALTER_PARTITION_CHANGES_MAX: usize = METADATA_CHANGE_RECORDS_MAX;
 
@@ -32,6 +44,15 @@ pub const METADATA_FETCH_BYTES_MAX: i32 = 1024 * 1024;
 
 /// Time that a controller holds a metadata fetch while there are no new records.
 pub const METADATA_FETCH_WAIT_MS: i32 = 500;
+
+/// The longest time for which the leader holds a metadata fetch, whatever the request allows.
+pub const METADATA_FETCH_WAIT_MS_MAX: u64 = 30_000;
+
+/// Observers whose progress the leader of the metadata log remembers. Others can still fetch.
+pub const METADATA_OBSERVERS_MAX: usize = 4_096;
+
+/// Time without a fetch after which the leader forgets an observer, as in Kafka.
+pub const METADATA_OBSERVER_EXPIRY_MS: u64 = 300_000;
 
 /// Largest snapshot of a cluster's metadata, which is held in memory while it is fetched. A million partitions take
 /// about 100 MB.

@@ -17,6 +17,7 @@ pub mod metrics;
 pub mod node;
 mod outbox;
 mod pattern_jobs;
+mod quorum;
 mod quota;
 mod replication;
 mod request;
@@ -33,4 +34,4 @@ pub mod tls;
 mod transport;
 
 pub use crate::settings::token_keys::TokenKeys;
-pub use api::SERVED;
+pub use api::{SERVED, SERVED_BY_CONTROLLER};

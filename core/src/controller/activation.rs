@@ -26,7 +26,12 @@ pub fn activation_records(
     if image.feature_level(METADATA_VERSION) > 0 {
         return Vec::new();
     }
-    let mut records = formatted.and_then(chosen_levels).unwrap_or_else(|| default_levels(config));
+    let mut records = formatted.and_then(chosen_levels).unwrap_or_else(default_levels);
+    if !config.takes_members() {
+        // A single node has no replica that could be eligible. With ELR it would only lose its own
+        // `min.insync.replicas`.
+        records.retain(|record| *record != MetadataRecord::feature_level(ELR_VERSION, 1));
+    }
     let users = formatted.into_iter().flat_map(MetadataImage::scram_credentials);
     records.extend(users.map(|(name, mechanism, credential)| scram_record(name, mechanism, credential)));
     if records.contains(&MetadataRecord::feature_level(ELR_VERSION, 1)) {
@@ -35,13 +40,10 @@ pub fn activation_records(
     records
 }
 
-/// A single node has no replica that could be eligible. With ELR it would only lose its own `min.insync.replicas`.
-fn default_levels(config: &BrokerConfig) -> Vec<MetadataRecord> {
+fn default_levels() -> Vec<MetadataRecord> {
     let mut records = bootstrap_records();
-    if config.takes_members() {
-        // Kafka's order: `metadata.version`, then the others by name.
-        records.insert(1, MetadataRecord::feature_level(ELR_VERSION, 1));
-    }
+    // Kafka's order: `metadata.version`, then the others by name.
+    records.insert(1, MetadataRecord::feature_level(ELR_VERSION, 1));
     records
 }
 
@@ -142,7 +144,8 @@ pub(super) mod tests {
         };
         let (single, cluster) = (BrokerConfig::default(), controller_config(""));
         let newest = [(METADATA_VERSION, 33), (ELR_VERSION, 1), ("share.version", 2), ("streams.version", 1)];
-        assert_eq!(activated(&newest, &single), [levels(&newest[..2]), user.clone(), minimum("1")].concat());
+        assert_eq!(activated(&newest, &cluster), [levels(&newest[..2]), user.clone(), minimum("1")].concat());
+        assert_eq!(activated(&newest, &single), [levels(&newest[..1]), user.clone()].concat());
         let few = [(METADATA_VERSION, 30), ("transaction.version", 1)];
         assert_eq!(activated(&few, &cluster), [levels(&few), user.clone()].concat());
         assert_eq!(activated(&[(METADATA_VERSION, 21)], &single), [bootstrap_records(), user.clone()].concat());

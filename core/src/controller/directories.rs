@@ -35,6 +35,10 @@ pub(super) fn take_offline(changes: &mut Changes<'_>, broker: &BrokerRegistratio
     }
     let cause = Cause::Leaves(broker.broker_id);
     changes.revise(cause, |partition| partition.directories.iter().any(|id| failed.contains(id)));
+    // Kafka's brokers exit in that state. Ours stay, and a record for each heartbeat would use up the reserved space.
+    if log_dirs.is_empty() {
+        return;
+    }
     // Kafka sorts ids as two signed numbers.
     log_dirs.sort_unstable_by_key(|id| u128::from_be_bytes(id.0) ^ (1 << 127 | 1 << 63));
     changes.push(BrokerRegistrationChangeRecord { log_dirs, ..unchanged(broker) });

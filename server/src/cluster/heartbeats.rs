@@ -17,6 +17,9 @@ use crate::task_sync::first_of;
 /// First `metadata.version` with log directories that get no new partitions (`cordoned.log.dirs`).
 const VERSION_WITH_CORDONS: i16 = 30;
 
+const UNREGISTERED: &str = "the controllers no longer know this registration: somebody has unregistered this broker, or \
+                            another one has its node.id; start it again to register anew";
+
 /// Kafka's controllers expect an empty list if they know the field. Ours would only write a record for it.
 fn knows_cordons<S: ShardSys>(shard: &Shard<S>) -> bool {
     !shard.has_controller() && shard.catalog().image.feature_level(METADATA_VERSION) >= VERSION_WITH_CORDONS
@@ -58,13 +61,17 @@ pub(super) async fn send<S: ShardSys>(
                     cluster.lifecycle.on_heartbeat_response(desired, &response);
                     known_offline.extend(&offline);
                 }
-                ErrorCode::STALE_BROKER_EPOCH if !std::mem::replace(&mut is_unregistered, true) => tracing::error!(
-                    "the controllers no longer know this registration: somebody has unregistered this broker, or another one \
-                     has its node.id; start it again to register anew"
-                ),
+                // A broker without a registration has nothing to hand over.
+                ErrorCode::STALE_BROKER_EPOCH if desired == DesiredState::ShutDown => cluster.lifecycle.grant(desired),
+                ErrorCode::STALE_BROKER_EPOCH if shard.has_controller() && cluster.lifecycle.awaits_unfencing() => {
+                    return cluster.quorum.fail(UNREGISTERED.to_owned());
+                }
+                ErrorCode::STALE_BROKER_EPOCH if !std::mem::replace(&mut is_unregistered, true) => {
+                    tracing::error!("{UNREGISTERED}");
+                }
                 error => tracing::debug!(%error, "heartbeat refused"),
             },
-            Err(error) if shard.has_controller() && desired == DesiredState::Unfenced && !cluster.lifecycle.is_granted.get() => {
+            Err(error) if shard.has_controller() && cluster.lifecycle.awaits_unfencing() => {
                 return cluster.quorum.fail(unusable_log(&shard, &error).0);
             }
             // The controller of this process has logged the cause.

@@ -132,7 +132,18 @@ impl Lifecycle {
             DesiredState::Unfenced => !response.is_fenced,
             DesiredState::ShutDown => response.should_shut_down,
         };
-        if requested == self.desired.get() && is_granted && !self.is_granted.replace(true) {
+        if is_granted {
+            self.grant(requested);
+        }
+    }
+
+    /// Whether the start waits for the controllers to unfence this broker.
+    pub(super) fn awaits_unfencing(&self) -> bool {
+        self.desired.get() == DesiredState::Unfenced && !self.is_granted.get()
+    }
+
+    pub(super) fn grant(&self, requested: DesiredState) {
+        if requested == self.desired.get() && !self.is_granted.replace(true) {
             self.changed.raise();
         }
     }

@@ -14,6 +14,7 @@ use bytes::{Bytes, BytesMut};
 use corelane_core::base::Timestamp;
 use corelane_core::config::SaslConfig;
 use corelane_core::limits::LOGIN_MS_MAX;
+use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::wire::{Frame, next_frame};
 use corelane_core::protocol::{ApiKey, ErrorCode, KafkaString};
 use corelane_core::security::Principal;
@@ -40,6 +41,8 @@ use crate::transport::Transport;
 struct KnownUsers<'a> {
     sasl: &'a SaslConfig,
     catalog: ShardCatalog,
+    /// The image with the SCRAM credentials.
+    rights: Arc<MetadataImage>,
     /// The keys that verify bearer tokens.
     keys: Option<Arc<KeySet>>,
     /// The delegation token that the client names.
@@ -55,7 +58,7 @@ impl Users for KnownUsers<'_> {
     }
 
     fn scram(&self, name: &str, hash: Hash) -> Option<ScramCredential> {
-        self.catalog.image.scram_credential(name, hash)
+        self.rights.scram_credential(name, hash)
     }
 
     /// The cluster id is random, and only authenticated clients can request it.
@@ -231,6 +234,7 @@ impl<S: ShardSys> Login<'_, S> {
         KnownUsers {
             sasl: self.sasl,
             catalog: self.shard.catalog(),
+            rights: self.shard.with_rights(Arc::clone),
             keys: self.connections.services.security.token_keys.borrow().get(self.peer.origin.listener).cloned(),
             now: self.shard.sys.wall(),
             token: None,
@@ -241,7 +245,7 @@ impl<S: ShardSys> Login<'_, S> {
     /// Looks up a delegation token that has not expired.
     async fn token(&self, id: String, hash: Hash) -> Option<TokenLogin> {
         let (catalog, rules) = (self.shard.catalog(), self.shard.settings.config.token_rules()?);
-        let token = catalog.image.delegation_token(&id)?;
+        let token = self.shard.with_rights(|image| image.delegation_token(&id).cloned())?;
         let expires_at = Timestamp(token.expiration_timestamp);
         let owner = KafkaString::copied(token.owner.strip_prefix("User:")?);
         if expires_at < self.shard.sys.wall() {

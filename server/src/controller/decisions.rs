@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use corelane_core::config::InvalidTopicConfig;
-use corelane_core::config::{BrokerConfig, validate_topic_config, validate_topic_configs};
+use corelane_core::config::BrokerConfig;
 use corelane_core::controller::{
     self, AlteredQuotas, ConfigAlteration, ConfigOperation, CreatedTopic, Decision, NewPartitions, NewTopic,
-    TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete,
+    TopicAnswer, TopicDefaults, TopicDeletion, TopicToDelete, validate_new_topic,
 };
 use corelane_core::metadata::{ConfigResource, ConfigResourceKind, MetadataImage, MetadataRecord};
 use corelane_core::protocol::messages::create_topics_request::CreatableTopic;
@@ -57,12 +56,6 @@ fn topic_defaults(config: &BrokerConfig) -> TopicDefaults {
     TopicDefaults { partition_count: config.num_partitions, replication_factor: config.default_replication_factor }
 }
 
-fn validate(config: &BrokerConfig, configs: &BTreeMap<&str, &str>) -> Result<(), InvalidTopicConfig> {
-    let overrides = configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-    let each = configs.iter().try_for_each(|(name, value)| validate_topic_config(name, value));
-    each.and_then(|()| validate_topic_configs(config, &overrides))
-}
-
 impl<S: ShardSys> Change<S> for CreateTopics {
     type Outcome = Vec<TopicAnswer<CreatedTopic>>;
 
@@ -70,7 +63,7 @@ impl<S: ShardSys> Change<S> for CreateTopics {
         let (Self(request), config) = (self, &shard.settings.config);
         let wanted = request.topics.iter().map(|topic| as_requested(config, new_topic(topic)));
         let wanted: Vec<NewTopic<'_>> = wanted.collect();
-        let (defaults, validate) = (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate(config, configs));
+        let (defaults, validate) = (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
         let mut random = || shard.random_bits();
         decided(controller::create_topics(image, &wanted, request.validate_only, defaults, &validate, &mut random))
     }
@@ -84,7 +77,7 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
         // Another client may have created a topic since this call was sent.
         let missing = names.iter().filter(|name| image.topic(name).is_none());
         let wanted: Vec<NewTopic<'_>> = missing.map(|name| with_defaults(config, name, -1)).collect();
-        let (defaults, validate) = (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate(config, configs));
+        let (defaults, validate) = (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
         decided(controller::auto_create_topics(image, &wanted, defaults, &validate, &mut || shard.random_bits()))
     }
 
@@ -216,8 +209,10 @@ impl<S: ShardSys> Change<S> for DeleteAcls {
 impl<S: ShardSys> Change<S> for UpdateFeatures {
     type Outcome = Vec<Result<(), ApiError>>;
 
-    fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
-        decided(controller::update_features(image, &self.0))
+    fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
+        let Self(updates, validate_only) = self;
+        let (records, answers) = decided(controller::update_features(image, updates, &shard.settings.config))?;
+        Ok((if *validate_only { Vec::new() } else { records }, answers))
     }
 }
 

@@ -10,7 +10,7 @@
 pub(crate) mod decisions;
 mod timers;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -36,7 +36,6 @@ pub(crate) struct Controller<S: ShardSys> {
     quorum: Rc<Quorum<S>>,
     cluster: RefCell<ClusterControl>,
     settings: RefCell<ProposedSettings>,
-    decisions: Cell<u64>,
 }
 
 /// The counts since the start.
@@ -45,7 +44,6 @@ pub(crate) struct ControllerCounters {
     pub(crate) timed_out_heartbeats: u64,
     pub(crate) unclean_elections: u64,
     pub(crate) elections_from_elr: u64,
-    pub(crate) decisions: u64,
 }
 
 /// The settings of this node, with the dynamic ones of the proposed image.
@@ -86,7 +84,6 @@ impl<S: ShardSys> Controller<S> {
             quorum: Rc::clone(quorum),
             cluster: RefCell::new(ClusterControl::activate(&shard.cluster_id(), &context)),
             settings: RefCell::new(settings),
-            decisions: Cell::new(0),
         });
         let first = Proposal { is_atomic: true, may_use_reserve: true };
         let bootstrap = |context: &Context<'_>| {
@@ -123,7 +120,6 @@ impl<S: ShardSys> Controller<S> {
             timed_out_heartbeats: cluster.timed_out_heartbeats(),
             unclean_elections: cluster.elections().unclean,
             elections_from_elr: cluster.elections().from_elr,
-            decisions: self.decisions.get(),
         }
     }
 
@@ -131,7 +127,6 @@ impl<S: ShardSys> Controller<S> {
     async fn commit<T>(&self, how: Proposal, decide: impl Fn(&Context<'_>) -> Changed<Decided<T>>) -> Changed<T> {
         loop {
             let (records, outcome) = self.on_proposed(&decide)?;
-            self.decisions.set(self.decisions.get() + 1);
             match self.record(records, how).await {
                 Ok(()) => return Ok(outcome),
                 Err(CommitError::Dropped) => {}

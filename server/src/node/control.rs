@@ -8,6 +8,7 @@ use corelane_core::limits::{HOUSEKEEPING_INTERVAL_MS, RESUME_INTERVAL_MS};
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{Endpoint, VoterEndpoint};
 
+use super::absent_members;
 use super::listeners::{OpenListener, accept_all, listen};
 use crate::cluster::{self, unusable_log};
 use crate::connection::table::Connections;
@@ -36,8 +37,10 @@ pub(super) async fn join<S: ShardSys>(
     quorum.open(meta, endpoints.iter().map(voter_endpoint).collect()).await?;
     shard.sys.spawn("housekeeping", run_housekeeping(Rc::clone(connections)));
     if shard.has_controller() {
+        let absent = absent_members::find(shard, &quorum.committed())?;
         let controller = Controller::activate(shard, quorum, endpoints).await;
         let controller = controller.map_err(|error| unusable_log(shard, &error))?;
+        absent_members::fence(&controller, absent).await.map_err(|error| unusable_log(shard, &error))?;
         control.controller.get_or_init(|| controller);
         shard.sys.spawn("controller listeners", accept_with_metadata(Rc::clone(connections), listeners));
     }

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use corelane_core::base::Uuid;
 use corelane_core::log::names::{DirectoryStage, PartitionDirectory};
 use corelane_core::log::{CleanShutdown, MetaProperties, PreviousRun, is_reserved_directory_id};
-use corelane_core::metadata::{BrokerEpoch, METADATA_TOPIC_NAME, QuorumState};
+use corelane_core::metadata::{BrokerEpoch, METADATA_TOPIC_NAME};
+use corelane_core::quorum::QuorumState;
 
 use crate::error_hints::{StartError, WithRemedy, failed};
 use crate::settings::Settings;

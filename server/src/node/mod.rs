@@ -15,6 +15,7 @@
 //! | stop, logs and indexes synced, checkpoints replaced | | an unclean stop; recovery finds everything in order |
 //! | clean file written, directory synced | | a clean stop |
 
+mod absent_members;
 mod control;
 mod data_directory;
 mod listeners;
@@ -110,6 +111,9 @@ pub async fn run<S: ShardSys>(
     });
     let exit = Rc::new(Slot::default());
     sys.spawn("mail", mail::deliver(Rc::clone(&connections), Rc::clone(&exit)));
+    if let Some(queries) = services.metrics.take_queries(sys.shard()) {
+        sys.spawn("questions", answer_queries(Rc::clone(&connections), queries));
+    }
     if shard.is_control() {
         // It starts at the call `Join`.
         exit.take().await;
@@ -117,9 +121,6 @@ pub async fn run<S: ShardSys>(
     }
     sys.spawn("feeds", Rc::clone(&services.fetches).keep_feeding());
     sys.spawn("housekeeping", run_housekeeping(Rc::clone(&connections)));
-    if let Some(queries) = services.metrics.take_queries(sys.shard()) {
-        sys.spawn("questions", answer_queries(Rc::clone(&connections), queries));
-    }
     sys.spawn("unopened logs", open_unopened(Rc::clone(&services)));
     sys.spawn("retention", housekeeping::retain(Rc::clone(&services)));
     sys.spawn("cleaner", housekeeping::clean(Rc::clone(&services)));
@@ -198,7 +199,6 @@ async fn lead<S: ShardSys>(
     if config.is_broker {
         crate::metadata::warn_of_unserved_groups(&shard.catalog().image);
     }
-    warn_of_absent_members(shard);
     let partitions = shard.catalog().held_partitions();
     node.phase.set(Phase::Running);
     ready(Ready { listening, cluster_id: first.meta.cluster_id, partitions });
@@ -231,16 +231,6 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     let config = &shard.settings.config;
     for listener in (0..config.listeners.len()).filter(|listener| config.key_source(*listener).is_some()) {
         shard.sys.spawn("token keys", Rc::clone(&services.node().key_renewal).keep(listener));
-    }
-}
-
-/// Warns of registered brokers that cannot reach this node's controller.
-fn warn_of_absent_members<S: ShardSys>(shard: &Shard<S>) {
-    if !shard.settings.config.takes_members() && !shard.catalog().is_only_broker() {
-        tracing::warn!(
-            "other brokers are registered, and cannot reach this controller; set corelane.controller.listen=true, or \
-             remove them with kafka-cluster unregister"
-        );
     }
 }
 

@@ -121,6 +121,7 @@ impl<S: ShardSys> Quorum<S> {
         let error = match appended {
             Ok(()) => {
                 leader.synced();
+                self.shard.set_committed(Arc::clone(leader.committed()));
                 self.waiters.commit(leader.committed().position.end_offset);
                 return self.advanced.raise();
             }
@@ -130,6 +131,10 @@ impl<S: ShardSys> Quorum<S> {
             }
             Err(AppendFailure::Unknown(error)) => {
                 leader.fail();
+                // A single node goes on serving records. In a cluster, nobody would be fenced or elected any more.
+                if self.shard.settings.config.takes_members() {
+                    self.fail(format!("the metadata log has failed: {error}; check its disk, and start the node again"));
+                }
                 error
             }
         };

@@ -132,6 +132,11 @@ impl<S: ShardSys> Following<S> {
         }
     }
 
+    /// Wakes the fetchers. One whose partitions are all throttled may otherwise wait for hours, at the old rate.
+    pub(crate) fn settings_changed(&self) {
+        self.leaders.borrow().values().for_each(|leader| leader.changed.raise());
+    }
+
     /// Stops fetching a partition.
     pub(crate) fn unfollow(&self, key: PartitionKey) {
         for leader in self.leaders.borrow().values() {

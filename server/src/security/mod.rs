@@ -56,8 +56,8 @@ impl<S: ShardSys> Security<S> {
     /// The rights of the client that sent a request.
     pub(crate) fn access(&self, request: &Request) -> Access<'_> {
         let requester = |rules| {
-            let acls = &self.shard.catalog().image.acls;
-            let known = self.known_clients.get(request.origin.peer, request.peer.principal(), acls);
+            let (address, principal) = (request.origin.peer, request.peer.principal());
+            let known = self.shard.with_rights(|image| self.known_clients.get(address, principal, &image.acls));
             Requester { rules, known, clients: &self.known_clients, now: self.shard.sys.now(), api: request.key }
         };
         Access(self.shard.settings.config.authorizer.as_ref().map(requester))

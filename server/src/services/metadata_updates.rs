@@ -53,6 +53,9 @@ impl<S: ShardSys> Services<S> {
         if may_have_settings || !delta.topics.is_empty() || !Arc::ptr_eq(&before.image.acls, &catalog.image.acls) {
             self.fetches.subscriptions.reroute();
         }
+        if may_have_settings || !delta.topics.is_empty() {
+            self.following.settings_changed();
+        }
         if let Some(node) = &self.node {
             node.connection_quotas.limits_changed(&catalog);
         }

@@ -186,8 +186,8 @@ calls! { <File>
     CreateAcls(Vec<Acl>) -> Changed<Vec<Result<(), ApiError>>>;
     /// Removes the access control lists that filters select. Returns those of each filter.
     DeleteAcls(Vec<AclFilter>) -> Changed<Vec<Result<Vec<Acl>, ApiError>>>;
-    /// Finalizes levels of features; all of them or none.
-    UpdateFeatures(Vec<FeatureUpdate>) -> Changed<Vec<Result<(), ApiError>>>;
+    /// Finalizes levels of features; all of them or none. The flag says that they are only validated.
+    UpdateFeatures(Vec<FeatureUpdate>, bool) -> Changed<Vec<Result<(), ApiError>>>;
     /// Sets and deletes credentials of users for SCRAM.
     AlterScramCredentials(AlterUserScramCredentialsRequest) -> Changed<Vec<(KafkaString, Result<(), ApiError>)>>;
     /// Sets and removes quotas of clients.

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use corelane_core::base::{NodeId, PartitionIndex, ShardId};
 use corelane_core::controller::{self, Sender};
 use corelane_core::coordinator::coordinator_partition;
+use corelane_core::metadata::MetadataImage;
 use corelane_core::typed_request::TypedRequest;
 
 use self::calls::{Call, Calls, Decide, GetCheckpointOffsets, Mail, Reply};
@@ -55,6 +56,8 @@ pub(crate) struct Shard<S: ShardSys> {
     pub(crate) counters: Counters,
     /// Replaced whole when the metadata change.
     catalog: RefCell<ShardCatalog>,
+    /// The committed image, on the control thread of a leader. Its catalog may lag while a shard is slow.
+    committed: RefCell<Option<Arc<MetadataImage>>>,
     pub(crate) partitions: Partitions<S>,
     /// This shard's use of each data directory.
     pub(crate) directories: Vec<DirectoryUse>,
@@ -77,6 +80,7 @@ impl<S: ShardSys> Shard<S> {
             outbox,
             counters: Counters::default(),
             catalog: RefCell::new(Rc::new(no_metadata(&settings, Arc::default()))),
+            committed: RefCell::default(),
             partitions: Partitions::default(),
             directories: settings.directories().map(|_| DirectoryUse::default()).collect(),
             write_batcher: Rc::default(),
@@ -94,6 +98,18 @@ impl<S: ShardSys> Shard<S> {
 
     pub(crate) fn set_catalog(&self, catalog: Arc<Catalog>) {
         *self.catalog.borrow_mut() = Rc::new(catalog);
+    }
+
+    /// Reads the image whose users and ACLs hold on this thread.
+    pub(crate) fn with_rights<T>(&self, read: impl FnOnce(&Arc<MetadataImage>) -> T) -> T {
+        match &*self.committed.borrow() {
+            Some(committed) => read(committed),
+            None => read(&self.catalog.borrow().image),
+        }
+    }
+
+    pub(crate) fn set_committed(&self, image: Arc<MetadataImage>) {
+        self.committed.replace(Some(image));
     }
 
     /// Stores the facts that the start has found, before there is any metadata.
