@@ -2,7 +2,7 @@
 
 import pytest
 
-from crash.check import assert_nothing_lost, consume_all, read_acknowledged
+from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
 from crash.test_kill import Load
 from harness.batch import decode_all, small
 from harness.combined_cluster import CombinedCluster
@@ -77,7 +77,8 @@ def test_a_single_node_gets_a_second_broker(combined_with, brokers, tmp_path, re
     load.await_progress()
 
     load.stop()
-    assert_nothing_lost(read_acknowledged(load.path), consume_all(cluster.address, {"orders": 2}))
+    stored = consume_all(cluster.address, {"orders": 2})
+    assert_nothing_lost(read_acknowledged(load.path), stored, partitions_counted_anew(cluster, "orders"))
     for index in range(2):
         cluster.await_isr("orders", CONTROLLER_ID, 2, index=index)
         cluster.await_equal_logs("orders", index)

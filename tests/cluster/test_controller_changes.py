@@ -2,6 +2,8 @@
 
 import pytest
 
+from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
+from crash.test_kill import Load
 from harness.cluster import Cluster
 from harness.connection import Connection
 from harness.session import Session
@@ -24,6 +26,23 @@ def started(tmp_path, cluster_toolbox):
         cluster.end()
 
 
+def test_ours_replaces_the_controller_of_kafka_and_back(started, tmp_path, request):
+    cluster = started(["corelane"] * 2, controller="kafka")
+    cluster.create_topic("orders", [1, 2])
+    load = Load(cluster, tmp_path, {"orders": 1}, RECORDS_PER_SECOND)
+    request.addfinalizer(load.end)
+    load.await_progress()
+    for kind, replicas in (("corelane", [2, 1]), ("kafka", [1, 2])):
+        cluster.change_controller(kind)
+        cluster.await_isr("orders", 1, 2)
+        cluster.elect("orders", *replicas)
+        cluster.await_leader("orders", replicas[0])
+        load.await_progress()
+    load.stop()
+    stored = consume_all(cluster.address, {"orders": 1})
+    assert_nothing_lost(read_acknowledged(load.path), stored, partitions_counted_anew(cluster, "orders"))
+
+
 def has_the_controller_decide(cluster, work, topic):
     """A broker leaves and comes back, and a topic is created through it."""
     cluster.brokers[3].stop()
@@ -40,8 +59,8 @@ def has_the_controller_decide(cluster, work, topic):
 # Under load, sessions of brokers that live end too.
 @pytest.mark.alone
 @pytest.mark.parametrize(("voters", "first_broker"), [("dynamic", "corelane"), ("static", "kafka")])
-@pytest.mark.default_cases(voters=["dynamic"])
-def test_ours_replaces_the_controller_of_kafka_and_back(started, work_on, voters, first_broker):
+@pytest.mark.full_only
+def test_the_same_under_transactions_and_restarts(started, work_on, voters, first_broker):
     cluster = started([first_broker, "corelane", "corelane"], has_static_voters=voters == "static", controller="kafka")
     work = work_on(cluster, RECORDS_PER_SECOND)
     work.await_progress()
@@ -53,6 +72,7 @@ def test_ours_replaces_the_controller_of_kafka_and_back(started, work_on, voters
 
 
 @pytest.mark.parametrize("voters", ["dynamic", "static"])
+@pytest.mark.default_cases(voters=["static"])
 def test_a_killed_controller_forgets_nothing_that_it_has_answered(started, voters, full):
     cluster = started(["corelane"] * 2, has_static_voters=voters == "static", controller="corelane")
     cluster.create_topic("steady", [1, 2])
