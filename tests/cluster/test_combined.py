@@ -85,3 +85,31 @@ def test_a_single_node_gets_a_second_broker(combined_with, brokers, tmp_path, re
     with Session(node.address) as session:
         asked = {"group_id": "g", "topics": [{"name": "there", "partitions": [0]}]}
         assert until_ready(lambda: session.call("OffsetFetch", 7, **asked)).topics[0].partitions[0].offset == 5
+
+
+def test_it_goes_on_without_its_brokers_only_when_it_is_told_to(combined_with):
+    cluster = combined_with("corelane").start()
+    cluster.create_topic("orders", [1, CONTROLLER_ID])
+    with Session(cluster.brokers[1].address) as session:
+        assert session.produce("orders", small(b"on both")).error == 0
+    cluster.kill(CONTROLLER_ID)
+    cluster.kill(1)
+    node = cluster.combined
+    del node.settings["corelane.controller.listen"]
+    node.write_properties()
+    with pytest.raises(AssertionError, match="broker 1 belongs to this cluster"):
+        node.start()
+
+    node.settings["corelane.controller.listen"] = "false"
+    node.write_properties()
+    with Session(cluster.await_leader("orders", node.start().node_id).address) as session:
+        until("it takes records", lambda: session.produce("orders", small(b"alone")).error == 0)
+        assert session.end_offset("orders") == 2
+
+
+def test_it_stops_at_once_after_its_broker_was_unregistered(combined_with):
+    cluster = combined_with("corelane").start()
+    assert cluster.change("UnregisterBroker", 0, broker_id=CONTROLLER_ID).error == 0
+    cluster.combined.stop()
+    cluster.start_broker(CONTROLLER_ID)
+    assert cluster.unfenced() == {1, CONTROLLER_ID}

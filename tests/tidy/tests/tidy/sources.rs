@@ -90,3 +90,13 @@ fn descriptors_stay_behind_the_door() {
     }
     assert!(offences.is_empty(), "descriptors outside server::sys:\n{}", offences.join("\n"));
 }
+
+/// A single node is a cluster with one voter. Code asks about a fact, such as the number of replicas.
+#[test]
+fn no_code_asks_whether_it_is_in_a_cluster() {
+    let names = [("is_in", "_cluster"), ("Membership::", "Alone")].map(|(start, end)| format!("{start}{end}"));
+    let sources = files(&["rs"]);
+    let asking = sources.iter().filter(|(_, text)| names.iter().any(|name| text.contains(name)));
+    let asking: Vec<&String> = asking.map(|(path, _)| path).collect();
+    assert!(asking.is_empty(), "{asking:?} name one of {names:?}");
+}
