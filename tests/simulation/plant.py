@@ -224,14 +224,10 @@ MISTAKES = {
         "a_new_leader_epoch_of_the_same_leader",
     ),
     15: Mistake(
-        "heartbeats tell how far the metadata log was fetched, not how far it was applied",
+        "heartbeats name a metadata record that is not applied",
         [Edit(
-            "server/src/cluster/metadata_log.rs", "cluster.note_published(follower.applied_end());",
-            "cluster.note_published(if corelane_core::planted(15) {\n"
-            "                follower.log_end()\n"
-            "            } else {\n"
-            "                follower.applied_end()\n"
-            "            });",
+            "server/src/cluster/heartbeats.rs", "cluster.quorum.published_end().0 - 1,",
+            "cluster.quorum.published_end().0 - i64::from(!corelane_core::planted(15)),",
         )],
         "metadata_that_are_committed_late",
     ),

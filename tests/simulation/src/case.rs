@@ -341,15 +341,16 @@ impl Broker {
     }
 }
 
-/// Settings of a node with its data in `/data/corelane` and one listener.
+/// Settings of a node with its data in `/data/corelane` and one listener: `PLAINTEXT`, or that of `further`.
 ///
 /// # Panics
 /// If one of the settings is not Kafka's or ours.
 #[must_use]
 pub fn settings(machine: &Machine, address: SocketAddr, further: &[(&str, &str)]) -> Settings {
     let listeners = Setting::built_in("listeners", &format!("PLAINTEXT://{address}"));
+    let listeners = further.iter().all(|(name, _)| *name != "listeners").then_some(listeners);
     let further = further.iter().map(|(name, value)| Setting::built_in(name, value));
-    let all: Vec<Setting> = further.chain([listeners]).collect();
+    let all: Vec<Setting> = further.chain(listeners).collect();
     let (config, _notices) = BrokerConfig::from_settings(&all).expect("is a configuration");
     Settings {
         config,

@@ -5,7 +5,7 @@
 //! here and can be crashed at each disk operation. The responses that clients got are then compared with the surviving
 //! data. A failing seed is the bug report.
 //!
-//! [`cluster`] runs several brokers under a model of Kafka's [`controller`]s, and cuts the links between them.
+//! [`cluster`] runs several brokers under a [`controller`], and cuts the links between them.
 
 mod administrator;
 pub mod broker;

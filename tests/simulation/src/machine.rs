@@ -62,6 +62,7 @@ impl Simulation {
             boots: Cell::new(0),
             mail_count: Cell::new(0),
             stalls_mail: Cell::new(false),
+            slow_sync_ms_max: Cell::new(0),
             name: name.into(),
             address: IpAddr::V4(Ipv4Addr::new(10, 0, 0, number)),
         }));
@@ -109,6 +110,7 @@ pub(crate) struct MachineInner {
     /// Messages that its shards have posted.
     pub(crate) mail_count: Cell<usize>,
     pub(crate) stalls_mail: Cell<bool>,
+    pub(crate) slow_sync_ms_max: Cell<u64>,
     name: String,
     pub(crate) address: IpAddr,
 }
@@ -196,6 +198,11 @@ impl Machine {
     /// Makes some messages between its shards take longer than a round trip to a client.
     pub fn stall_mail(&self) {
         self.0.stalls_mail.set(true);
+    }
+
+    /// Makes each sync from now on take up to so much longer.
+    pub fn slow_syncs(&self, ms_max: u64) {
+        self.0.slow_sync_ms_max.set(ms_max);
     }
 
     /// Its name in the trace.

@@ -90,6 +90,12 @@ impl SimulatedSys {
         self.machine().random.borrow_mut().latency_ns(typical_ns)
     }
 
+    /// The time that a sync takes in addition to the usual.
+    fn slow_sync_ns(&self) -> u64 {
+        let ms_max = self.machine().slow_sync_ms_max.get();
+        if ms_max == 0 { 0 } else { self.machine().random.borrow_mut().below(ms_max * 1_000_000) }
+    }
+
     fn chance(&self, per_mille: u64) -> bool {
         self.machine().random.borrow_mut().chance(per_mille)
     }
@@ -122,8 +128,9 @@ impl SimulatedSys {
             };
         };
         let slot = Slot::default();
+        let delay_ns = self.latency_ns(typical_ns) + if typical_ns == SYNC_NS { self.slow_sync_ns() } else { 0 };
         let (filled, completing) = (slot.clone(), self.clone());
-        machine.executor.after(self.process.0.operations, self.latency_ns(typical_ns), move || {
+        machine.executor.after(self.process.0.operations, delay_ns, move || {
             let completed = completing.machine().disk.borrow_mut().complete(id);
             if let Some(result) = completed {
                 filled.fill(completing.report(result));
@@ -164,6 +171,11 @@ impl SimulatedSys {
     }
 }
 
+/// The wall-clock time of every machine at a virtual time.
+pub(crate) fn wall_at(now: Monotonic) -> Timestamp {
+    Timestamp(WALL_START_MS) + i64::try_from(now.0 / 1_000_000).unwrap_or(i64::MAX)
+}
+
 fn position_of(position: FilePosition) -> usize {
     usize::try_from(position.0).expect("files fit in memory")
 }
@@ -193,7 +205,7 @@ impl Sys for SimulatedSys {
     }
 
     fn wall(&self) -> Timestamp {
-        Timestamp(WALL_START_MS) + i64::try_from(self.now().0 / 1_000_000).unwrap_or(i64::MAX)
+        wall_at(self.now())
     }
 
     fn random(&self) -> u64 {

@@ -6,6 +6,7 @@
 //! | `CORELANE_SIMULATION_SEED=s` | only the seed that a failure named |
 //! | `CORELANE_SIMULATION_POINT=n` | only the crash point that a failure named |
 //! | `CORELANE_SIMULATION_TRACE=file` | The trace of the last run is written to that file. |
+//! | `CORELANE_SIMULATION_CONTROLLERS=folder` | Each run of a cluster writes its controller's directory there. |
 
 use std::ops::Range;
 
@@ -31,13 +32,25 @@ const DEFAULT_STEP: u64 = 17;
 
 /// One case for each crash point of the disk that this tier uses.
 pub(crate) fn crash_at_every_point(life: &Case, crash: Crash) -> Vec<Case> {
-    crash_at_every_nth_point(life, crash, if is_exhaustive() { 1 } else { DEFAULT_STEP })
+    crash_at_every_nth_point(life, crash, point_step())
+}
+
+/// The crash points below `count` that this tier uses.
+pub(crate) fn points(count: u64) -> impl Iterator<Item = u64> {
+    every_nth_point(count, point_step())
+}
+
+fn point_step() -> u64 {
+    if is_exhaustive() { 1 } else { DEFAULT_STEP }
+}
+
+fn every_nth_point(count: u64, step: u64) -> impl Iterator<Item = u64> {
+    let only = number("CORELANE_SIMULATION_POINT");
+    (0..count).filter(move |point| only.map_or(point.is_multiple_of(step), |only| only == *point))
 }
 
 pub(crate) fn crash_at_every_nth_point(life: &Case, crash: Crash, step: u64) -> Vec<Case> {
-    let only = number("CORELANE_SIMULATION_POINT");
-    let is_chosen = |point: &u64| only.map_or(point.is_multiple_of(step), |only| only == *point);
-    let points = (0..life.run().points).filter(is_chosen);
+    let points = every_nth_point(life.run().points, step);
     points.map(|point| Case { crashes: vec![CrashAt { point, crash }], ..life.clone() }).collect()
 }
 

@@ -25,10 +25,6 @@ fn provoke(mistake: Mistake) -> Vec<Planned> {
             (5000, Fault::Restart { broker: 0, down_ms: 100 }),
             (5000, Fault::LoseDisk { broker: 1, down_ms: 100 }),
         ],
-        Mistake::ReportsFetchedOffset => vec![(
-            5000,
-            Fault::TroubleControllers { answer_ms_max: 0, lost_answers_per_mille: 0, commit_ms_max: 1500, ms: 30_000 },
-        )],
         // Others show without any fault.
         _ => Vec::new(),
     }
@@ -38,7 +34,7 @@ fn provoke(mistake: Mistake) -> Vec<Planned> {
 fn accusations(provoked: Mistake, made: Mistake) -> Vec<String> {
     let case = |seed| {
         let mut case = ClusterCase::quiet(seed, Software::Toy(made));
-        (case.faults, case.controllers) = (provoke(provoked), 2);
+        case.faults = provoke(provoked);
         case
     };
     run_all(&(0..SEEDS).map(case).collect::<Vec<_>>()).failures.into_values().collect()
@@ -61,6 +57,6 @@ found! {
     progress_that_is_counted_when_records_are_sent: CountsWhatWasSent;
     a_clean_stop_that_was_none: ClaimsCleanStop;
     batches_that_a_follower_stamps: StampsFetchedBatches;
-    a_heartbeat_with_an_offset_that_is_only_fetched: ReportsFetchedOffset;
+    a_heartbeat_with_an_offset_that_is_not_applied: ReportsEndOffset;
     followers_that_get_no_more_than_consumers: LimitsFollowersToHighWatermark;
 }

@@ -1,36 +1,38 @@
-//! The model of the controller treats brokers as Kafka's controller does. The toy broker observes it.
+//! The controller treats brokers as Kafka's controller does. The toy broker observes it.
 
-use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::rc::Rc;
 
 use corelane_core::base::{NodeId, Uuid};
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{MetadataImage, Partition};
-use corelane_core::protocol::ErrorCode;
-use corelane_core::protocol::messages::{CreateTopicsRequest, create_topics_request};
-use corelane_simulation::client::Link;
+use corelane_core::protocol::messages::{CreateTopicsRequest, create_topics_request, create_topics_response};
+use corelane_core::protocol::{ApiKey, ErrorCode};
 use corelane_simulation::controller::{Conduct, Controller, SESSION_MS};
 use corelane_simulation::disk::Crash;
 use corelane_simulation::machine::{Machine, Process, Simulation};
+use corelane_simulation::plans::RESTLESS_METADATA;
 use corelane_simulation::signal::Signal;
 use corelane_simulation::toy::{self, Mistake, ToySettings};
 
-const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
+pub(crate) const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
 const LIMIT_MS: u64 = 600_000;
 
-struct World {
-    simulation: Simulation,
-    controller: Controller,
+pub(crate) struct World {
+    pub(crate) simulation: Simulation,
+    pub(crate) controller: Controller,
     brokers: Vec<Machine>,
 }
 
 impl World {
-    /// The brokers are formatted but not started.
     fn new(seed: u64, brokers: i32) -> Self {
+        Self::with_settings(seed, brokers, &[])
+    }
+
+    /// The brokers are formatted but not started. The settings are the controller's.
+    pub(crate) fn with_settings(seed: u64, brokers: i32, settings: &[(&'static str, &'static str)]) -> Self {
         let simulation = Simulation::new(seed);
-        let controller = Controller::start(&simulation, CLUSTER_ID, 2);
+        let controller = Controller::start(&simulation, CLUSTER_ID, settings);
         let broker = |id: i32| {
             let machine = simulation.machine(&format!("broker {id}"));
             machine.make_directory("/data");
@@ -43,11 +45,11 @@ impl World {
         Self { simulation, controller, brokers }
     }
 
-    fn start(&self, broker: usize, mistake: Mistake) -> (Process, Signal) {
+    pub(crate) fn start(&self, broker: usize, mistake: Mistake) -> (Process, Signal) {
         let settings = ToySettings {
             directory: PathBuf::from("/data"),
             address: SocketAddr::new(self.brokers[broker].address(), 9092),
-            controllers: self.controller.addresses(),
+            controller: self.controller.address(),
             mistake,
         };
         let stop = Signal::default();
@@ -68,31 +70,41 @@ impl World {
     }
 
     fn create(&self, replicas: i16) {
-        let topic = create_topics_request::CreatableTopic {
-            name: "t".into(),
-            num_partitions: 1,
-            replication_factor: replicas,
-            ..Default::default()
-        };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1000, validate_only: false };
-        let (network, address) = (self.simulation.network.clone(), self.controller.active_address());
-        let created = Rc::new(RefCell::new(None));
-        let filled = Rc::clone(&created);
-        let creating = async move {
-            let mut link = Link::connect(&network, address).await;
-            let response = link.call(7, &request).await.expect("is answered");
-            *filled.borrow_mut() = Some(response.topics[0].error_code);
-        };
-        self.simulation.run(LIMIT_MS, creating).expect("ends");
-        assert_eq!(created.take(), Some(ErrorCode::NONE));
+        let controller = self.controller.clone();
+        let created = self.simulation.run(LIMIT_MS, async move { create(&controller, "t", replicas).await });
+        assert_eq!(created.expect("is answered").error_code, ErrorCode::NONE);
+    }
+
+    fn wait(&self, ms: u64) {
+        self.simulation.run(LIMIT_MS, self.simulation.executor.sleep_ms(ms)).expect("passes");
     }
 
     fn end(self) {
+        let controller = self.controller.clone();
+        let checked = self.simulation.run(LIMIT_MS, async move { controller.check_log().await });
+        self.controller.export(self.simulation.seed());
         assert_eq!(self.controller.faults(), [""; 0]);
+        checked.expect("the log can be read");
     }
 }
 
-fn is_live(image: &MetadataImage, id: i32) -> bool {
+/// Creates a topic of one partition, wherever the controller places it.
+pub(crate) async fn create(
+    controller: &Controller,
+    name: &'static str,
+    replication_factor: i16,
+) -> create_topics_response::CreatableTopicResult {
+    let topic = create_topics_request::CreatableTopic {
+        name: name.into(),
+        num_partitions: 1,
+        replication_factor,
+        ..Default::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
+    controller.call(7, &request).await.topics.remove(0)
+}
+
+pub(crate) fn is_live(image: &MetadataImage, id: i32) -> bool {
     image.broker(NodeId(id)).is_some_and(|broker| !broker.fenced)
 }
 
@@ -123,7 +135,7 @@ fn a_silent_broker_is_fenced_after_a_session_and_its_id_is_taken_until_then() {
     world.start(1, Mistake::None);
     world.until(|image| is_live(image, 1) && is_live(image, 2));
     world.create(2);
-    world.controller.prefer_first_replicas();
+    world.until(|image| leader(image).is_some());
     let first = partition(&world.controller.image()).map(|partition| partition.replicas[0].0);
     world.brokers[0].crash(Crash::Kill);
     world.simulation.run(LIMIT_MS, async move { process.ended().await }).expect("ends");
@@ -157,42 +169,43 @@ fn a_broker_that_stops_cleanly_gives_up_its_partitions_first() {
 }
 
 #[test]
-fn another_controller_is_found_and_what_was_not_committed_is_forgotten() {
-    for seed in 0..5 {
+fn brokers_outlast_a_controller_that_is_slow_and_ends_again_and_again() {
+    for seed in 0..3 {
         let world = World::new(seed, 2);
         (0..2).for_each(|broker| drop(world.start(broker, Mistake::None)));
         world.until(|image| is_live(image, 1) && is_live(image, 2));
-        for epoch in 2..6 {
-            world.controller.behave(Conduct { commit_ms_max: 800, answer_ms_max: 300, lost_answers_per_mille: 200 });
-            world.simulation.run(LIMIT_MS, world.simulation.executor.sleep_ms(1000 + seed * 100)).expect("passes");
-            world.controller.change_leader(epoch % 2, epoch % 3 != 0);
+        world.controller.behave(Conduct { commit_ms_max: 300, answer_ms_max: 300, lost_answers_per_mille: 200 });
+        for crash in [Some(Crash::PowerLoss), None, Some(Crash::Kill), Some(Crash::PowerLoss)] {
+            world.wait(2000 + seed * 700);
+            world.controller.restart(crash, 100);
         }
         world.controller.behave(Conduct::default());
-        world.controller.take_snapshot();
+        world.wait(SESSION_MS + 3000);
         world.create(2);
-        world.until(|image| leader(image).is_some());
+        world.until(|image| partition(image).is_some_and(|partition| partition.isr.len() == 2));
         world.end();
     }
 }
 
 #[test]
 fn a_broker_begins_with_a_snapshot() {
-    let world = World::new(3, 2);
+    let world = World::with_settings(3, 2, &RESTLESS_METADATA);
     world.start(0, Mistake::None);
     world.until(|image| is_live(image, 1));
     world.create(1);
-    world.controller.take_snapshot();
+    world.wait(70_000);
     world.start(1, Mistake::None);
     world.until(|image| is_live(image, 2));
+    let requests = world.simulation.network.requests_from(world.brokers[1].address());
+    assert!(requests.iter().any(|(_, api, _)| *api == ApiKey::FetchSnapshot), "{requests:?}");
     world.end();
 }
 
 #[test]
-fn a_heartbeat_with_an_offset_that_is_not_committed_is_noticed() {
+fn a_heartbeat_with_an_offset_that_is_not_written_is_noticed() {
     let world = World::new(4, 1);
-    world.controller.behave(Conduct { commit_ms_max: 1500, ..Conduct::default() });
-    world.start(0, Mistake::ReportsFetchedOffset);
-    world.simulation.run(LIMIT_MS, world.simulation.executor.sleep_ms(60_000)).expect("passes");
+    world.start(0, Mistake::ReportsEndOffset);
+    world.wait(10_000);
     let faults = world.controller.faults();
     assert!(faults.iter().any(|fault| fault.contains("has applied offset")), "{faults:?}");
 }

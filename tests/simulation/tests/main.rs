@@ -8,6 +8,7 @@ mod cluster;
 mod cluster_mistakes;
 mod contract;
 mod controller;
+mod controller_crashes;
 mod device_errors;
 mod every_point;
 mod failed_syncs;

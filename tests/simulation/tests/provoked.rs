@@ -5,7 +5,7 @@
 
 use corelane_simulation::cluster::faults::{Fault, Planned};
 use corelane_simulation::cluster::{ClusterCase, Outcome, Software, run_all};
-use corelane_simulation::disk::AfterTruncation;
+use corelane_simulation::disk::{AfterTruncation, Crash};
 
 use crate::cluster::assert_good;
 
@@ -17,7 +17,6 @@ const SHORT_LAG: [(&str, &str); 1] = [("replica.lag.time.max.ms", "5000")];
 
 fn withstands(settings: &[(&'static str, &'static str)], faults: &[Planned]) {
     let case = |seed| ClusterCase {
-        controllers: 2,
         settings: settings.to_vec(),
         faults: faults.to_vec(),
         ..ClusterCase::quiet(seed, Software::Corelane)
@@ -25,14 +24,14 @@ fn withstands(settings: &[(&'static str, &'static str)], faults: &[Planned]) {
     assert_good(&run_all(&(0..SEEDS).map(case).collect::<Vec<_>>()));
 }
 
-/// The leader's request to shrink the ISR does not reach the controllers, and they elect the lagging follower.
+/// The leader's request to shrink the ISR does not reach the controller, which elects the lagging follower.
 #[test]
 fn a_smaller_isr_that_was_only_asked_for() {
     withstands(
         &SHORT_LAG,
         &[
             (10_000, Fault::Cut { brokers: (0, 1), one_way: false, ms: 40_000 }),
-            (3000, Fault::CutFromControllers { broker: 0, ms: 30_000 }),
+            (3000, Fault::CutFromController { broker: 0, ms: 30_000 }),
         ],
     );
 }
@@ -53,7 +52,7 @@ fn a_loss_of_power_is_no_clean_stop() {
     withstands(&[], &[(10_000, Fault::LosePower { broker: 0, down_ms: 100 })]);
 }
 
-/// A leader goes on alone, with the consent of the controllers, and dies. A follower that had left the ISR is elected.
+/// A leader goes on alone, with the consent of the controller, and dies. A follower that had left the ISR is elected.
 #[test]
 fn a_leader_that_is_alone_shows_nothing_new() {
     withstands(
@@ -87,7 +86,7 @@ fn records_of_earlier_leader_epochs() {
     );
 }
 
-/// The same broker leads again in a new leader epoch, and a follower that had not heard from the controllers learns of
+/// The same broker leads again in a new leader epoch, and a follower that had not heard from the controller learns of
 /// both elections at once.
 #[test]
 fn a_new_leader_epoch_of_the_same_leader() {
@@ -95,18 +94,27 @@ fn a_new_leader_epoch_of_the_same_leader() {
         &[],
         &[
             (10_000, Fault::Kill { broker: 2, down_ms: 40_000 }),
-            (0, Fault::CutFromControllers { broker: 1, ms: 25_000 }),
-            (0, Fault::CutFromControllers { broker: 0, ms: 14_000 }),
+            (0, Fault::CutFromController { broker: 1, ms: 25_000 }),
+            (0, Fault::CutFromController { broker: 0, ms: 14_000 }),
         ],
     );
 }
 
-/// Records of the metadata log reach brokers long before they are committed.
+/// The controller's disk is slow, so every decision is answered late.
 #[test]
 fn metadata_that_are_committed_late() {
     let slow =
-        Fault::TroubleControllers { answer_ms_max: 0, lost_answers_per_mille: 0, commit_ms_max: 1500, ms: 30_000 };
+        Fault::TroubleController { answer_ms_max: 0, lost_answers_per_mille: 0, commit_ms_max: 1500, ms: 30_000 };
     withstands(&[], &[(5000, slow)]);
+}
+
+/// The controller ends while it has to fence a leader, and again while that broker returns.
+#[test]
+fn a_controller_that_ends_during_a_failover() {
+    let restart = |crash| Fault::RestartController { crash, down_ms: 1000 };
+    let kill = Fault::Kill { broker: 0, down_ms: 22_000 };
+    let (power_loss, killed) = (restart(Some(Crash::PowerLoss)), restart(Some(Crash::Kill)));
+    withstands(&[], &[(2000, kill), (8000, power_loss), (14_010, killed), (3000, restart(None))]);
 }
 
 /// A follower cannot store the fetched records. It resumes at the end of its log once the disk has space.

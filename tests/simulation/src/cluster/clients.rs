@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::base::{LeaderEpoch, Monotonic, PartitionIndex, ProducerEpoch, ProducerId, Sequence, Timestamp};
-use corelane_core::metadata::{MetadataImage, Partition as PartitionImage};
+use corelane_core::metadata::Partition as PartitionImage;
 use corelane_core::protocol::messages::{
     CreateTopicsRequest, InitProducerIdRequest, MetadataRequest, ProduceRequest, create_topics_request, fetch_response,
     metadata_request, metadata_response, produce_request,
@@ -95,12 +95,12 @@ impl Clients {
         self.history.borrow_mut().violation(what);
     }
 
-    /// A partition as the controllers know it.
+    /// A partition as the controller knows it.
     pub(super) fn state_of(&self, (topic, index): Partition) -> Option<PartitionImage> {
         self.controller.image().topic(topic)?.partition(PartitionIndex(index)).cloned()
     }
 
-    /// The broker that leads a partition, as the controllers know it.
+    /// The broker that leads a partition, as the controller knows it.
     pub(super) fn leader(&self, partition: Partition) -> Option<usize> {
         self.state_of(partition)?.leader.map(broker_of)
     }
@@ -130,15 +130,6 @@ impl Clients {
         self.call(self.leader(partition)?, version, request).await
     }
 
-    /// Calls [`History::review`] at every change of the metadata. Never returns.
-    pub(super) async fn review(self) {
-        let review = |image: &MetadataImage| {
-            self.history.borrow_mut().review(self.now(), image);
-            false
-        };
-        self.controller.until(review).await;
-    }
-
     /// Connects to the leader of a partition, or to any of its replicas. Also returns the leader epoch of the metadata
     /// used; `None` if no broker is found at the moment.
     async fn find(&self, random: &mut Random, (topic, index): Partition, any: bool) -> Option<(Link, LeaderEpoch)> {
@@ -161,36 +152,23 @@ impl Clients {
         Some((Link::over(&self.network, self.network.connect(address).ok()?), partition.leader_epoch))
     }
 
-    /// Creates a topic with `replicas` replicas of each partition and `min.insync.replicas=2`.
-    pub(super) async fn create(&self, random: &mut Random, plan: &TopicPlan, replicas: i16) {
+    /// Creates a topic with `min.insync.replicas=2` and a replica of each partition on every broker. The replicas of a
+    /// partition follow each other in the order of the brokers, and the leaders take turns.
+    pub(super) async fn create(&self, random: &mut Random, plan: &TopicPlan) {
         let flush = (plan.durability == Durability::Strict).then_some(("flush.messages", "1"));
-        let configs = plan.configs.iter().copied().chain(flush).chain([("min.insync.replicas", "2")]);
-        let topic = create_topics_request::CreatableTopic {
-            name: plan.name.into(),
-            num_partitions: plan.partitions,
-            replication_factor: replicas,
-            configs: configs.map(config).collect(),
-            ..Default::default()
-        };
+        let configs: Vec<_> = plan.configs.iter().copied().chain(flush).chain([("min.insync.replicas", "2")]).collect();
+        let count = self.brokers.len();
+        let replicas = |leader: usize| (leader..leader + count).map(|broker| broker % count).collect::<Vec<_>>();
+        let leaders = (random.index(count)..).zip(0..plan.partitions);
+        let topic = assigned(plan.name, leaders.map(|(leader, _)| replicas(leader)), &configs);
         self.create_at(topic, || self.creates_topics_at(random)).await;
         self.history.borrow_mut().created(plan.name, plan.durability);
     }
 
     /// Makes a topic with these replicas for each partition.
     pub(super) async fn create_on(&self, name: &str, replicas: &[&[usize]], configs: &[(&'static str, &'static str)]) {
-        let assignment =
-            |(partition_index, brokers): (i32, &&[usize])| create_topics_request::CreatableReplicaAssignment {
-                partition_index,
-                broker_ids: brokers.iter().map(|broker| node_id(*broker).0).collect(),
-            };
-        let topic = create_topics_request::CreatableTopic {
-            name: name.to_owned().into(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: (0..).zip(replicas).map(assignment).collect(),
-            configs: configs.iter().copied().map(config).collect(),
-        };
-        self.create_at(topic, || self.controller.active_address()).await;
+        let topic = assigned(name, replicas.iter().map(|brokers| brokers.to_vec()), configs);
+        self.create_at(topic, || self.controller.address()).await;
     }
 
     /// Retries CreateTopics until the topic exists.
@@ -202,7 +180,7 @@ impl Clients {
                 let answer = self.executor().within(ANSWER_MS, link.call(CREATE_TOPICS_VERSION, &request)).await;
                 let code = answer.and_then(Result::ok).map(|response| response.topics[0].error_code);
                 if matches!(code, Some(ErrorCode::NONE | ErrorCode::TOPIC_ALREADY_EXISTS)) {
-                    return;
+                    return self.controller.until(|image| image.topic(&request.topics[0].name).is_some()).await;
                 }
             }
             self.executor().sleep_ms(RETRY_MS).await;
@@ -211,9 +189,7 @@ impl Clients {
 
     /// A real broker forwards the request. The toy does not, so its clients send it to the controller.
     fn creates_topics_at(&self, random: &mut Random) -> SocketAddr {
-        let controllers = self.controller.addresses();
-        let all = self.brokers.iter().chain(&controllers).copied().collect::<Vec<_>>();
-        all[random.index(all.len())]
+        self.brokers.get(random.index(self.brokers.len() + 1)).copied().unwrap_or(self.controller.address())
     }
 
     /// Produces with acks=all and sequence numbers, until it is to finish and everything is answered.
@@ -455,6 +431,26 @@ impl Clients {
             history.shown(partition, offset, value, sent_at, &image);
         }
         Ok(from.max(logs::end(&log)))
+    }
+}
+
+/// A topic with these replicas for each partition.
+fn assigned(
+    name: &str,
+    replicas: impl Iterator<Item = Vec<usize>>,
+    configs: &[(&'static str, &'static str)],
+) -> create_topics_request::CreatableTopic {
+    let assignment =
+        |(partition_index, brokers): (i32, Vec<usize>)| create_topics_request::CreatableReplicaAssignment {
+            partition_index,
+            broker_ids: brokers.into_iter().map(|broker| node_id(broker).0).collect(),
+        };
+    create_topics_request::CreatableTopic {
+        name: name.to_owned().into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: (0..).zip(replicas).map(assignment).collect(),
+        configs: configs.iter().copied().map(config).collect(),
     }
 }
 

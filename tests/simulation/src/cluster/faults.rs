@@ -9,7 +9,7 @@ use crate::controller::Conduct;
 use crate::disk::{AfterTruncation, Crash, Faults};
 use crate::random::Random;
 
-/// A fault or an administrative event. Brokers and controllers are identified by their index, from 0.
+/// A fault or an administrative event. Brokers are identified by their index, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// A process is killed, and started after a time.
@@ -46,7 +46,8 @@ pub enum Fault {
         /// Time from its end to the next start.
         down_ms: u64,
     },
-    /// A second process with the id of a broker runs on another machine. The controllers do not register it.
+    /// A second process with the id of a broker runs on another machine. Its registrations are lost: the controller
+    /// would accept one once the broker's session has ended, which is the same as a broker that has lost its disk.
     SecondProcess {
         broker: usize,
         /// The process would give up after a minute.
@@ -65,20 +66,21 @@ pub enum Fault {
         one_way: bool,
         ms: u64,
     },
-    /// A broker is cut off from the other brokers for a time, but still reaches the controllers.
+    /// A broker is cut off from the other brokers for a time, but still reaches the controller.
     CutFromBrokers { broker: usize, ms: u64 },
-    /// A broker is cut off from the controllers for a time, but still reaches the other brokers.
-    CutFromControllers { broker: usize, ms: u64 },
+    /// A broker is cut off from the controller for a time, but still reaches the other brokers.
+    CutFromController { broker: usize, ms: u64 },
     /// The network between two brokers is slow for a time.
     Delay { brokers: (usize, usize), delay_ms: u64, ms: u64 },
-    /// Another controller leads, or the same one in another epoch.
-    ChangeController {
-        controller: usize,
-        /// Records that were not committed are lost.
-        forgets: bool,
+    /// The controller ends, and leads in a new epoch after a time.
+    RestartController {
+        /// `None` is a clean stop.
+        crash: Option<Crash>,
+        /// Time from its end to the next start.
+        down_ms: u64,
     },
-    /// The controllers answer and commit late, and lose answers, for a time.
-    TroubleControllers {
+    /// The controller's answers are late or lost, and its disk is slow, for a time.
+    TroubleController {
         /// Longest delay of a response.
         answer_ms_max: u64,
         /// Lost responses out of a thousand.
@@ -87,8 +89,8 @@ pub enum Fault {
         commit_ms_max: u64,
         ms: u64,
     },
-    /// The controllers make a snapshot, and forget the log before it.
-    TakeSnapshot,
+    /// The controller gets no CPU for a time.
+    PauseController { ms: u64 },
     /// The first replica of each partition leads again.
     PreferFirstReplicas,
 }
@@ -99,10 +101,6 @@ pub type Planned = (u64, Fault);
 impl Cluster {
     fn address(&self, broker: usize) -> IpAddr {
         self.nodes[broker].machine().address()
-    }
-
-    fn controllers(&self) -> Vec<IpAddr> {
-        self.clients.controller.machines().iter().map(|machine| machine.address()).collect()
     }
 
     /// Runs something after a time.
@@ -141,6 +139,7 @@ impl Cluster {
             }
             Fault::SecondProcess { .. } if self.spare.runs_process() => {}
             Fault::SecondProcess { broker, ms } => {
+                self.clients.network.lose_requests(self.spare.address(), ApiKey::BrokerRegistration);
                 self.start_second_process(broker);
                 let cluster = self.clone();
                 self.later(ms, move || cluster.end_second_process());
@@ -171,28 +170,31 @@ impl Cluster {
                 let others = (0..self.nodes.len()).filter(|other| *other != broker).map(|other| self.address(other));
                 self.cut_for(broker, others.collect(), ms);
             }
-            Fault::CutFromControllers { broker, ms } => self.cut_for(broker, self.controllers(), ms),
+            Fault::CutFromController { broker, ms } => {
+                self.cut_for(broker, vec![self.clients.controller.machine().address()], ms)
+            }
             Fault::Delay { brokers: (one, other), delay_ms, ms } => {
                 let (network, one, other) = (self.clients.network.clone(), self.address(one), self.address(other));
                 network.delay(one, other, delay_ms);
                 self.later(ms, move || network.heal(one, other));
             }
-            Fault::ChangeController { controller, forgets } => {
-                self.clients.controller.change_leader(controller, forgets)
-            }
-            Fault::TroubleControllers { answer_ms_max, lost_answers_per_mille, commit_ms_max, ms } => {
+            Fault::RestartController { crash, down_ms } => self.clients.controller.restart(crash, down_ms),
+            Fault::TroubleController { answer_ms_max, lost_answers_per_mille, commit_ms_max, ms } => {
                 self.clients.controller.behave(Conduct { answer_ms_max, lost_answers_per_mille, commit_ms_max });
                 let controller = self.clients.controller.clone();
                 self.later(ms, move || controller.behave(Conduct::default()));
             }
-            Fault::TakeSnapshot => self.clients.controller.take_snapshot(),
-            Fault::PreferFirstReplicas => self.clients.controller.prefer_first_replicas(),
+            Fault::PauseController { ms } => self.clients.controller.machine().pause(ms),
+            Fault::PreferFirstReplicas => {
+                let controller = self.clients.controller.clone();
+                self.executor().spawn_client("elections", async move { controller.prefer_first_replicas().await });
+            }
         }
     }
 }
 
-/// Draws a fault for a cluster of so many brokers and controllers.
-pub(super) fn draw(random: &mut Random, brokers: usize, controllers: usize) -> Fault {
+/// Draws a fault for a cluster of so many brokers.
+pub(super) fn draw(random: &mut Random, brokers: usize) -> Fault {
     let broker = random.index(brokers);
     let other = (broker + 1 + random.index(brokers - 1)) % brokers;
     // Short enough to go unnoticed, about as long as a session, or much longer.
@@ -207,16 +209,20 @@ pub(super) fn draw(random: &mut Random, brokers: usize, controllers: usize) -> F
         7 => Fault::Pause { broker, ms },
         8 => Fault::Cut { brokers: (broker, other), one_way: random.chance(500), ms },
         9 => Fault::CutFromBrokers { broker, ms },
-        10 => Fault::CutFromControllers { broker, ms },
+        10 => Fault::CutFromController { broker, ms },
         11 => Fault::Delay { brokers: (broker, other), delay_ms: random.between(5, 700), ms },
-        12 => Fault::ChangeController { controller: random.index(controllers), forgets: random.chance(500) },
-        13 => Fault::TroubleControllers {
+        12 => {
+            let crash = [None, Some(Crash::Kill), Some(Crash::PowerLoss)][random.index(3)];
+            // A starting broker gives up after a minute without a controller, and other faults add to that time.
+            Fault::RestartController { crash, down_ms: random.below(ms / 4) }
+        }
+        13 => Fault::TroubleController {
             answer_ms_max: random.below(1500),
             lost_answers_per_mille: random.below(200),
             commit_ms_max: random.below(1000),
             ms,
         },
-        14 => Fault::TakeSnapshot,
+        14 => Fault::PauseController { ms: ms / 4 },
         _ => Fault::PreferFirstReplicas,
     }
 }

@@ -230,7 +230,7 @@ impl History {
     }
 
     /// Determines which partitions may lose records now. That also changes with the metadata: the last complete replica
-    /// can leave the ISR while the controllers still count on replicas that are dead.
+    /// can leave the ISR while the controller still counts on replicas that are dead.
     pub fn review(&mut self, now: Monotonic, image: &MetadataImage) {
         for partition in self.partitions(image) {
             let Some(now_is) = partition_of(image, partition).filter(|is| self.may_lose(partition, is, image)) else {

@@ -1,5 +1,5 @@
-//! Cluster cases: brokers that replicate under a model of Kafka's controllers, clients that retry, and a plan of
-//! faults. In the end all faults are healed, and the surviving data must agree with the responses that clients got.
+//! Cluster cases: brokers that replicate under a controller, clients that retry, and a plan of faults. In the end all
+//! faults are healed, and the surviving data must agree with the responses that clients got.
 //!
 //! | after each run | |
 //! | --- | --- |
@@ -14,6 +14,7 @@
 //! | every replica is in sync again within minutes, and no broker has put one aside as stray | `checks` |
 //! | a process that is not registered has not acted as a broker | `starts` |
 //! | no broker has sent the controller a request that breaks the protocol | `controller` |
+//! | the controller has lost no record that an observer has seen | `controller` |
 
 mod checks;
 mod clients;
@@ -40,6 +41,7 @@ use corelane_core::metadata::MetadataImage;
 use crate::controller::{Conduct, Controller};
 use crate::executor::{Executor, Stuck};
 use crate::machine::{Machine, Simulation};
+use crate::plans::RESTLESS_METADATA;
 use crate::promises::{Durability, Partition};
 use crate::random::Random;
 use crate::signal::Signal;
@@ -60,6 +62,9 @@ const LIMIT_MS: u64 = 30 * 60_000;
 const START_MS: u64 = 60_000;
 /// The topic that transactions write to.
 const TRANSACTED_TOPIC: &str = "transacted";
+/// Settings with which the controller returns to the preferred leaders several times in a run.
+const REBALANCING: [(&str, &str); 2] =
+    [("auto.leader.rebalance.enable", "true"), ("leader.imbalance.check.interval.seconds", "20")];
 /// Violations of one kind that a report spells out. They differ only in their numbers.
 const ALIKE_SHOWN_MAX: usize = 2;
 /// Violations that a report spells out.
@@ -73,8 +78,6 @@ pub struct ClusterCase {
     pub software: Software,
     /// Brokers, each of which has a replica of every partition.
     pub brokers: usize,
-    /// Controllers, of which one is active.
-    pub controllers: usize,
     /// Shards of each broker.
     pub shards: u16,
     /// Topics, which need two replicas in sync.
@@ -85,6 +88,8 @@ pub struct ClusterCase {
     pub has_transactions: bool,
     /// Further settings of the brokers.
     pub settings: Vec<(&'static str, &'static str)>,
+    /// Further settings of the controller.
+    pub controller_settings: Vec<(&'static str, &'static str)>,
     pub faults: Vec<Planned>,
     /// Time from the last fault until everything is healed.
     pub rest_ms: u64,
@@ -132,13 +137,13 @@ impl ClusterCase {
             seed,
             software,
             brokers: 3,
-            controllers: 1,
             shards: 1,
             // The toy syncs nothing.
             topics: if software == Software::Corelane { vec![plain, strict] } else { vec![plain] },
             deletes_records: false,
             has_transactions: false,
             settings: Vec::new(),
+            controller_settings: Vec::new(),
             faults: Vec::new(),
             rest_ms: 20_000,
         }
@@ -149,12 +154,12 @@ impl ClusterCase {
     pub fn drawn(seed: u64, software: Software) -> Self {
         let mut random = Random::new(seed, "plan of the cluster");
         let mut case = Self::quiet(seed, software);
-        case.controllers = random.index(3) + 1;
+        case.controller_settings = [&[][..], &RESTLESS_METADATA, &REBALANCING][random.index(3)].to_vec();
         case.shards = crate::plans::draw_shards(&mut random);
         for _ in 0..random.between(3, 10) {
             // Many faults come together, others find a cluster that has recovered.
             let wait_ms = if random.chance(500) { random.below(3000) } else { random.between(10_000, 60_000) };
-            case.faults.push((wait_ms, faults::draw(&mut random, case.brokers, case.controllers)));
+            case.faults.push((wait_ms, faults::draw(&mut random, case.brokers)));
         }
         case.rest_ms = random.below(30_000);
         let mut random = Random::new(seed, "full disk");
@@ -212,6 +217,7 @@ impl ClusterCase {
         let script = Box::pin(script(Script(cluster.clone())));
         let course = simulation.run(LIMIT_MS, cluster.clone().course(self.clone(), script));
         cluster.check_second_processes();
+        cluster.clients.controller.export(self.seed);
         let mut violations = match course {
             Ok(left) => cluster.clients.history.borrow().check(&left, &cluster.clients.controller.image()),
             Err(Stuck { reason, waiting, .. }) => {
@@ -261,7 +267,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(simulation: &Simulation, case: &ClusterCase) -> Self {
-        let controller = Controller::start(simulation, CLUSTER_ID, case.controllers);
+        let controller = Controller::start(simulation, CLUSTER_ID, &case.controller_settings);
         let history = Rc::new(RefCell::new(History::default()));
         let common = Common {
             seed: case.seed,
@@ -275,7 +281,8 @@ impl Cluster {
         let node = |id| Node::on(simulation.machine(&format!("broker {id}")), id, &common);
         let nodes: Vec<Node> = (0..case.brokers).map(node_id).map(node).collect();
         let spare = simulation.machine("spare");
-        controller.refuse_registrations_from(spare.address());
+        let (reviewed, executor) = (Rc::clone(&history), simulation.executor.clone());
+        controller.watch(move |image| reviewed.borrow_mut().review(executor.now(), image));
         let clients = Clients {
             network: simulation.network.clone(),
             brokers: nodes.iter().map(Node::address).collect(),
@@ -300,7 +307,6 @@ impl Cluster {
         for node in &self.nodes {
             executor.spawn_client("broker", node.clone().run());
         }
-        executor.spawn_client("review", clients.clone().review());
         let count = case.brokers;
         let all_live = |image: &MetadataImage| image.brokers.values().filter(|broker| !broker.fenced).count() == count;
         if executor.within(START_MS, clients.controller.until(all_live)).await.is_none() {
@@ -321,6 +327,7 @@ impl Cluster {
         self.nodes.iter().for_each(Node::let_start);
         clients.finish.raise();
         let left = self.recover().await;
+        clients.controller.check_log().await;
         if self.nodes.iter().any(|node| node.machine().awaits_truncation()) {
             clients.violation("the plan waits for a cut, and no log was cut".to_owned());
         }
@@ -330,15 +337,15 @@ impl Cluster {
     /// Makes the topics of a case, and starts its clients.
     async fn start_clients(&self, case: &ClusterCase) {
         let (clients, executor) = (&self.clients, self.executor());
-        let (mut random, replicas) = (Random::new(case.seed, "clients"), i16::try_from(case.brokers).expect("are few"));
+        let mut random = Random::new(case.seed, "clients");
         for topic in &case.topics {
-            clients.create(&mut random, topic, replicas).await;
+            clients.create(&mut random, topic).await;
         }
         if case.has_transactions {
             // Two partitions have different leaders, so one of them has to ask another broker.
             for (name, partitions) in [(TRANSACTION_TOPIC, 1), (TRANSACTED_TOPIC, 2)] {
                 let topic = TopicPlan { name, partitions, durability: Durability::Plain, configs: Vec::new() };
-                clients.create(&mut random, &topic, replicas).await;
+                clients.create(&mut random, &topic).await;
             }
             let partitions = vec![(TRANSACTED_TOPIC, 0), (TRANSACTED_TOPIC, 1)];
             executor.spawn_client("transactions", clients.clone().keep_transacting(random, "t", partitions));

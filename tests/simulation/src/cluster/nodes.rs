@@ -163,7 +163,7 @@ impl Node {
             let settings = ToySettings {
                 directory: PathBuf::from(DIRECTORY),
                 address: self.address(),
-                controllers: self.0.controller.addresses(),
+                controller: self.0.controller.address(),
                 mistake,
             };
             return self.0.machine.start(1, move |sys| {
@@ -171,7 +171,7 @@ impl Node {
                 async move { toy::run(sys, settings, async move { stop.wait().await }).await }
             });
         }
-        let (id, servers) = (self.0.id.to_string(), self.0.controller.bootstrap_servers());
+        let (id, servers) = (self.0.id.to_string(), self.0.controller.address().to_string());
         let further = [
             ("process.roles", "broker"),
             ("node.id", id.as_str()),

@@ -59,11 +59,11 @@ impl Script {
     /// Elects an in-sync replica, and waits until the brokers know.
     pub async fn elect(&self, partition: Partition, broker: usize) {
         assert!(self.in_sync(partition).contains(&broker), "broker {} is not in sync", node_id(broker));
-        self.0.clients.controller.appoint_leader(partition, node_id(broker));
+        self.0.clients.controller.appoint_leader(partition, node_id(broker)).await;
         self.settle().await;
     }
 
-    /// The leader of a partition, as the controllers know it.
+    /// The leader of a partition, as the controller knows it.
     #[must_use]
     pub fn leader(&self, partition: Partition) -> Option<usize> {
         self.0.clients.leader(partition)
@@ -123,7 +123,7 @@ impl Script {
         self.0.restart_among_new_topics(broker, 0).await
     }
 
-    /// Starts a second process with the id of a broker, and waits until the controllers have refused it more than once.
+    /// Starts a second process with the id of a broker, and waits until the controller has refused it more than once.
     pub async fn start_second_process(&self, broker: usize) {
         self.0.start_second_process(broker);
         self.until("the second process asks to be registered", || self.0.refused_registrations() > 2).await;

@@ -13,7 +13,7 @@ const HEARTBEAT_DELAY_MS: u64 = 12;
 const NEW_TOPICS: usize = 8;
 /// Time between two of them: less than a broker needs to create the logs.
 const NEW_TOPIC_INTERVAL_MS: u64 = 2;
-/// The APIs that a process may call on the controllers before it is registered.
+/// The APIs that a process may call on the controller before it is registered.
 const ALLOWED_UNREGISTERED: [ApiKey; 4] =
     [ApiKey::ApiVersions, ApiKey::Fetch, ApiKey::FetchSnapshot, ApiKey::BrokerRegistration];
 
@@ -56,7 +56,7 @@ impl Cluster {
         }
     }
 
-    /// Number of registration attempts by second processes. The controllers have rejected all of them.
+    /// Number of registration attempts by second processes. The controller has rejected all of them.
     pub(super) fn refused_registrations(&self) -> u64 {
         let requests = self.clients.network.requests_from(self.spare.address()).into_iter();
         requests.filter(|(_, api, _)| *api == ApiKey::BrokerRegistration).map(|(_, _, count)| count).sum()
@@ -67,7 +67,7 @@ impl Cluster {
         for (to, api, count) in self.clients.network.requests_from(self.spare.address()) {
             let is_to_broker = self.nodes.iter().any(|node| node.machine().address() == to);
             if is_to_broker || !ALLOWED_UNREGISTERED.contains(&api) {
-                let (api, receiver) = (api.name(), if is_to_broker { "a broker" } else { "a controller" });
+                let (api, receiver) = (api.name(), if is_to_broker { "a broker" } else { "the controller" });
                 self.clients
                     .violation(format!("a process that is not registered sent {api} to {receiver}, {count} times"));
             }

@@ -27,7 +27,8 @@ use crate::executor::{Executor, Group};
 use crate::random::Random;
 use connection::{Connection, Parcel, Pipe};
 use links::Links;
-use requests::Requests;
+pub use requests::Trouble;
+use requests::{Fate, Requests};
 
 /// Combined size of both socket buffers of one direction.
 const PIPE_BYTES_MAX: usize = 256 * 1024;
@@ -302,7 +303,9 @@ impl Network {
     /// # Panics
     /// If a send is begun while another is not complete: their bytes would mix.
     pub async fn send(&self, end: End, slices: Vec<Bytes>) -> io::Result<()> {
-        self.inspect(&end, &slices);
+        if self.inspect(&end, &slices) == Fate::Lost {
+            self.reset(&end);
+        }
         let total: usize = slices.iter().map(Bytes::len).sum();
         let mut slices: VecDeque<Bytes> = slices.into_iter().filter(|slice| !slice.is_empty()).collect();
         self.send_from(end, total, move |most| {

@@ -1,10 +1,11 @@
-//! The requests that machines send to each other: which ones there were, and whose answers are late.
+//! The requests that machines send to each other: which ones there were, and which are lost or answered late.
 //!
 //! A late response holds up only its own connection, as a lost packet does. So traffic on another connection between
 //! the same two machines can overtake it, which a slow link never allows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use corelane_core::protocol::ApiKey;
@@ -14,6 +15,24 @@ use super::{End, Network, State};
 /// Bytes of a frame in front of its API key.
 const SIZE_BYTES: usize = 4;
 
+/// A function that sees requests, each without its size.
+type Tap = Rc<dyn Fn(&Bytes)>;
+
+/// The faults of all answers that a machine sends to others.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Trouble {
+    pub delay_ms_max: u64,
+    /// Answers out of a thousand that are lost with their connection.
+    pub lost_per_mille: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    Sent,
+    /// The connection is reset instead.
+    Lost,
+}
+
 #[derive(Default)]
 pub(super) struct Requests {
     /// Number of requests, by sender, receiver and API.
@@ -21,6 +40,12 @@ pub(super) struct Requests {
     /// Delay of the answers, by the sender and the API of their requests.
     delays_ms: BTreeMap<(IpAddr, ApiKey), u64>,
     late_answers: u64,
+    /// Senders and APIs whose requests are lost.
+    lost: BTreeSet<(IpAddr, ApiKey)>,
+    /// By the sender of the answers.
+    troubles: BTreeMap<IpAddr, Trouble>,
+    /// By the receiver of the requests.
+    taps: BTreeMap<IpAddr, Tap>,
 }
 
 impl Requests {
@@ -36,7 +61,23 @@ impl Network {
         self.state.borrow_mut().requests.delays_ms.insert((machine, api), delay_ms);
     }
 
-    /// Number of answers that were sent with such a delay.
+    /// Sets the faults of the answers that a machine sends from now on.
+    pub fn trouble_answers(&self, machine: IpAddr, trouble: Trouble) {
+        self.executor.trace(format_args!("answers of {machine}: {trouble:?}"));
+        self.state.borrow_mut().requests.troubles.insert(machine, trouble);
+    }
+
+    /// Loses each request of one API that a machine sends from now on, with its connection.
+    pub fn lose_requests(&self, machine: IpAddr, api: ApiKey) {
+        self.state.borrow_mut().requests.lost.insert((machine, api));
+    }
+
+    /// Shows `tap` each request that another machine sends to this one. It must not use the network.
+    pub fn tap(&self, machine: IpAddr, tap: impl Fn(&Bytes) + 'static) {
+        self.state.borrow_mut().requests.taps.insert(machine, Rc::new(tap));
+    }
+
+    /// Number of answers that [`delay_answers`](Self::delay_answers) has delayed.
     #[must_use]
     pub fn late_answers(&self) -> u64 {
         self.state.borrow().requests.late_answers
@@ -51,20 +92,30 @@ impl Network {
     }
 
     /// Looks at a frame before it is sent. The side that has connected sends requests, and the other one answers.
-    pub(super) fn inspect(&self, end: &End, frame: &[Bytes]) {
-        let State { connections, requests, .. } = &mut *self.state.borrow_mut();
-        let Some(connection) = connections.get_mut(&end.0.id) else { return };
-        let Some((from, to)) = connection.direction(end.0.side) else { return };
+    pub(super) fn inspect(&self, end: &End, frame: &[Bytes]) -> Fate {
+        let State { connections, requests, random, .. } = &mut *self.state.borrow_mut();
+        let Some(connection) = connections.get_mut(&end.0.id) else { return Fate::Sent };
+        let Some((from, to)) = connection.direction(end.0.side) else { return Fate::Sent };
         if end.0.side == 0 {
-            let Some(api) = api_of(frame) else { return };
+            let Some(api) = api_of(frame) else { return Fate::Sent };
             *requests.sent.entry((from, to, api)).or_default() += 1;
             connection.answer_delay_ms = requests.delays_ms.get(&(from, api)).copied().unwrap_or(0);
-        } else if connection.answer_delay_ms > 0 {
-            let due = self.executor.now().plus_ms(std::mem::take(&mut connection.answer_delay_ms));
-            let pipe = &mut connection.pipes[1];
-            pipe.last_arrival_ns = pipe.last_arrival_ns.max(due.0);
-            requests.late_answers += 1;
+            if let Some(tap) = requests.taps.get(&to) {
+                tap(&Bytes::from(frame.concat()).slice(SIZE_BYTES..));
+            }
+            return if requests.lost.contains(&(from, api)) { Fate::Lost } else { Fate::Sent };
         }
+        let mut delay_ms = std::mem::take(&mut connection.answer_delay_ms);
+        requests.late_answers += u64::from(delay_ms > 0);
+        if let Some(trouble) = requests.troubles.get(&from) {
+            if random.chance(trouble.lost_per_mille) {
+                return Fate::Lost;
+            }
+            delay_ms += random.below(trouble.delay_ms_max + 1);
+        }
+        let pipe = &mut connection.pipes[1];
+        pipe.last_arrival_ns = pipe.last_arrival_ns.max(self.executor.now().plus_ms(delay_ms).0);
+        Fate::Sent
     }
 }
 

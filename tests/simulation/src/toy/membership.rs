@@ -1,17 +1,13 @@
 //! The toy as a member of the cluster: it follows the metadata log, registers, and shows that it is alive.
 
-use std::net::SocketAddr;
 use std::rc::Rc;
 
-use bytes::Bytes;
-use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch, Uuid};
-use corelane_core::limits::METADATA_BATCH_BYTES_MAX;
-use corelane_core::metadata::{MetadataImage, MetadataRecord, apply, decode_record};
+use corelane_core::base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionEpoch};
+use corelane_core::metadata::MetadataImage;
 use corelane_core::protocol::ErrorCode;
 use corelane_core::protocol::messages::{
-    AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest,
-    FetchSnapshotRequest, alter_partition_request, broker_registration_request, fetch_request, fetch_response,
-    fetch_snapshot_request,
+    AlterPartitionRequest, AlterPartitionResponse, BrokerHeartbeatRequest, BrokerRegistrationRequest,
+    alter_partition_request, broker_registration_request, fetch_request, fetch_response,
 };
 use corelane_core::record::{Batch, Batches};
 use corelane_server::sys::Sys as _;
@@ -19,11 +15,15 @@ use corelane_server::sys::Sys as _;
 use super::replica::Replica;
 use super::{ANSWER_MS, Mistake, Toy};
 use crate::client::Link;
+use crate::controller::metadata_log::{FETCH_VERSION, Follower, apply_batch};
 
 const HEARTBEAT_MS: u64 = 2000;
 /// Between heartbeats at the start and at the end.
 const IMPATIENT_HEARTBEAT_MS: u64 = 50;
 const RETRY_MS: u64 = 50;
+const FETCH_WAIT_MS: i32 = 500;
+/// Time for all pieces of a snapshot.
+const SNAPSHOT_MS: u64 = 10_000;
 const ISR_CHECK_MS: u64 = 1000;
 
 /// The features that every broker of a Kafka 4.3 cluster must support.
@@ -64,48 +64,33 @@ impl Fetched {
 impl Toy {
     pub(super) async fn follow_metadata(self: Rc<Self>) {
         let mut fetched = Fetched { high_watermark: -1, ..Fetched::default() };
-        let mut attempt = 0;
         loop {
-            let known = self.controller.get();
-            let address = known.unwrap_or_else(|| self.settings.controllers[attempt % self.settings.controllers.len()]);
-            attempt += 1;
-            if let Some(mut link) = self.connect(address).await {
+            if let Some(mut link) = self.connect(self.settings.controller).await {
                 while self.fetch_metadata(&mut link, &mut fetched).await.is_some() {}
             }
-            if self.controller.get() == known {
-                self.controller.set(None);
-                self.pause(RETRY_MS).await;
-            }
+            self.pause(RETRY_MS).await;
         }
+    }
+
+    fn follower(&self) -> Follower<'_> {
+        Follower { cluster_id: &self.meta.cluster_id, id: self.id() }
     }
 
     /// One fetch. `None` if the connection is of no more use.
     async fn fetch_metadata(self: &Rc<Self>, link: &mut Link, fetched: &mut Fetched) -> Option<()> {
-        let request = FetchRequest {
-            cluster_id: Some(self.meta.cluster_id.clone().into()),
-            replica_state: fetch_request::ReplicaState { replica_id: self.id().0, replica_epoch: -1 },
-            max_wait_ms: 500,
-            topics: vec![fetch_request::FetchTopic {
-                topic_id: Uuid::METADATA_TOPIC,
-                partitions: vec![fetch_request::FetchPartition {
-                    current_leader_epoch: fetched.leader_epoch,
-                    fetch_offset: fetched.end_offset,
-                    last_fetched_epoch: fetched.last_epoch(),
-                    replica_directory_id: self.meta.directory_id.unwrap_or_default(),
-                    high_watermark: fetched.high_watermark,
-                    ..Default::default()
-                }],
-                ..Default::default()
-            }],
+        let partition = fetch_request::FetchPartition {
+            current_leader_epoch: fetched.leader_epoch,
+            fetch_offset: fetched.end_offset,
+            last_fetched_epoch: fetched.last_epoch(),
+            replica_directory_id: self.meta.directory_id.unwrap_or_default(),
+            high_watermark: fetched.high_watermark,
             ..Default::default()
         };
-        let response = self.sys.executor().within(ANSWER_MS, link.call(18, &request)).await?.ok()?;
+        let request = self.follower().fetch_request(partition, FETCH_WAIT_MS);
+        let response = self.sys.executor().within(ANSWER_MS, link.call(FETCH_VERSION, &request)).await?.ok()?;
         let part = response.responses.first()?.partitions.first()?.clone();
         if !part.error_code.is_none() {
             fetched.leader_epoch = part.current_leader.leader_epoch.0.max(fetched.leader_epoch);
-            let endpoint = response.node_endpoints.first()?;
-            let address = SocketAddr::new(endpoint.host.parse().ok()?, u16::try_from(endpoint.port).ok()?);
-            self.controller.set(Some(address));
             return None;
         }
         if part.snapshot_id.end_offset >= Offset(0) {
@@ -123,7 +108,6 @@ impl Toy {
             fetched.waiting.push(batch);
         }
         fetched.high_watermark = fetched.high_watermark.max(part.high_watermark.0.min(fetched.end_offset));
-        self.fetched.set(fetched.end_offset);
         self.apply_committed(fetched).await;
         Some(())
     }
@@ -137,7 +121,8 @@ impl Toy {
         let mut image = self.image.borrow().clone();
         for batch in fetched.waiting.drain(..count) {
             image.position.end_offset = Offset(batch.header().last_offset().plus(1).0);
-            apply_batch(&mut image, &batch, false);
+            let errors = apply_batch(&mut image, &batch);
+            assert!(errors.is_empty(), "{errors:?}");
         }
         let applied = image.position.end_offset.0;
         self.apply(image).await;
@@ -150,35 +135,13 @@ impl Toy {
         fetched: &mut Fetched,
         id: &fetch_response::SnapshotId,
     ) -> Option<()> {
-        use fetch_snapshot_request::{PartitionSnapshot, SnapshotId, TopicSnapshot};
-        let mut bytes = Vec::new();
-        loop {
-            let request = FetchSnapshotRequest {
-                cluster_id: Some(self.meta.cluster_id.clone().into()),
-                replica_id: self.id().0,
-                max_bytes: 1024,
-                topics: vec![TopicSnapshot {
-                    name: "__cluster_metadata".into(),
-                    partitions: vec![PartitionSnapshot {
-                        partition: 0,
-                        current_leader_epoch: fetched.leader_epoch,
-                        snapshot_id: SnapshotId { end_offset: id.end_offset.0, epoch: id.epoch.0 },
-                        position: i64::try_from(bytes.len()).ok()?,
-                        ..Default::default()
-                    }],
-                }],
-            };
-            let response = self.sys.executor().within(ANSWER_MS, link.call(1, &request)).await?.ok()?;
-            let piece = response.topics.first()?.partitions.first()?;
-            bytes.extend_from_slice(&piece.unaligned_records);
-            if i64::try_from(bytes.len()).ok()? >= piece.size {
-                break;
-            }
-        }
+        let fetching = self.follower().fetch_snapshot(link, fetched.leader_epoch, id);
+        let batches = self.sys.executor().within(SNAPSHOT_MS, fetching).await??;
         let adds = self.settings.mistake == Mistake::AddsSnapshot;
         let mut image = if adds { self.image.borrow().clone() } else { MetadataImage::default() };
-        for batch in Batches::new(Bytes::from(bytes)).map_while(Result::ok) {
-            apply_batch(&mut image, &batch, adds);
+        for batch in batches {
+            let errors = apply_batch(&mut image, &batch);
+            assert!(adds || errors.is_empty(), "{errors:?}");
         }
         image.position.end_offset = id.end_offset;
         self.apply(image).await;
@@ -206,21 +169,17 @@ impl Toy {
             self.note_clean_stop(broker_epoch).await;
         }
         loop {
-            let last =
-                if self.settings.mistake == Mistake::ReportsFetchedOffset { &self.fetched } else { &self.applied };
+            let reports_end = self.settings.mistake == Mistake::ReportsEndOffset;
             let request = BrokerHeartbeatRequest {
                 broker_id: self.id(),
                 broker_epoch: BrokerEpoch(broker_epoch),
-                current_metadata_offset: last.get() - 1,
+                current_metadata_offset: self.applied.get() - i64::from(!reports_end),
                 want_fence: false,
                 want_shut_down: self.stops.is_raised(),
                 cordoned_log_dirs: Some(Vec::new()),
                 ..Default::default()
             };
-            let response = match self.controller.get() {
-                Some(controller) => self.call(controller, 2, &request).await,
-                None => None,
-            };
+            let response = self.call(self.settings.controller, 2, &request).await;
             if response.as_ref().is_some_and(|response| response.should_shut_down) {
                 self.note_clean_stop(broker_epoch).await;
                 self.broker_epoch.set(-1);
@@ -251,7 +210,7 @@ impl Toy {
             previous_broker_epoch: BrokerEpoch(self.previous_epoch),
             ..Default::default()
         };
-        let response = self.call(self.controller.get()?, 4, &request).await?;
+        let response = self.call(self.settings.controller, 4, &request).await?;
         (response.error_code.is_none()).then_some(response.broker_epoch.0)
     }
 
@@ -277,10 +236,7 @@ impl Toy {
 
     async fn alter_partition(&self, replica: &Replica) {
         let (request, requested_epochs) = self.isr_change(replica);
-        let response = match self.controller.get() {
-            Some(controller) => self.call(controller, 3, &request).await,
-            None => None,
-        };
+        let response = self.call(self.settings.controller, 3, &request).await;
         if self.should_retry(replica, requested_epochs, response.as_ref()) {
             return self.pause(RETRY_MS).await;
         }
@@ -352,21 +308,5 @@ impl Toy {
             }],
         };
         (request, (role.partition.leader_epoch, role.partition.partition_epoch))
-    }
-}
-
-/// Changes an image as a committed batch says. Every transaction of the model of the controller is one batch.
-fn apply_batch(image: &mut MetadataImage, batch: &Batch, ignores_errors: bool) {
-    if batch.header().attributes().is_control() {
-        return;
-    }
-    let opened = batch.open(METADATA_BATCH_BYTES_MAX).expect("is not compressed");
-    for record in batch.records(&opened) {
-        let value = record.expect("is well-formed").value.unwrap_or_default();
-        let record = decode_record(Bytes::copy_from_slice(value)).expect("is one that the model writes");
-        if !matches!(record, MetadataRecord::BeginTransaction(_) | MetadataRecord::EndTransaction(_)) {
-            let applied = apply(image, &record);
-            assert!(ignores_errors || applied.is_ok(), "{record:?}: {applied:?}");
-        }
     }
 }

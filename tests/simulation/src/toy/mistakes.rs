@@ -31,8 +31,8 @@ pub enum Mistake {
     ForgetsIsrChange,
     /// A new epoch of the same leader does not reach the fetcher.
     KeepsFetcherEpoch,
-    /// Heartbeats report the fetched metadata offset instead of the applied one.
-    ReportsFetchedOffset,
+    /// Heartbeats report the offset after the last applied metadata record, instead of that record's own.
+    ReportsEndOffset,
     /// A snapshot is added to the existing image instead of replacing it.
     AddsSnapshot,
     /// Followers can fetch only up to the high watermark, like consumers.

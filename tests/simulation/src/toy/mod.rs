@@ -1,7 +1,7 @@
 //! A toy broker that replicates partitions as Kafka's brokers do, in as few lines as that takes.
 //!
-//! It shows that the model of the controller works, and that the checks of cluster cases pass a correct broker. When
-//! configured to make one of the [mistakes](Mistake), it shows that they find it.
+//! It shows that the controller serves a broker that is not ours, and that the checks of cluster cases pass a correct
+//! broker. When configured to make one of the [mistakes](Mistake), it shows that they find it.
 //!
 //! | file | job |
 //! | --- | --- |
@@ -48,8 +48,8 @@ pub struct ToySettings {
     pub directory: PathBuf,
     /// Where it listens.
     pub address: SocketAddr,
-    /// Where to ask for the active controller.
-    pub controllers: Vec<SocketAddr>,
+    /// Where the controller listens.
+    pub controller: SocketAddr,
     /// The mistake that it makes.
     pub mistake: Mistake,
 }
@@ -62,11 +62,9 @@ struct Toy {
     /// The epoch in which it stopped cleanly, or −1.
     previous_epoch: i64,
     image: RefCell<MetadataImage>,
-    /// Offsets after the last record of the metadata log that was fetched, and applied.
-    fetched: Cell<i64>,
+    /// The offset after the last record of the metadata log that was applied.
     applied: Cell<i64>,
     broker_epoch: Cell<i64>,
-    controller: Cell<Option<SocketAddr>>,
     replicas: RefCell<BTreeMap<(TopicId, PartitionIndex), Rc<Replica>>>,
     changes: Changes,
     stops: Signal,
@@ -92,10 +90,8 @@ pub async fn run(sys: SimulatedSys, settings: ToySettings, stop: impl Future<Out
         incarnation: Uuid::from_random(random),
         previous_epoch: previous.map_or(-1, |clean| clean.broker_epoch),
         image: RefCell::default(),
-        fetched: Cell::new(0),
         applied: Cell::new(0),
         broker_epoch: Cell::new(-1),
-        controller: Cell::new(None),
         replicas: RefCell::default(),
         changes: Changes::new(sys.executor()),
         stops: Signal::default(),

@@ -1,0 +1,126 @@
+//! The controller's directory and its processes.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::{fs, io};
+
+use corelane_core::base::{NodeId, ShardId, Uuid};
+use corelane_core::log::MetaProperties;
+use corelane_core::metadata::{
+    ELR_VERSION, MetadataRecord, Voter, VoterEndpoint, bootstrap_checkpoint, bootstrap_records, voters_snapshot,
+};
+use corelane_server::sys::Sys as _;
+
+use super::{Controller, LISTENER, PORT};
+use crate::case::CrashAt;
+use crate::machine::Process;
+use crate::signal::Signal;
+use crate::sys::wall_at;
+use crate::{broker, case};
+
+/// Names a directory of the real file system. Each run writes its controller's data directory into a folder there.
+pub const DIRECTORY_VARIABLE: &str = "CORELANE_SIMULATION_CONTROLLERS";
+
+const NODE_ID: NodeId = NodeId(3000);
+const DIRECTORY_ID: Uuid = Uuid([100; 16]);
+const DIRECTORY: &str = "/data/corelane";
+const LOG_DIRECTORY: &str = "/data/corelane/__cluster_metadata-0";
+
+/// Settings that a case may override.
+const SETTINGS: [(&str, &str); 2] = [
+    // Scripts choose the leaders.
+    ("auto.leader.rebalance.enable", "false"),
+    // Every node writes each idle record, which would take much of the time of a run.
+    ("metadata.max.idle.interval.ms", "2000"),
+];
+
+impl Controller {
+    /// Formats the directory, like `kafka-storage format --standalone`.
+    pub(super) fn format(&self) {
+        let (machine, now) = (&self.0.machine, wall_at(self.executor().now()));
+        ["/data", DIRECTORY, LOG_DIRECTORY].into_iter().for_each(|directory| machine.make_directory(directory));
+        let cluster_id = self.0.cluster_id.clone();
+        let meta = MetaProperties { cluster_id, node_id: NODE_ID, directory_id: Some(DIRECTORY_ID) };
+        machine.put(format!("{DIRECTORY}/meta.properties"), Some(meta.to_text().into()));
+        let features = [bootstrap_records(), vec![MetadataRecord::feature_level(ELR_VERSION, 1)]].concat();
+        let bootstrap = bootstrap_checkpoint(&features, now).expect("is small");
+        machine.put(format!("{DIRECTORY}/bootstrap.checkpoint"), Some(bootstrap));
+        let endpoint = VoterEndpoint { listener: LISTENER.to_owned(), host: machine.address().to_string(), port: PORT };
+        let voter = Voter {
+            id: NODE_ID,
+            directory_id: DIRECTORY_ID,
+            endpoints: vec![endpoint],
+            kraft_version_min: 0,
+            kraft_version_max: 1,
+        };
+        let snapshot = voters_snapshot(&[voter], now).expect("is small");
+        machine.put(format!("{LOG_DIRECTORY}/00000000000000000000-0000000000.checkpoint"), Some(snapshot));
+    }
+
+    /// Starts the controller, and restarts it whenever it ends. A failure ends that.
+    pub(super) async fn run(self) {
+        let (machine, has_failed) = (&self.0.machine, Signal::default());
+        while !has_failed.is_raised() {
+            if let Some(CrashAt { point, crash }) = self.0.crashes.borrow_mut().pop_front() {
+                machine.crash_at(machine.points() + point, crash);
+            }
+            self.0.stop.replace(Signal::default());
+            self.start_process(&has_failed).ended().await;
+            self.executor().sleep_ms(self.0.down_ms.take().max(1)).await;
+        }
+    }
+
+    fn start_process(&self, has_failed: &Signal) -> Process {
+        let (id, address) = (NODE_ID.to_string(), self.address().to_string());
+        let listeners = format!("{LISTENER}://{address}");
+        let own = [
+            ("process.roles", "controller"),
+            ("node.id", id.as_str()),
+            ("listeners", listeners.as_str()),
+            ("controller.listener.names", LISTENER),
+            ("controller.quorum.bootstrap.servers", address.as_str()),
+        ];
+        let is_kept = |(name, _): &(&str, &str)| self.0.settings.iter().all(|(other, _)| other != name);
+        let all: Vec<_> = own.into_iter().chain(SETTINGS).filter(is_kept).chain(self.0.settings.clone()).collect();
+        let settings = Arc::new(case::settings(&self.0.machine, self.address(), &all));
+        self.0.machine.start_node(1, |sys| {
+            let (leads, stop) = (sys.shard() == ShardId(0), self.0.stop.borrow().clone());
+            let running = broker::run(sys, Arc::clone(&settings), stop, Signal::default());
+            let (controller, has_failed) = (self.clone(), has_failed.clone());
+            async move {
+                if let Err(error) = running.await
+                    && leads
+                {
+                    controller.fault(format!("the controller ended: {error}"));
+                    has_failed.raise();
+                }
+            }
+        })
+    }
+
+    /// Writes the data directory, as a kill would leave it, if [`DIRECTORY_VARIABLE`] asks for that. The folder is
+    /// named after the seed and the hash of the trace. Its node has the id 3000 and the listener `CONTROLLER`.
+    ///
+    /// # Panics
+    /// If it cannot be written.
+    pub fn export(&self, seed: u64) {
+        if let Some(root) = std::env::var_os(DIRECTORY_VARIABLE) {
+            let target = Path::new(&root).join(format!("{seed}-{:016x}", self.executor().trace_hash().0));
+            self.copy(Path::new(DIRECTORY), &target).expect("the controller's directory can be written");
+        }
+    }
+
+    fn copy(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::create_dir_all(to)?;
+        let entries = self.0.machine.0.disk.borrow().list(from)?;
+        for entry in entries {
+            let (from, to) = (from.join(&entry.name), to.join(&entry.name));
+            if entry.is_directory {
+                self.copy(&from, &to)?;
+            } else {
+                fs::write(to, self.0.machine.file(from).unwrap_or_default())?;
+            }
+        }
+        Ok(())
+    }
+}
