@@ -30,7 +30,7 @@ pub struct ClusterControl {
     unclean_elections: Periodic,
     /// A broker has registered its directories again, so a partition without a leader may have a candidate now.
     has_new_candidates: bool,
-    timed_out_heartbeats: u64,
+    expired_sessions: u64,
     elections: ElectionCounts,
 }
 
@@ -50,7 +50,7 @@ impl ClusterControl {
             preferred_elections: config.preferred_election_interval_ms.map(periodic),
             unclean_elections: periodic(config.unclean_election_interval_ms),
             has_new_candidates: false,
-            timed_out_heartbeats: 0,
+            expired_sessions: 0,
             elections: ElectionCounts::default(),
         }
     }
@@ -131,8 +131,8 @@ impl ClusterControl {
 
     /// Brokers that were fenced because their heartbeats stopped.
     #[must_use]
-    pub fn timed_out_heartbeats(&self) -> u64 {
-        self.timed_out_heartbeats
+    pub fn expired_sessions(&self) -> u64 {
+        self.expired_sessions
     }
 
     #[must_use]
@@ -142,7 +142,7 @@ impl ClusterControl {
 
     fn due_records(&mut self, context: &Context<'_>) -> Vec<MetadataRecord> {
         if let Some(broker) = self.sessions.take_silent(context) {
-            self.timed_out_heartbeats += u64::from(!broker.fenced);
+            self.expired_sessions += u64::from(!broker.fenced);
             return heartbeats::fence_silent(context, broker);
         }
         let mut records = Vec::new();

@@ -52,7 +52,8 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
             continue;
         }
         let request = request(&shard, &cluster, misplaced);
-        let response = cluster.requests.decide(&shard, &request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
+        let response =
+            cluster.requests.decide(&shard, &request, CONTROLLER_TIMEOUT_MS, |response| response.error_code).await;
         match response.map(|response| response.error_code) {
             Ok(ErrorCode::NONE) => {}
             Ok(error) => tracing::info!(%error, "the controllers do not take the data directories of partitions yet"),

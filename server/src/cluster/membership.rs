@@ -39,7 +39,8 @@ pub(crate) struct Cluster<S: ShardSys> {
 
 impl<S: ShardSys> Cluster<S> {
     pub(crate) fn new(shard: &Shard<S>, quorum: &Rc<Quorum<S>>) -> Rc<Self> {
-        let channel = || ControllerChannel::new(&shard.sys, shard.settings.config.node_id, &quorum.leader, &quorum.access);
+        let channel =
+            || ControllerChannel::new(&shard.sys, shard.settings.config.node_id, &quorum.leader, &quorum.access);
         Rc::new(Self {
             quorum: Rc::clone(quorum),
             broker_epoch: Cell::new(BrokerEpoch::NONE),

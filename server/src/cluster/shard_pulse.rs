@@ -34,7 +34,9 @@ impl ShardPulse {
         let Some(since) = self.unanswered_since.get() else { return };
         let session_ms = shard.settings.config.value("broker.session.timeout.ms").and_then(|text| text.parse().ok());
         if session_ms.is_some_and(|ms| since.plus_ms(ms) <= shard.sys.now()) {
-            tracing::warn!("a shard has stood still for broker.session.timeout.ms; no heartbeats are sent until it runs");
+            tracing::warn!(
+                "a shard has stood still for broker.session.timeout.ms; no heartbeats are sent until it runs"
+            );
             self.answered.next().await;
         }
     }

@@ -98,7 +98,10 @@ impl<S: ShardSys> Cluster<S> {
 }
 
 fn creatable(config: &BrokerConfig, name: &str) -> CreatableTopic {
-    let defaults = (config.num_partitions, config.default_replication_factor, Vec::new());
+    // As in Kafka, the controller's defaults apply where this broker's settings name none (KIP-1211).
+    let num_partitions = config.set("num.partitions").map_or(-1, |_| config.num_partitions);
+    let replication_factor = config.set("default.replication.factor").map_or(-1, |_| config.default_replication_factor);
+    let defaults = (num_partitions, replication_factor, Vec::new());
     let (num_partitions, replication_factor, configs) = internal_topics::of_cluster(config, name).unwrap_or(defaults);
     let configs = configs.into_iter().map(|(name, value)| CreatableTopicConfig {
         name: KafkaString::copied(name),

@@ -83,9 +83,7 @@ pub(crate) fn adopt<S: ShardSys>(connections: &Rc<Connections<S>>, handover: Han
             }
             Some((to, handover)) => this.shard.outbox.post(FIRST_SHARD, Mail::Moves(to, handover)),
             None if this.shard.is_control() => this.services.control().connection_quotas.connection_left(origin),
-            None if this.shard.sys.shard() == FIRST_SHARD => {
-                this.services.node().connection_ended(FIRST_SHARD, origin)
-            }
+            None if this.shard.sys.shard() == FIRST_SHARD => this.services.node().connection_ended(FIRST_SHARD, origin),
             None => this.shard.outbox.post(FIRST_SHARD, Mail::Ended(origin)),
         }
     });

@@ -242,8 +242,7 @@ impl<'a, S: ShardSys> RequestReader<'a, S> {
         let Self { shard, connections, responses, .. } = *self;
         let ReceivedFrame { frame, mut memory, is_more_at_hand } = received;
         let is_large = frame.len() >= EXACT_RECEIVE_BYTES_MIN;
-        let request =
-            api::parse(frame, self.peer, shard).map_err(|error| End::Broker(error.to_string()))?;
+        let request = api::parse(frame, self.peer, shard).map_err(|error| End::Broker(error.to_string()))?;
         if let Some(session) = self.peer.login.get() {
             if request.key == ApiKey::SaslHandshake && session.is_renewable(self.now) {
                 return Box::pin(self.reauthenticate(request)).await;

@@ -17,8 +17,8 @@ use corelane_core::security::acl::Acl;
 use crate::cluster::membership::Cluster;
 use crate::metadata::internal_topics;
 use crate::shard::calls::{
-    AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken,
-    CreateAcls, CreateInternalTopic, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, IncrementalAlterConfigs,
+    AlterClientQuotas, AlterConfigs, AlterScramCredentials, AutoCreateTopics, ChangeToken, CreateAcls,
+    CreateInternalTopic, CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, IncrementalAlterConfigs,
     UpdateFeatures,
 };
 use crate::shard::errors::ChangeError;
@@ -63,7 +63,8 @@ impl<S: ShardSys> Change<S> for CreateTopics {
         let (Self(request), config) = (self, &shard.settings.config);
         let wanted = request.topics.iter().map(|topic| as_requested(config, new_topic(topic)));
         let wanted: Vec<NewTopic<'_>> = wanted.collect();
-        let (defaults, validate) = (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
+        let (defaults, validate) =
+            (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
         let mut random = || shard.random_bits();
         decided(controller::create_topics(image, &wanted, request.validate_only, defaults, &validate, &mut random))
     }
@@ -77,7 +78,8 @@ impl<S: ShardSys> Change<S> for AutoCreateTopics {
         // Another client may have created a topic since this call was sent.
         let missing = names.iter().filter(|name| image.topic(name).is_none());
         let wanted: Vec<NewTopic<'_>> = missing.map(|name| with_defaults(config, name, -1)).collect();
-        let (defaults, validate) = (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
+        let (defaults, validate) =
+            (topic_defaults(config), |configs: &BTreeMap<&str, &str>| validate_new_topic(config, configs));
         decided(controller::auto_create_topics(image, &wanted, defaults, &validate, &mut || shard.random_bits()))
     }
 

@@ -1,8 +1,8 @@
 //! The active controller, on the control thread. It decides on the proposed image, and answers once that is committed.
 //!
-//! A decision is synchronous, so decisions are ordered as their records are. Its answer, also a refusal, waits until the
-//! [quorum](crate::quorum) has committed everything that the decision has seen. If the disk refuses an earlier change,
-//! the decision has seen a state that never came to be, and is made again.
+//! A decision is synchronous, so decisions are ordered as their records are. Its answer, also a refusal, waits until
+//! the [quorum](crate::quorum) has committed everything that the decision has seen. If the disk refuses an earlier
+//! change, the decision has seen a state that never came to be, and is made again.
 //!
 //! Changes that free space or keep the cluster available must work on a full disk. They may use the space that the log
 //! reserves.
@@ -41,7 +41,7 @@ pub(crate) struct Controller<S: ShardSys> {
 /// The counts since the start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ControllerCounters {
-    pub(crate) timed_out_heartbeats: u64,
+    pub(crate) expired_sessions: u64,
     pub(crate) unclean_elections: u64,
     pub(crate) elections_from_elr: u64,
 }
@@ -55,7 +55,8 @@ struct ProposedSettings {
 
 impl ProposedSettings {
     fn of(&mut self, fixed: &BrokerConfig, image: &MetadataImage) -> Rc<BrokerConfig> {
-        let overrides = [fixed.node_id.to_string(), String::new()].map(|name| image.config(&broker_resource(name)).cloned());
+        let overrides =
+            [fixed.node_id.to_string(), String::new()].map(|name| image.config(&broker_resource(name)).cloned());
         if overrides != self.overrides {
             let [own, of_all] = overrides.clone().map(Option::unwrap_or_default);
             *self = Self { overrides, config: Rc::new(fixed.with_dynamic(&own, &of_all)) };
@@ -94,7 +95,10 @@ impl<S: ShardSys> Controller<S> {
         if !endpoints.is_empty() {
             let incarnation_id = Uuid::from_random(shard.random_bits());
             let register = |context: &Context<'_>| {
-                Ok((vec![controller_registration(context.image, context.config, incarnation_id, endpoints.clone())], ()))
+                Ok((
+                    vec![controller_registration(context.image, context.config, incarnation_id, endpoints.clone())],
+                    (),
+                ))
             };
             controller.commit(first, register).await?;
         }
@@ -111,13 +115,14 @@ impl<S: ShardSys> Controller<S> {
     /// Decides on a request about brokers or partitions.
     pub(crate) async fn decide(&self, request: Request, version: i16, sender: Sender) -> Changed<Response> {
         let how = Proposal { is_atomic: false, may_use_reserve: request.may_use_reserve() };
-        self.commit(how, |context| Ok(self.cluster.borrow_mut().decide(context, request.clone(), version, sender))).await
+        self.commit(how, |context| Ok(self.cluster.borrow_mut().decide(context, request.clone(), version, sender)))
+            .await
     }
 
     pub(crate) fn counters(&self) -> ControllerCounters {
         let cluster = self.cluster.borrow();
         ControllerCounters {
-            timed_out_heartbeats: cluster.timed_out_heartbeats(),
+            expired_sessions: cluster.expired_sessions(),
             unclean_elections: cluster.elections().unclean,
             elections_from_elr: cluster.elections().from_elr,
         }

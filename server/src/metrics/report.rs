@@ -68,7 +68,7 @@ pub struct ControllerReport {
     /// The nodes that fetch the metadata log and do not vote.
     pub observers: usize,
     /// Sessions of brokers that have run out.
-    pub timed_out_heartbeats: u64,
+    pub expired_sessions: u64,
     pub unclean_elections: u64,
     /// Elections whose winner was an eligible leader replica outside the ISR.
     pub elections_from_elr: u64,

@@ -52,7 +52,10 @@ impl<S: ShardSys> OpenListener<S> {
 }
 
 /// Opens the listeners that have these indexes in the settings.
-pub(super) async fn listen<S: ShardSys>(shard: &Shard<S>, indexes: Range<usize>) -> Result<Vec<OpenListener<S>>, StartError> {
+pub(super) async fn listen<S: ShardSys>(
+    shard: &Shard<S>,
+    indexes: Range<usize>,
+) -> Result<Vec<OpenListener<S>>, StartError> {
     let settings = &shard.settings;
     let mut all = Vec::new();
     for index in indexes {

@@ -132,7 +132,7 @@ fn controller_report<S: ShardSys>(services: &Services<S>) -> Option<ControllerRe
         log_end: status.log_end,
         applied_end: status.applied.end_offset,
         observers: status.observers,
-        timed_out_heartbeats: counters.timed_out_heartbeats,
+        expired_sessions: counters.expired_sessions,
         unclean_elections: counters.unclean_elections,
         elections_from_elr: counters.elections_from_elr,
     })

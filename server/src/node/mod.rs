@@ -50,7 +50,9 @@ use crate::metrics::queries::{MetricsInbox, Phase};
 use crate::services::node::NodeServices;
 use crate::services::{Services, housekeeping};
 use crate::settings::Settings;
-use crate::shard::calls::{AwaitFailure, CloseLogs, CloseMetadataLog, Join, Leave, LogStats, Mail, StopServing, TakeStartFacts};
+use crate::shard::calls::{
+    AwaitFailure, CloseLogs, CloseMetadataLog, Join, Leave, LogStats, Mail, StopServing, TakeStartFacts,
+};
 use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
@@ -169,7 +171,8 @@ async fn lead<S: ShardSys>(
     node.checkpoint_writer.note(facts.directories.of_partitions().flat_map(|(_, it)| it.checkpoints.entries()));
     let facts = Arc::new(facts);
     // Order: the catalogs come from the control thread, so all threads have the facts before it starts.
-    all_of(shard.all_shards().chain([control]).map(|to| shard.call(to, TakeStartFacts(Arc::clone(&facts)))).collect()).await;
+    all_of(shard.all_shards().chain([control]).map(|to| shard.call(to, TakeStartFacts(Arc::clone(&facts)))).collect())
+        .await;
     for directory in shard.settings.directories() {
         remove_deleted(shard, directory).await.map_err(|error| failed(directory, "could not be tidied up", &error))?;
     }

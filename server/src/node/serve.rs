@@ -10,9 +10,9 @@ use crate::cluster;
 use crate::connection::table::Connections;
 use crate::shard::ShardSys;
 use crate::shard::calls::{
-    AlterPartition, AwaitLogs, Call, Charge, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, TakeStartFacts, List, ListGroups,
-    ListTransactions, LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys, Reply, Segments, ServingCall,
-    TakeTokenKeys, Transaction, WriteMarkers,
+    AlterPartition, AwaitLogs, Call, Charge, DeleteLogs, DeleteRecords, DescribeQuorum, EpochEnds, Group, Join, List,
+    ListGroups, ListTransactions, LowerCheckpoints, Permit, Producers, Publish, Read, RenewTokenKeys, Reply, Segments,
+    ServingCall, TakeStartFacts, TakeTokenKeys, Transaction, WriteMarkers,
 };
 use crate::storage::cleanup::retention::delete_records;
 use crate::storage::read;
@@ -65,7 +65,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
 
         CreateTopics(change) => services.control().change(change, from).await,
         AutoCreateTopics(change) => services.control().change(change, from).await,
-        CreateInternalTopic(change) => services.control().change(change, from).await,
+        CreateInternalTopic(change) => services.control().create_internal_topic(change, from).await,
         DeleteTopics(change) => services.control().change(change, from).await,
         CreatePartitions(change) => services.control().change(change, from).await,
         AlterConfigs(change) => services.control().change(change, from).await,

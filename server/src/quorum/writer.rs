@@ -133,7 +133,9 @@ impl<S: ShardSys> Quorum<S> {
                 leader.fail();
                 // A single node goes on serving records. In a cluster, nobody would be fenced or elected any more.
                 if self.shard.settings.config.takes_members() {
-                    self.fail(format!("the metadata log has failed: {error}; check its disk, and start the node again"));
+                    self.fail(format!(
+                        "the metadata log has failed: {error}; check its disk, and start the node again"
+                    ));
                 }
                 error
             }

@@ -1,6 +1,7 @@
 //! The services of the control thread: the quorum replica, the controller, and the broker's membership.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use corelane_core::base::ShardId;
@@ -11,7 +12,7 @@ use crate::controller::Controller;
 use crate::controller::decisions::Change;
 use crate::quorum::Quorum;
 use crate::quota::state::ConnectionQuotas;
-use crate::shard::calls::Decide;
+use crate::shard::calls::{CreateInternalTopic, Decide};
 use crate::shard::errors::{ChangeError, Changed};
 use crate::shard::{Shard, ShardSys};
 
@@ -24,6 +25,8 @@ pub(crate) struct ControlServices<S: ShardSys> {
     pub(crate) cluster: Rc<Cluster<S>>,
     /// As in Kafka, the controller listeners count their connections apart from the broker's.
     pub(crate) connection_quotas: Rc<ConnectionQuotas<S>>,
+    /// The internal topics whose refusal was logged.
+    refused_topics: RefCell<BTreeSet<&'static str>>,
 }
 
 impl<S: ShardSys> ControlServices<S> {
@@ -34,6 +37,7 @@ impl<S: ShardSys> ControlServices<S> {
             controller: OnceCell::new(),
             cluster: Cluster::new(shard, &quorum),
             connection_quotas: ConnectionQuotas::new(shard),
+            refused_topics: RefCell::default(),
             quorum,
         }
     }
@@ -48,8 +52,29 @@ impl<S: ShardSys> ControlServices<S> {
         Ok(outcome)
     }
 
+    /// Creates an internal topic, and logs its first refusal. Clients only hear that no coordinator is available.
+    pub(crate) async fn create_internal_topic(&self, change: CreateInternalTopic, from: ShardId) -> Changed<()> {
+        let topic = change.0;
+        let created = self.change(change, from).await;
+        if let Err(ChangeError::Rejected(error)) = &created
+            && self.refused_topics.borrow_mut().insert(topic)
+        {
+            tracing::warn!(
+                topic,
+                why = error.message,
+                "groups or transactions wait for their topic; with too few brokers, start more, or lower \
+                 offsets.topic.replication.factor and transaction.state.log.replication.factor"
+            );
+        }
+        created
+    }
+
     /// Has this node's controller decide on a request about brokers or partitions.
-    pub(crate) async fn decide(&self, Decide(request, version, sender): Decide, from: ShardId) -> Changed<Box<Response>> {
+    pub(crate) async fn decide(
+        &self,
+        Decide(request, version, sender): Decide,
+        from: ShardId,
+    ) -> Changed<Box<Response>> {
         let controller = self.controller.get().ok_or(ChangeError::NotController)?;
         let response = controller.decide(*request, version, sender).await?;
         self.await_shards(from).await;

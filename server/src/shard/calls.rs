@@ -28,8 +28,8 @@ use corelane_core::metadata::{MetadataDelta, ProducerIdBlock};
 use corelane_core::protocol::messages::list_transactions_response::TransactionState;
 use corelane_core::protocol::messages::{
     AlterClientQuotasRequest, AlterConfigsRequest, AlterPartitionRequest, AlterPartitionResponse,
-    AlterUserScramCredentialsRequest, CreatePartitionsRequest, CreateTopicsRequest, DescribeQuorumRequest, DescribeQuorumResponse, IncrementalAlterConfigsRequest,
-    ListGroupsRequest, ListGroupsResponse,
+    AlterUserScramCredentialsRequest, CreatePartitionsRequest, CreateTopicsRequest, DescribeQuorumRequest,
+    DescribeQuorumResponse, IncrementalAlterConfigsRequest, ListGroupsRequest, ListGroupsResponse,
 };
 use corelane_core::protocol::records::DelegationTokenRecord;
 use corelane_core::protocol::{ApiError, ErrorCode, KafkaString};

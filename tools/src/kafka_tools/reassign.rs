@@ -135,9 +135,9 @@ impl Reassign {
     }
 
     fn execute(&self, admin: &mut Admin, plan: &Plan) -> Result<(), Failure> {
-        let there = admin.brokers()?;
+        let there: Vec<i32> = admin.brokers()?.into_iter().map(|node| node.0).collect();
         let mut wanted = plan.partitions.iter().flat_map(|assignment| &assignment.replicas);
-        if let Some(id) = wanted.find(|id| !there.contains(&NodeId(**id))) {
+        if let Some(id) = wanted.find(|id| !there.contains(id)) {
             line(format!("Error: Unknown broker id {id}"))?;
             return Err(Failure::new(format!("there is no broker {id}; there are {there:?}")));
         }

@@ -104,7 +104,7 @@ fn a_silent_broker_is_fenced_even_if_records_are_dropped() {
         world.pass(1, &[]);
         world.pass(SESSION_MS / 8, &[]);
         assert_eq!((world.broker(1).fenced, world.state().as_str()), (true, "2 23 - -"));
-        assert!(!world.broker(2).fenced && world.control.timed_out_heartbeats() >= 1);
+        assert!(!world.broker(2).fenced && world.control.expired_sessions() >= 1);
     }
 }
 
@@ -127,7 +127,7 @@ fn a_new_controller_gives_a_full_session() {
     world.pass(SESSION_MS, &[]);
     assert_eq!(world.ask(world.registration(1)).error_code, ErrorCode::DUPLICATE_BROKER_REGISTRATION);
     world.pass(1, &[]);
-    assert_eq!((world.control.timed_out_heartbeats(), world.state().as_str()), (4, "- 3 - -"));
+    assert_eq!((world.control.expired_sessions(), world.state().as_str()), (4, "- 3 - -"));
 }
 
 #[test]

@@ -15,7 +15,7 @@ pub(super) fn write(page: &mut Page, reports: &Reports) {
     page.single(&n::LAST_APPLIED_OFFSET, controller.applied_end.plus(-1));
     page.single(&n::LAST_COMMITTED_OFFSET, controller.high_watermark.plus(-1));
     page.single(&n::METADATA_ERRORS, u8::from(controller.is_failed));
-    page.single(&n::TIMED_OUT_HEARTBEATS, controller.timed_out_heartbeats);
+    page.single(&n::EXPIRED_SESSIONS, controller.expired_sessions);
     page.single(&n::UNCLEAN_ELECTIONS, controller.unclean_elections);
     page.single(&n::ELECTIONS_FROM_ELR, controller.elections_from_elr);
     write_quorum(page, controller);

@@ -104,7 +104,6 @@ metrics! {
             "Offset of the last metadata record that the controller has applied.";
         LAST_COMMITTED_OFFSET: Gauge "lastcommittedrecordoffset", "Offset of the last committed metadata record.";
         METADATA_ERRORS: Gauge "metadataerrorcount", "1 if a sync of the metadata log has failed.";
-        TIMED_OUT_HEARTBEATS: Gauge "timedoutbrokerheartbeatcount", "Times that the session of a broker ran out.";
     }
     ["kafka_controller_controllerstats_"] {
         ELECTIONS_FROM_ELR: Counter "electionfromeligibleleaderreplicas_total"
@@ -215,6 +214,7 @@ metrics! {
         SHARD_CPU_SECONDS: Counter "shard_cpu_seconds_total",
             "CPU time of a shard that went into work, or into waiting without sleep (corelane.spin.us).";
         CONTROL_CPU_SECONDS: Counter "control_cpu_seconds_total", "CPU time of the control thread.";
+        EXPIRED_SESSIONS: Counter "expired_broker_sessions_total", "Times that the session of a broker ran out.";
         SHARD_STALLS: Counter "shard_stalls_total", "Times that a shard looked at nothing new for 10 ms or longer.";
         STAGE_SECONDS: Histogram "request_stage_seconds", "Time that requests, or their records, spent in a stage.";
         SYNC_SECONDS: Histogram "sync_seconds", "Time that a sync of a log took.";

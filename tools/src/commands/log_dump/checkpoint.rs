@@ -6,7 +6,7 @@ use corelane_core::base::Offset;
 use corelane_core::log::{
     CleanShutdown, LeaderEpochs, MetaProperties, OffsetCheckpoint, PartitionMetadata, ProducerStates,
 };
-use corelane_core::metadata::QuorumState;
+use corelane_core::quorum::QuorumState;
 use serde::Serialize;
 use serde_json::json;
 
