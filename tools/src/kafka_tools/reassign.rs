@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Parser, ValueEnum};
 use corelane_client::{Destination, ErrorCode};
-use corelane_core::base::NodeId;
 use corelane_core::protocol::KafkaString;
 use corelane_core::protocol::messages::ElectLeadersRequest;
 use corelane_core::protocol::messages::elect_leaders_request::TopicPartitions;
