@@ -21,7 +21,6 @@ from controller.model import Model
 from harness.controller_session import ControllerSession
 from harness.links import NoLinks
 from harness.nodes import Controller, CorelaneController, KafkaController
-from harness.toolbox import Toolbox
 from harness.waiting import until
 
 CLUSTER_ID = "dGhlIGp1ZGdlJ3MgY291cg"
@@ -47,10 +46,11 @@ SUBJECT = ("topic_id", "index", "acl_id", "resource_type", "resource_name", "nam
 
 
 class Judge:
-    def __init__(self, directory: Path, toolbox: Toolbox):
+    def __init__(self, directory: Path):
         self.ours = CorelaneController(directory / "ours", NoLinks(), False, SETTINGS)
         self.theirs = KafkaController(directory / "theirs", NoLinks(), False, SETTINGS)
-        self.ours.format(CLUSTER_ID, toolbox)
+        self.ours.write_properties()
+        self.ours.run("format", "-t", CLUSTER_ID, "-c", str(self.ours.properties_path), "--standalone")
         self.model = Model()
         self.position = (0, 0)
         self.reached: Counter[str] = Counter()

@@ -10,12 +10,12 @@ DRAWS_IN_A_ROUND = 800
 
 
 @pytest.fixture
-def judged(tmp_path, toolbox):
+def judged(tmp_path):
     """Runs the rounds of a seed, and returns the cases that they have reached."""
     judges = []
 
     def run(seed, rounds):
-        judges.append(judge := Judge(tmp_path, toolbox))
+        judges.append(judge := Judge(tmp_path))
         script = Script(seed, judge.model, CLUSTER_ID)
         judge.prepare(script.prelude())
         for _ in range(rounds):

@@ -59,7 +59,7 @@ class Cluster:
             self.controller.format_options += ("--release-version", release)
         settings: dict[str, object] = dict(self.controller.quorum)
         for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic"):
-            settings[f"{topic}.replication.factor"] = min(3, len(kinds))
+            settings[f"{topic}.replication.factor"] = max(1, min(3, len(kinds)))
         self._directory, self._settings = directory, settings
         self.brokers: dict[int, ClusterBroker] = {}
         for number, kind in enumerate(kinds, 1):

@@ -111,8 +111,10 @@ class CorelaneNode(Node):
         self.start_options: list[str] = []
 
     def format_directory(self, arguments: list[str], toolbox: Toolbox) -> None:
-        line = [*self.before, str(self.binary), *arguments, *self.format_options]
-        subprocess.run(line, check=True, stdout=subprocess.DEVNULL)
+        self.run(*arguments, *self.format_options)
+
+    def run(self, *arguments: str) -> None:
+        subprocess.run([*self.before, self.binary, *arguments], check=True, stdout=subprocess.DEVNULL)
 
     def command(self) -> list[str]:
         cores = ",".join(map(str, self.cores))
