@@ -17,14 +17,15 @@ pub enum EncodeBatchError {
     Batch(CodecError),
 }
 
-/// Builds one batch from encoded metadata records and their timestamps.
+/// Builds one batch from encoded metadata records. All get one timestamp: Kafka refuses to read any other batch.
 pub(crate) fn data_batch<'a>(
     base_offset: Offset,
     leader_epoch: LeaderEpoch,
-    values: impl IntoIterator<Item = (Timestamp, &'a Bytes)>,
+    at: Timestamp,
+    values: impl IntoIterator<Item = &'a Bytes>,
 ) -> Result<Batch, EncodeBatchError> {
     let mut builder = BatchBuilder::new(BatchOptions { base_offset, leader_epoch, ..BatchOptions::default() });
-    for (at, value) in values {
+    for value in values {
         builder.append(at, None, Some(value), &[]);
     }
     builder.build().map_err(EncodeBatchError::Batch)

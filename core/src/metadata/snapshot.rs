@@ -119,7 +119,7 @@ fn encode(
     while all.peek().is_some() {
         let values = all.by_ref().take(SNAPSHOT_BATCH_RECORDS_MAX);
         let values: Vec<Bytes> = values.collect::<Result<_, _>>().map_err(EncodeBatchError::Record)?;
-        next_offset = put(data_batch(next_offset, epoch, values.iter().map(|value| (now, value)))?);
+        next_offset = put(data_batch(next_offset, epoch, now, &values)?);
     }
     put(control_batch(next_offset, epoch, now, &[ControlRecord::SnapshotFooter])?);
     Ok(file)

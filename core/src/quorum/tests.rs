@@ -19,6 +19,7 @@ use crate::protocol::messages::{
 use crate::protocol::records::NoOpRecord;
 use crate::protocol::wire::Writer;
 use crate::protocol::{ErrorCode, Message};
+use crate::record::Batch;
 
 const ATOMIC: Proposal = Proposal { is_atomic: true, may_use_reserve: false };
 const WALL: Timestamp = Timestamp(1_000);
@@ -334,6 +335,17 @@ fn batches_are_cut_by_size_and_by_the_right_to_the_reserve() {
         leader.synced();
     }
     assert_eq!(batches, [(2, false), (10_000, true), (2, true)]);
+}
+
+/// Kafka's nodes end when they read a record with a timestamp delta in the metadata log.
+#[test]
+fn changes_that_share_a_batch_share_its_timestamp() {
+    let mut leader = Node::new(candidacy()).leader;
+    leader.propose(&[topic(1)], ATOMIC, WALL).unwrap();
+    leader.propose(&[topic(2)], ATOMIC, WALL + 5).unwrap();
+    let batch = Batch::split_from(&mut leader.next_append().unwrap().unwrap().bytes).unwrap();
+    let header = batch.header();
+    assert_eq!((header.record_count(), header.base_timestamp(), header.max_timestamp()), (2, WALL + 5, WALL + 5));
 }
 
 #[test]

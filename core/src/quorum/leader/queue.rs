@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::base::{LeaderEpoch, Offset, Timestamp};
+use crate::base::{LeaderEpoch, Offset};
 use crate::limits::{METADATA_BATCH_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
 use crate::metadata::{ControlRecord, EncodeBatchError, MetadataImage, Touched, control_batch, data_batch};
 use crate::record::Batch;
@@ -69,11 +69,9 @@ impl Queue {
         let Some(Change { content, mut bytes, may_use_reserve, mut effect }) = self.changes.pop_front() else {
             return Ok(None);
         };
-        let at = effect.image.position.appended_at;
         let batch = match content {
-            Content::Control(records) => control_batch(base_offset, epoch, at, &records),
-            Content::Data(values) => {
-                let mut values: Vec<(Timestamp, Bytes)> = values.into_iter().map(|value| (at, value)).collect();
+            Content::Control(records) => control_batch(base_offset, epoch, effect.image.position.appended_at, &records),
+            Content::Data(mut values) => {
                 while self.next_joins(values.len(), bytes, may_use_reserve)
                     && let Some(next) = self.changes.pop_front()
                 {
@@ -81,10 +79,10 @@ impl Queue {
                     effect.image = next.effect.image;
                     effect.touched.merge(next.effect.touched);
                     if let Content::Data(more) = next.content {
-                        values.extend(more.into_iter().map(|value| (effect.image.position.appended_at, value)));
+                        values.extend(more);
                     }
                 }
-                data_batch(base_offset, epoch, values.iter().map(|(at, value)| (*at, value)))
+                data_batch(base_offset, epoch, effect.image.position.appended_at, &values)
             }
         };
         self.bytes -= bytes;

@@ -27,8 +27,7 @@ fn answer(partition: PartitionData, epoch: i32) -> FetchResponse {
 
 fn records(base: i64, epoch: i32, records: &[MetadataRecord]) -> Bytes {
     let values: Vec<Bytes> = records.iter().map(|record| encode_record(record).unwrap()).collect();
-    let values = values.iter().map(|value| (Timestamp(1), value));
-    data_batch(Offset(base), LeaderEpoch(epoch), values).unwrap().bytes().clone()
+    data_batch(Offset(base), LeaderEpoch(epoch), Timestamp(1), &values).unwrap().bytes().clone()
 }
 
 fn sent(records: Bytes, high_watermark: i64) -> PartitionData {
@@ -84,7 +83,7 @@ fn rights_users_and_kept_records_are_published_by_themselves() {
     assert_eq!(observer.publish().unwrap().0.acls.len(), 1);
     assert!(observer.publish().is_none());
     let quota = Bytes::from_static(&[1, 99, 0, 7]);
-    let quota = data_batch(Offset(4), LeaderEpoch(1), [(Timestamp(1), &quota)]).unwrap().bytes().clone();
+    let quota = data_batch(Offset(4), LeaderEpoch(1), Timestamp(1), [&quota]).unwrap().bytes().clone();
     observer.fetched(answer(sent(quota, 5), 1));
     assert_eq!(observer.publish().unwrap().0.kept_records().count(), 1);
     assert!(observer.publish().is_none());
