@@ -120,9 +120,6 @@ def test_a_topic_is_renewed_meanwhile(death):
     assert death.visible(death.renewed) == [b"after"]
 
 
-@pytest.mark.default_controllers("corelane", "kafka")
-@pytest.mark.default_cases(controller_kind=["corelane"])
-@pytest.mark.default_cases(death=["ours"])
 def test_replicas_agree_in_the_end(life):
     """Whatever only the victim had is gone: a record of its own, and the log of a topic that was deleted."""
     for topic in life.topics:

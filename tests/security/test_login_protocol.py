@@ -90,7 +90,8 @@ def test_nothing_else_is_answered_before_a_login(secure_broker):
         connection.send("SaslAuthenticate", 2, auth_bytes=TOKEN)
         connection.expect_close()
     with secure_broker.connect() as connection:
-        connection.send_frame(bytes(524_289))
+        # The broker closes at the size, so sending the rest would race with that.
+        connection.socket.sendall((524_289).to_bytes(4, "big"))
         connection.expect_close()
 
 
