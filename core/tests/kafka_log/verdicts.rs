@@ -8,7 +8,7 @@ use corelane_core::record::header::{Attributes, TimestampType};
 use corelane_core::record::{
     AppendRules, Batch, BatchBuilder, BatchHeader, BatchOptions, Codec, Compression, CompressionRule, validate_produce,
 };
-use corelane_core::test_support::{CODECS, Random, random_batch, random_options};
+use corelane_core::test_support::{CODECS, Random, random_batch, random_options, seeds};
 
 use crate::judge::{Judge, Outcome};
 use crate::our_log::{OurLog, Rules};
@@ -219,13 +219,14 @@ fn damaged_payloads_are_judged_as_kafka_judges_them() {
     judge.open("payloads", &configs(&rules));
     let mut log = OurLog::new(rules);
     let (mut differences, mut refused, mut stricter) = (Vec::new(), 0, 0);
-    for seed in 0..3_000 {
+    let n = seeds(3_000).end;
+    for seed in 0..n {
         let mut random = Random::new(seed);
         let options = BatchOptions { compression: Compression::default(), ..random_options(&mut random, Offset(0)) };
         let sent = random_batch(&mut random, options, 4, NOW);
         let records = Bytes::from(with_payload(&sent, |payload| random.mutate(payload)));
         let (ours, theirs) = (log.append(NOW, 0, 9, &records), judge.append(NOW, 0, 9, &records));
-        refused += usize::from(matches!(theirs, Outcome::Refused(..)));
+        refused += u64::from(matches!(theirs, Outcome::Refused(..)));
         if ours != theirs {
             // Kafka stores offset deltas of any kind, and takes every negative length for null.
             let why = validate_produce(&records.into(), &rules.append, NOW).err().map(|rejection| rejection.message);
@@ -241,7 +242,7 @@ fn damaged_payloads_are_judged_as_kafka_judges_them() {
             log = OurLog::new(rules);
         }
     }
-    assert!((500..2_900).contains(&refused) && stricter < 60, "{refused} refused, {stricter} by us alone");
+    assert!((n / 6..n * 29 / 30).contains(&refused) && stricter < n / 30, "{refused} refused, {stricter} by us alone");
     let shown = differences.iter().take(30).map(String::as_str).collect::<Vec<_>>().join("\n");
     assert!(differences.is_empty(), "{} differ:\n{shown}", differences.len());
 }

@@ -5,6 +5,8 @@ use corelane_simulation::disk::{Crash, Faults};
 use corelane_simulation::plans::{changing_life, short_life};
 use corelane_simulation::workload::Way;
 
+use crate::chosen;
+
 const SEED: u64 = 1;
 
 fn check(cases: &[Case]) {
@@ -75,16 +77,15 @@ fn what_a_failed_sync_of_a_directory_left_open_is_not_promised() {
             case.plan.disk_fails = true;
             case.faults = Faults { failing_directory_sync: Some(failing), ..Faults::default() };
             let Some(failed_at) = case.run().failed_at else { break };
-            cases.extend((failed_at + 1..failed_at + POWER_POINTS).step_by(POWER_STEP).map(|point| {
+            cases.extend((failed_at + 1..failed_at + POWER_POINTS).step_by(chosen::step(89, 29)).map(|point| {
                 let crashes = vec![CrashAt { point, crash: Crash::PowerLoss }];
                 Case { crashes, ..case.clone() }
             }));
         }
     }
-    assert!(cases.len() > 400, "{} cases", cases.len());
+    assert!(cases.len() > 150, "{} cases", cases.len());
     check(&cases);
 }
 
-/// Power is lost within this many disk points after the failure, at every `POWER_STEP`th.
+/// Power is lost within this many disk points after the failure.
 const POWER_POINTS: u64 = 180;
-const POWER_STEP: usize = 29;

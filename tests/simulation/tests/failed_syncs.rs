@@ -8,13 +8,14 @@ use corelane_simulation::disk::{Crash, Faults};
 use corelane_simulation::plans::short_life;
 use corelane_simulation::promises::Durability;
 
+use crate::chosen;
+
 const SEED: u64 = 1;
 /// Each case fails one of this many syncs.
 const SYNCS: u64 = 48;
 /// When the broker is killed, in percent of its run, so that the failure tends to come first.
 const KILLS: [u64; 2] = [80, 99];
-/// Disk points between two losses of power in the second process.
-const POWER_STEP: usize = 47;
+/// Power is lost within this many disk points of the second process.
 const POWER_POINTS_MAX: u64 = 300;
 
 /// A short run with strict topics only. Other topics have no guarantee after a failed sync.
@@ -33,7 +34,7 @@ fn what_a_failed_sync_left_in_the_cache_alone_is_written_again_before_it_is_show
     for sync in 0..SYNCS {
         let points = life(sync).run().points;
         for kill in KILLS {
-            for power in (0..POWER_POINTS_MAX).step_by(POWER_STEP) {
+            for power in (0..POWER_POINTS_MAX).step_by(chosen::step(141, 47)) {
                 let killed = CrashAt { point: points * kill / 100, crash: Crash::Kill };
                 let lost = CrashAt { point: power, crash: Crash::PowerLoss };
                 cases.push(Case { crashes: vec![killed, lost], ..life(sync) });
