@@ -1,5 +1,6 @@
 """Do Kafka's controllers replay the logs that ours writes in simulated clusters with faults?"""
 
+import itertools
 import os
 import shutil
 import subprocess
@@ -10,6 +11,7 @@ from harness.links import NoLinks
 from harness.newest_kafka import NewestController
 from harness.nodes import CorelaneController, KafkaController
 from harness.paths import KAFKA
+from harness.waiting import until
 
 pytestmark = pytest.mark.full_only
 
@@ -39,7 +41,11 @@ def run_until_active(kind, directory):
     controller.write_properties()
     controller.log_path.unlink(missing_ok=True)
     try:
-        controller.start().stop()
+        controller.start()
+        # Kafka's controller answers the harness before it has replayed the log.
+        if controller.is_reference:
+            until("it is active", lambda: "Becoming the active controller" in controller.log_path.read_text())
+        controller.stop()
     finally:
         if controller.is_alive():
             controller.kill()
@@ -52,6 +58,7 @@ def test_the_logs_are_replayed_without_an_error(directories, kind, tmp_path):
         directory = shutil.copytree(simulated, tmp_path / simulated.name)
         # Our controller replaces the voter's simulated address, which Kafka would connect to, by one on loopback.
         run_until_active(CorelaneController, directory)
-        output = run_until_active(kind, directory)
-        assert "Becoming the active controller" in output
-        assert not [line for line in output.splitlines() if "ERROR" in line or "FATAL" in line]
+        lines = run_until_active(kind, directory).splitlines()
+        # Kafka logs an error for each request that comes before it is active.
+        logged = [line for line, cause in itertools.pairwise([*lines, ""]) if "NotControllerException" not in cause]
+        assert not [line for line in logged if "ERROR" in line or "FATAL" in line]
