@@ -77,9 +77,6 @@ def life(death):
     return death
 
 
-@pytest.mark.default_controllers("corelane", "kafka")
-@pytest.mark.default_cases(controller_kind=["corelane"])
-@pytest.mark.default_cases(death=["ours"])
 def test_the_follower_leads(death):
     assert death.visible(death.led) == [b"on both"]
     assert death.produce(death.led, b"after") == 0

@@ -31,10 +31,11 @@ def await_sync(cluster):
 
 # Under load, sessions of brokers that live end too.
 @pytest.mark.alone
-def test_a_cluster_moves_to_corelane_and_back(kafka_cluster, work_on):
+def test_a_cluster_moves_to_corelane_and_back(kafka_cluster, work_on, full):
     cluster = kafka_cluster
     work = work_on(cluster, RECORDS_PER_SECOND)
-    for program, leaving, coming in (("corelane", 1, 4), ("kafka", 4, 1)):
+    ways = [("corelane", 1, 4), ("kafka", 4, 1)]
+    for program, leaving, coming in ways if full else ways[:1]:
         for there in (2, 3):
             cluster.change_program(there, program)
             await_sync(cluster)
@@ -46,4 +47,9 @@ def test_a_cluster_moves_to_corelane_and_back(kafka_cluster, work_on):
         await_sync(cluster)
         work.await_progress()
         assert {KINDS[program]} == {type(broker) for broker in cluster.brokers.values()}
+    if not full:
+        # The way back repeats the same steps. One broker shows that Kafka opens our directory.
+        cluster.change_program(2, "kafka")
+        await_sync(cluster)
+        work.await_progress()
     work.finish()

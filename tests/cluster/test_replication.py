@@ -29,7 +29,6 @@ def test_one_broker_has_a_partition_alone(cluster):
         assert_same(expected, client.consume(cluster.brokers[THEIRS].address, "alone", 0))
 
 
-@pytest.mark.default_controllers("kafka")
 def test_replicas_are_equal_byte_by_byte(cluster):
     """Each broker leads one partition and follows in two, with all codecs and shapes of records."""
     cluster.create_topic("equal", [1, 2, 3], [2, 3, 1], [3, 1, 2], segment_bytes=1 << 20)

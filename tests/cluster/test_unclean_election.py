@@ -31,7 +31,7 @@ def lose_the_last_in_sync(cluster, topic, complete, behind, unclean):
 
 
 @pytest.mark.parametrize(("complete", "behind"), PAIRS)
-@pytest.mark.default_cases(behind=[1, 2])
+@pytest.mark.default_cases(behind=[2])
 def test_a_topic_may_prefer_to_lose_records(cluster, complete, behind):
     topic = f"available-{complete}-{behind}"
     lose_the_last_in_sync(cluster, topic, complete, behind, "true")
