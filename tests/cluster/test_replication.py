@@ -3,8 +3,6 @@
 import re
 import subprocess
 
-import pytest
-
 from harness.batch import decode_all
 from harness.drivers import CODECS, Confluent
 from harness.paths import KAFKA
