@@ -172,7 +172,9 @@ async fn register<S: ShardSys>(
                 ),
                 ErrorCode::INCONSISTENT_CLUSTER_ID => {
                     return Err(StartError(format!(
-                        "the controllers belong to another cluster than {}, for which this directory was formatted",
+                        "the controllers belong to another cluster than {}, for which this directory was formatted; \
+                         check the controllers' address and their log.dirs. A new broker needs an empty directory, \
+                         formatted with the id that `corelane cluster describe` prints",
                         registration.cluster_id
                     )));
                 }

@@ -247,7 +247,9 @@ impl Observer {
     pub fn fetched(&mut self, response: FetchResponse) -> Followed {
         if response.error_code == ErrorCode::INCONSISTENT_CLUSTER_ID {
             return Followed::Broken(format!(
-                "the controllers belong to another cluster than {}, for which this directory was formatted",
+                "the controllers belong to another cluster than {}, for which this directory was formatted; \
+                 check the controllers' address and their log.dirs. A new broker needs an empty directory, \
+                 formatted with the id that `corelane cluster describe` prints",
                 self.identity.cluster_id
             ));
         }
