@@ -9,6 +9,9 @@ pub const CREATE_TOPICS_PARTITIONS_MAX: usize = 10_000;
 /// Records of one change of the cluster, which are one atomic batch of the metadata log; Kafka's limit too.
 pub const METADATA_CHANGE_RECORDS_MAX: usize = 10_000;
 
+/// ACLs that one DeleteAcls response lists. An ACL counts once for each filter that matches it.
+pub const DELETED_ACLS_LISTED_MAX: usize = 10 * METADATA_CHANGE_RECORDS_MAX;
+
 /// Bytes of one batch of the metadata log. Kafka's followers of the log reserve as much for each read.
 pub const METADATA_BATCH_BYTES_MAX: usize = 8 * 1024 * 1024;
 
@@ -21,11 +24,25 @@ pub const SNAPSHOT_BATCH_RECORDS_MAX: usize = 1_000;
 /// Interval of the check for old metadata snapshots and segments to delete, as in Kafka.
 pub const METADATA_CLEAN_INTERVAL_MS: u64 = 60_000;
 
+/// Administrative requests that wait for their turn at the controller. Further ones get REQUEST_TIMED_OUT.
+pub const CONTROLLER_QUEUE_MAX: usize = 4_096;
+
+/// Bytes in the metadata log's queue above which administrative requests wait. Heartbeats wait for this queue too.
+pub const METADATA_BACKLOG_BYTES_MAX: usize = 512 * 1024;
+
+/// After a decision that took this long, administrative requests wait for the same time.
+pub const CONTROLLER_REST_MS_MIN: u64 = 50;
+/// The longest such wait. It exceeds the default interval of heartbeats.
+pub const CONTROLLER_REST_MS_MAX: u64 = 3_000;
+
 /// Periodic elections in one decision, as in Kafka.
 pub const PERIODIC_ELECTIONS_MAX: usize = 1_000;
 
 /// Pause before the next such decision while elections remain.
 pub const PERIODIC_ELECTIONS_PAUSE_MS: u64 = 10;
+
+/// Registered brokers of a cluster, and also its registered controllers.
+pub const REGISTERED_NODES_MAX: usize = 4_096;
 
 /// Listeners, features or directories in the registration of one node.
 pub const REGISTRATION_ENTRIES_MAX: usize = 1_024;
@@ -160,6 +177,8 @@ pub const REPLICA_RESPONSE_BYTES_MIN: usize = 128 * 1024;
 
 /// Milliseconds that controllers get to move the leaderships of a broker that stops.
 pub const CONTROLLED_SHUTDOWN_MS_MAX: u64 = 300_000;
+/// Wait after which the broker logs why it has not stopped yet.
+pub const CONTROLLED_SHUTDOWN_WARNING_MS: u64 = 5_000;
 
 /// Producer ids that a broker allocates at once, as with Kafka's controller.
 pub const PRODUCER_ID_BLOCK: i64 = 1_000;
@@ -449,6 +468,9 @@ pub const SLOW_LOG_WAIT_MS_MAX: u64 = 2_000;
 
 /// Time between two writes of the checkpoint files.
 pub const CHECKPOINT_INTERVAL_MS: u64 = 60_000;
+
+/// Least interval between two writes of the offset up to which a broker knows the metadata log to be committed.
+pub const METADATA_COMMIT_MARK_INTERVAL_MS: u64 = 1_000;
 
 /// Interval of the check for unsynced records and idle producers.
 pub const HOUSEKEEPING_INTERVAL_MS: u64 = 100;
@@ -745,7 +767,7 @@ const _: () = assert!(ZEROED_BYTES.is_multiple_of(BLOCK_BYTES as u64));
 const _: () = assert!(ZEROED_AHEAD_BYTES_MIN.is_multiple_of(BLOCK_BYTES as u64));
 const _: () = assert!(ZEROED_AHEAD_BYTES_MIN <= ZEROED_AHEAD_BYTES_MAX);
 const _: () = assert!(SHARDS_MAX <= u16::MAX as usize);
-const _: () = assert!(METADATA_BATCH_BYTES_MAX <= METADATA_QUEUE_BYTES_MAX);
+const _: () = assert!(METADATA_BACKLOG_BYTES_MAX + METADATA_BATCH_BYTES_MAX <= METADATA_QUEUE_BYTES_MAX);
 const _: () = assert!(MAILBOX_MESSAGES_MAX.is_power_of_two());
 const _: () = assert!(GROUP_LOAD_FACTOR >= 1);
 const _: () = assert!(OFFSETS_BATCH_BYTES_MAX <= GROUP_STATE_BYTES_MAX);

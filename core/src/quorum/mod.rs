@@ -21,7 +21,8 @@ mod voters;
 pub use fetch::{FetchPlan, LogView};
 pub use fetch_snapshot::{SnapshotPart, SnapshotPlan};
 pub use leader::{Append, Leader, Proposal, ProposeError};
-pub use observer::{Followed, LogChange, MetadataRequest, Observer};
+pub use observer::{FollowError, Followed, LogChange, MetadataRequest, Observer};
+pub use publication::MergedDeltas;
 pub use state::{QuorumState, QuorumStateError};
 pub use voters::{Candidacy, LeadError, placeholder_endpoint};
 

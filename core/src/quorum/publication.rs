@@ -1,10 +1,12 @@
 //! The difference between the committed image and the one that the shards have.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::metadata::{MetadataDelta, MetadataImage, Touched};
+use crate::base::TopicId;
+use crate::metadata::{ConfigResource, MetadataDelta, MetadataImage, TopicChange, Touched};
 
-/// Collects committed changes until they are published, so that a slow shard gets many of them in one delta.
+/// Collects committed changes until they are published.
 #[derive(Debug, Default)]
 pub(super) struct Unpublished {
     published: Arc<MetadataImage>,
@@ -27,5 +29,40 @@ impl Unpublished {
         let before = std::mem::replace(&mut self.published, committed());
         let delta = MetadataDelta::between(&before, &self.published, std::mem::take(&mut self.touched));
         Some((Arc::clone(&self.published), delta))
+    }
+}
+
+/// Successive deltas as one, for the shards that were busy with an earlier image.
+#[derive(Debug, Default)]
+pub struct MergedDeltas {
+    topics: BTreeMap<TopicId, TopicChange>,
+    configs: BTreeSet<ConfigResource>,
+}
+
+impl MergedDeltas {
+    pub fn add(&mut self, later: &MetadataDelta) {
+        self.configs.extend(later.configs.iter().cloned());
+        for mut change in later.topics.iter().cloned() {
+            if let Some(earlier) = self.topics.remove(&change.id) {
+                change.before = earlier.before;
+                change.partitions = match (&change.before, &change.after) {
+                    (None, None) => continue,
+                    (Some(gone), None) => gone.partitions().map(|(index, _)| index).collect(),
+                    (_, Some(_)) => {
+                        let both: BTreeSet<_> = earlier.partitions.into_iter().chain(change.partitions).collect();
+                        both.into_iter().collect()
+                    }
+                };
+            }
+            self.topics.insert(change.id, change);
+        }
+    }
+
+    /// The delta from the image before the first to the image after the last.
+    #[must_use]
+    pub fn into_delta(self) -> MetadataDelta {
+        let mut topics: Vec<TopicChange> = self.topics.into_values().collect();
+        topics.sort_by_key(|change| change.after.is_some());
+        MetadataDelta { topics, configs: self.configs.into_iter().collect() }
     }
 }

@@ -33,7 +33,8 @@ pub(super) async fn report<S: ShardSys>(shard: Rc<Shard<S>>, cluster: Rc<Cluster
     let start = Arc::clone(&shard.catalog().start);
     while !shard.stopping.get() {
         let published = cluster.quorum.published.next();
-        let image = Arc::clone(&shard.catalog().image);
+        // The catalog of this thread may have partitions whose logs no shard has opened yet.
+        let image = cluster.quorum.published_image();
         let refused_changes = start.refused_logs.changes();
         let changes = refused_changes + start.late_openings.load(Ordering::Acquire);
         // New partitions of a broker with one directory are assigned by the controllers themselves.

@@ -33,15 +33,18 @@ pub(super) async fn send<S: ShardSys>(
 ) {
     let (interval_ms, channel) = (shard.settings.config.cluster.heartbeat_interval_ms, &cluster.heartbeats);
     let pulse = Rc::new(ShardPulse::default());
-    // The controller of this process never fences its broker for silence.
-    if !shard.has_controller() {
+    if shard.settings.config.takes_members() {
         shard.sys.spawn("pulse of the shards", Rc::clone(&pulse).take(Rc::clone(&shard), interval_ms));
     }
     let mut is_unregistered = false;
     // Data directories that the controllers consider offline.
     let mut known_offline = BTreeSet::new();
     while !shard.stopping.get() {
-        pulse.all_run(&shard).await;
+        // The controller of this process never fences its broker for silence, so that broker asks for it.
+        if !shard.has_controller() {
+            pulse.all_run().await;
+        }
+        let is_stuck = pulse.is_missing() && !shard.catalog().is_only_broker();
         let changed = cluster.lifecycle.changed.next();
         let desired = cluster.lifecycle.desired.get();
         let offline = cluster.offline.borrow().clone();
@@ -50,7 +53,7 @@ pub(super) async fn send<S: ShardSys>(
             broker_epoch: cluster.broker_epoch.get(),
             // The last offset that every shard has applied. Unfencing and controlled shutdown wait for it.
             current_metadata_offset: cluster.quorum.published_end().0 - 1,
-            want_fence: desired == DesiredState::Fenced,
+            want_fence: desired == DesiredState::Fenced || is_stuck,
             want_shut_down: desired == DesiredState::ShutDown,
             offline_log_dirs: offline.iter().copied().collect(),
             cordoned_log_dirs: knows_cordons(&shard).then(Vec::new),

@@ -1,42 +1,52 @@
-//! Holds heartbeats back while a shard stands still, so that other brokers get the partitions of this one.
+//! Notices a shard that stands still, so that other brokers can get the partitions of this one.
 
 use std::cell::Cell;
+use std::pin::pin;
 use std::rc::Rc;
-
-use corelane_core::base::Monotonic;
 
 use crate::shard::calls::Ping;
 use crate::shard::{Shard, ShardSys};
-use crate::task_sync::{Signal, all_of};
+use crate::task_sync::{Either, Signal, all_of, first_of};
 
 /// The pings that the control thread sends to all shards.
 #[derive(Default)]
 pub(super) struct ShardPulse {
-    /// When the pings were sent that some shard has not answered.
-    unanswered_since: Cell<Option<Monotonic>>,
+    is_missing: Cell<bool>,
     answered: Signal,
 }
 
 impl ShardPulse {
     /// Pings the shards until the node stops.
     pub(super) async fn take<S: ShardSys>(self: Rc<Self>, shard: Rc<Shard<S>>, interval_ms: u64) {
+        let session_ms = shard.settings.config.value("broker.session.timeout.ms").and_then(|text| text.parse().ok());
+        let pause = || shard.sys.sleep_until(shard.sys.now().plus_ms(interval_ms));
         while !shard.stopping.get() {
-            self.unanswered_since.set(Some(shard.sys.now()));
-            all_of(shard.all_shards().map(|to| shard.call(to, Ping)).collect()).await;
-            self.unanswered_since.set(None);
+            let mut pings = pin!(all_of(shard.all_shards().map(|to| shard.call(to, Ping)).collect()));
+            // Intervals are counted instead of the time, so that a pause of the whole process is only one of them.
+            let mut waited_ms = 0;
+            while let Either::Second(()) = first_of(pings.as_mut(), pause()).await {
+                waited_ms += interval_ms;
+                if session_ms.is_some_and(|ms: u64| waited_ms >= ms) && !self.is_missing.replace(true) {
+                    tracing::warn!(
+                        "a shard has stood still for broker.session.timeout.ms; other brokers get the partitions of \
+                         this one until it runs"
+                    );
+                }
+            }
+            self.is_missing.set(false);
             self.answered.raise();
-            shard.sys.sleep_until(shard.sys.now().plus_ms(interval_ms)).await;
+            pause().await;
         }
     }
 
-    /// Waits while a shard has not answered for a whole broker session.
-    pub(super) async fn all_run<S: ShardSys>(&self, shard: &Shard<S>) {
-        let Some(since) = self.unanswered_since.get() else { return };
-        let session_ms = shard.settings.config.value("broker.session.timeout.ms").and_then(|text| text.parse().ok());
-        if session_ms.is_some_and(|ms| since.plus_ms(ms) <= shard.sys.now()) {
-            tracing::warn!(
-                "a shard has stood still for broker.session.timeout.ms; no heartbeats are sent until it runs"
-            );
+    /// Whether a shard has not answered for a whole broker session.
+    pub(super) fn is_missing(&self) -> bool {
+        self.is_missing.get()
+    }
+
+    /// Waits while the pulse is missing.
+    pub(super) async fn all_run(&self) {
+        if self.is_missing() {
             self.answered.next().await;
         }
     }

@@ -37,7 +37,7 @@ impl TopicCreations {
 }
 
 impl<S: ShardSys> Cluster<S> {
-    /// Requests topics, and waits briefly until they are in the catalog. Returns the results that arrive in time,
+    /// Requests topics, and waits briefly until the shards know them. Returns the results that arrive in time,
     /// except for topics that another call has requested.
     pub(crate) async fn create_topics(
         self: &Rc<Self>,
@@ -62,7 +62,7 @@ impl<S: ShardSys> Cluster<S> {
             awaited.remove(name);
         }
         for (name, deadline) in awaited {
-            while shard.catalog().topic_by_name(name).is_none() && shard.sys.now() < deadline {
+            while self.quorum.published_image().topic(name).is_none() && shard.sys.now() < deadline {
                 first_of(self.quorum.published.next(), shard.sys.sleep_until(deadline)).await;
             }
         }

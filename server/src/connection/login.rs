@@ -186,7 +186,8 @@ impl<S: ShardSys> Login<'_, S> {
             let mut outcome = exchange.step(&token, &users);
             if users.lacks_key.get() {
                 // The identity provider may have rotated its keys.
-                self.shard.call(FIRST_SHARD, RenewTokenKeys(self.peer.origin.listener)).await;
+                let keeper = if self.shard.is_control() { self.shard.sys.control() } else { FIRST_SHARD };
+                self.shard.call(keeper, RenewTokenKeys(self.peer.origin.listener)).await;
                 exchange = Exchange::new(mechanism, self.shard.random_bits());
                 outcome = exchange.step(&token, &self.users());
             }

@@ -32,6 +32,11 @@ pub(crate) trait Change<S: ShardSys> {
     /// Whether the change can free disk space, by a deletion or by a shorter retention.
     const FREES_SPACE: bool = false;
 
+    /// The longest wait for its turn, if that is positive.
+    fn timeout_ms(&self) -> i32 {
+        0
+    }
+
     /// Returns the records that make the change, and the outcome.
     ///
     /// # Errors
@@ -58,6 +63,10 @@ fn topic_defaults(config: &BrokerConfig) -> TopicDefaults {
 
 impl<S: ShardSys> Change<S> for CreateTopics {
     type Outcome = Vec<TopicAnswer<CreatedTopic>>;
+
+    fn timeout_ms(&self) -> i32 {
+        self.0.timeout_ms
+    }
 
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let (Self(request), config) = (self, &shard.settings.config);
@@ -125,6 +134,10 @@ impl<S: ShardSys> Change<S> for DeleteTopics {
     type Outcome = Vec<TopicDeletion>;
     const FREES_SPACE: bool = true;
 
+    fn timeout_ms(&self) -> i32 {
+        self.1
+    }
+
     fn decide(&self, _: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let unwanted = self.0.iter().map(|(name, id)| TopicToDelete { name: name.as_deref(), id: *id });
         decided(controller::delete_topics(image, &unwanted.collect::<Vec<_>>()))
@@ -133,6 +146,10 @@ impl<S: ShardSys> Change<S> for DeleteTopics {
 
 impl<S: ShardSys> Change<S> for CreatePartitions {
     type Outcome = Vec<TopicAnswer<()>>;
+
+    fn timeout_ms(&self) -> i32 {
+        self.0.timeout_ms
+    }
 
     fn decide(&self, shard: &Shard<S>, image: &MetadataImage) -> Changed<Decided<Self::Outcome>> {
         let Self(request) = self;

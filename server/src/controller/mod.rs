@@ -4,11 +4,15 @@
 //! the [quorum](crate::quorum) has committed everything that the decision has seen. If the disk refuses an earlier
 //! change, the decision has seen a state that never came to be, and is made again.
 //!
+//! The requests of brokers are decided at once. Those of administrators take [`turns`].
+//!
 //! Changes that free space or keep the cluster available must work on a full disk. They may use the space that the log
 //! reserves.
 
+mod clock;
 pub(crate) mod decisions;
 mod timers;
+mod turns;
 
 use std::cell::RefCell;
 use std::io;
@@ -23,7 +27,9 @@ use corelane_core::controller::{
 use corelane_core::metadata::{ConfigOverrides, Endpoint, MetadataImage, MetadataRecord};
 use corelane_core::quorum::Proposal;
 
+use self::clock::SessionClock;
 use self::decisions::{Change, Decided};
+use self::turns::{Precedence, Turns};
 use crate::catalog::broker_resource;
 use crate::logging::loggers;
 use crate::quorum::{CommitError, Quorum};
@@ -36,6 +42,8 @@ pub(crate) struct Controller<S: ShardSys> {
     quorum: Rc<Quorum<S>>,
     cluster: RefCell<ClusterControl>,
     settings: RefCell<ProposedSettings>,
+    clock: SessionClock,
+    turns: Turns,
 }
 
 /// The counts since the start.
@@ -85,12 +93,14 @@ impl<S: ShardSys> Controller<S> {
             quorum: Rc::clone(quorum),
             cluster: RefCell::new(ClusterControl::activate(&shard.cluster_id(), &context)),
             settings: RefCell::new(settings),
+            clock: SessionClock::stopped_at(context.now),
+            turns: Turns::default(),
         });
         let first = Proposal { is_atomic: true, may_use_reserve: true };
         let bootstrap = |context: &Context<'_>| {
             Ok((activation_records(context.image, quorum.formatted().as_ref(), context.config), ()))
         };
-        controller.commit(first, bootstrap).await?;
+        controller.commit(first, Precedence::AtOnce, bootstrap).await?;
         // A controller that nobody can reach is no member that others need to know.
         if !endpoints.is_empty() {
             let incarnation_id = Uuid::from_random(shard.random_bits());
@@ -100,7 +110,7 @@ impl<S: ShardSys> Controller<S> {
                     (),
                 ))
             };
-            controller.commit(first, register).await?;
+            controller.commit(first, Precedence::AtOnce, register).await?;
         }
         controller.start_timers();
         Ok(controller)
@@ -109,14 +119,38 @@ impl<S: ShardSys> Controller<S> {
     /// Decides on a change of topics, settings or rights. Its records are kept or lost together.
     pub(crate) async fn change<C: Change<S>>(&self, change: &C) -> Changed<C::Outcome> {
         let how = Proposal { is_atomic: true, may_use_reserve: C::FREES_SPACE };
-        self.commit(how, |context| change.decide(&self.shard, context.image)).await
+        self.commit(how, self.in_turn(change.timeout_ms()), |context| change.decide(&self.shard, context.image)).await
     }
 
     /// Decides on a request about brokers or partitions.
     pub(crate) async fn decide(&self, request: Request, version: i16, sender: Sender) -> Changed<Response> {
         let how = Proposal { is_atomic: false, may_use_reserve: request.may_use_reserve() };
-        self.commit(how, |context| Ok(self.cluster.borrow_mut().decide(context, request.clone(), version, sender)))
-            .await
+        let precedence = match &request {
+            Request::ElectLeaders(request) => self.in_turn(request.timeout_ms),
+            Request::AlterPartitionReassignments(request) => self.in_turn(request.timeout_ms),
+            Request::ListPartitionReassignments(_) | Request::UnregisterBroker(_) => self.in_turn(0),
+            Request::BrokerRegistration(_)
+            | Request::BrokerHeartbeat(_)
+            | Request::AlterPartition(_)
+            | Request::AllocateProducerIds(_)
+            | Request::AssignReplicasToDirs(_)
+            | Request::ControllerRegistration(_) => Precedence::AtOnce,
+        };
+        let decide =
+            |context: &Context<'_>| Ok(self.cluster.borrow_mut().decide(context, request.clone(), version, sender));
+        self.commit(how, precedence, decide).await
+    }
+
+    /// The precedence of an administrative request. A timeout of 0 sets no deadline, because librdkafka then reports
+    /// REQUEST_TIMED_OUT as success.
+    fn in_turn(&self, timeout_ms: i32) -> Precedence {
+        // Without other brokers, no session can end during a decision.
+        if !self.shard.settings.config.takes_members() {
+            return Precedence::AtOnce;
+        }
+        Precedence::InTurn(
+            u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).map(|ms| self.shard.sys.now().plus_ms(ms)),
+        )
     }
 
     pub(crate) fn counters(&self) -> ControllerCounters {
@@ -129,11 +163,25 @@ impl<S: ShardSys> Controller<S> {
     }
 
     /// Makes a decision, and returns its outcome once it is committed.
-    async fn commit<T>(&self, how: Proposal, decide: impl Fn(&Context<'_>) -> Changed<Decided<T>>) -> Changed<T> {
+    async fn commit<T>(
+        &self,
+        how: Proposal,
+        precedence: Precedence,
+        decide: impl Fn(&Context<'_>) -> Changed<Decided<T>>,
+    ) -> Changed<T> {
         loop {
-            let (records, outcome) = self.on_proposed(&decide)?;
-            match self.record(records, how).await {
-                Ok(()) => return Ok(outcome),
+            let turn = match precedence {
+                Precedence::AtOnce => None,
+                Precedence::InTurn(deadline) => Some(self.turns.take(&self.shard.sys, &self.quorum, deadline).await?),
+            };
+            let (records, outcome) = match self.on_proposed(&decide) {
+                Ok((records, outcome)) => (records, Ok(outcome)),
+                Err(refusal) => (Vec::new(), Err(refusal)),
+            };
+            let recorded = self.record(records, how);
+            drop(turn);
+            match recorded.await {
+                Ok(()) => return outcome,
                 Err(CommitError::Dropped) => {}
                 Err(CommitError::Failed(error)) => return Err(ChangeError::NotRecorded(error)),
             }
@@ -143,25 +191,43 @@ impl<S: ShardSys> Controller<S> {
     fn on_proposed<T>(&self, decide: impl FnOnce(&Context<'_>) -> T) -> T {
         let image = self.quorum.proposed();
         let config = self.settings.borrow_mut().of(&self.shard.settings.config, &image);
-        decide(&Context { image: &image, config: &config, now: self.shard.sys.now() })
+        decide(&Context { image: &image, config: &config, now: self.clock.now(self.shard.sys.now()) })
     }
 
-    /// Proposes records at the first poll, and waits for their commit.
-    async fn record(&self, records: Vec<MetadataRecord>, how: Proposal) -> Result<(), CommitError> {
+    /// Proposes records at once. The future waits for their commit.
+    fn record(&self, records: Vec<MetadataRecord>, how: Proposal) -> impl Future<Output = Result<(), CommitError>> {
         let (proposed, has_records) = (self.quorum.propose(&records, how), !records.is_empty());
+        if proposed.is_ok() && self.shard.settings.config.takes_members() {
+            records.iter().for_each(log_membership);
+        }
         drop(records);
-        let committed = match proposed {
-            Ok(commit) => commit.await.map(drop),
-            Err(error) => Err(CommitError::Failed(Arc::new(io::Error::other(error)))),
-        };
-        match committed {
-            Err(CommitError::Failed(error)) if has_records => {
-                tracing::error!(target: loggers::CONTROLLER, %error, "metadata change could not be recorded");
-                Err(CommitError::Failed(error))
+        async move {
+            let committed = match proposed {
+                Ok(commit) => commit.await.map(drop),
+                Err(error) => Err(CommitError::Failed(Arc::new(io::Error::other(error)))),
+            };
+            match committed {
+                Err(CommitError::Failed(error)) if has_records => {
+                    tracing::error!(target: loggers::CONTROLLER, %error, "metadata change could not be recorded");
+                    Err(CommitError::Failed(error))
+                }
+                other => other,
             }
-            other => other,
         }
     }
+}
+
+/// Logs the decisions that an operator looks for after a failure.
+fn log_membership(record: &MetadataRecord) {
+    let (broker, what) = match record {
+        MetadataRecord::RegisterBroker(it) => (it.broker_id, "registering"),
+        MetadataRecord::UnregisterBroker(it) => (it.broker_id, "unregistering"),
+        MetadataRecord::BrokerRegistrationChange(it) if it.fenced > 0 => (it.broker_id, "fencing"),
+        MetadataRecord::BrokerRegistrationChange(it) if it.fenced < 0 => (it.broker_id, "unfencing"),
+        MetadataRecord::BrokerRegistrationChange(it) if it.in_controlled_shutdown > 0 => (it.broker_id, "shutting down"),
+        _ => return,
+    };
+    tracing::info!(target: loggers::CONTROLLER, %broker, "{what} a broker");
 }
 
 fn warn_of_ignored_acls(config: &BrokerConfig, image: &MetadataImage) {

@@ -15,15 +15,19 @@ impl<S: ShardSys> Controller<S> {
     /// Starts the tasks. They end when the node stops.
     pub(super) fn start_timers(self: &Rc<Self>) {
         let (sys, config) = (&self.shard.sys, &self.shard.settings.config);
-        // Without other brokers, nobody is fenced and nobody else can lead.
-        if config.takes_members() {
-            sys.spawn("fencing and elections", Rc::clone(self).fence_and_elect());
-            if let Some(interval_ms) = config.controller.as_ref().and_then(|it| it.idle_interval_ms) {
-                sys.spawn("no-op records", Rc::clone(self).write_no_ops(interval_ms));
-            }
+        if let Some(interval_ms) = config.controller.as_ref().and_then(|it| it.idle_interval_ms) {
+            sys.spawn("no-op records", Rc::clone(self).write_no_ops(interval_ms));
         }
         if config.token_rules().is_some() {
             sys.spawn("delegation tokens", Rc::clone(self).remove_expired_tokens());
+        }
+    }
+
+    /// Lets sessions end from now on. Brokers must be able to reach this controller.
+    pub(crate) fn start_fencing(self: &Rc<Self>) {
+        // Without other brokers, nobody is fenced and nobody else can lead.
+        if self.shard.settings.config.takes_members() {
+            self.shard.sys.spawn("fencing and elections", Rc::clone(self).fence_and_elect());
         }
     }
 
@@ -36,8 +40,8 @@ impl<S: ShardSys> Controller<S> {
     async fn fence_and_elect(self: Rc<Self>) {
         while !self.shard.stopping.get() {
             let records = self.on_proposed(|context| self.cluster.borrow_mut().tick(context));
+            let due = self.clock.run_until(self.cluster.borrow().next_tick(), self.shard.sys.now());
             if records.is_empty() {
-                let due = self.cluster.borrow().next_tick();
                 self.shard.sys.sleep_until(due).await;
             } else if self.record(records, Proposal { is_atomic: false, may_use_reserve: true }).await.is_err() {
                 self.pause(RESUME_INTERVAL_MS).await;

@@ -74,7 +74,14 @@ async fn accept_with_metadata<S: ShardSys>(connections: Rc<Connections<S>>, list
     while publication::is_first(&connections.shard) {
         connections.services.catalog_changed.next().await;
     }
+    let control = connections.services.control();
+    for listener in &listeners {
+        control.key_renewal.start(listener.index);
+    }
     accept_all(&connections, listeners);
+    if let Some(controller) = control.controller.get() {
+        controller.start_fencing();
+    }
 }
 
 /// Looks after the metadata log, the connections and the data directories.

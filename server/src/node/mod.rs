@@ -126,9 +126,7 @@ pub async fn run<S: ShardSys>(
     sys.spawn("unopened logs", open_unopened(Rc::clone(&services)));
     sys.spawn("retention", housekeeping::retain(Rc::clone(&services)));
     sys.spawn("cleaner", housekeeping::clean(Rc::clone(&services)));
-    if shard.settings.config.takes_members() {
-        sys.spawn("in-sync replicas", Rc::clone(&services.leading).keep_isr());
-    }
+    sys.spawn("in-sync replicas", Rc::clone(&services.leading).keep_isr());
     if sys.shard() != FIRST_SHARD {
         exit.take().await;
         return Ok(());
@@ -231,9 +229,8 @@ fn start_tasks<S: ShardSys>(connections: &Rc<Connections<S>>, listeners: Vec<Ope
     shard.sys.spawn("tell", log_stats_on_signal(Rc::clone(shard)));
     services.node().checkpoint_writer.note_logs_opened();
     shard.sys.spawn("checkpoints", write_checkpoints(Rc::clone(services)));
-    let config = &shard.settings.config;
-    for listener in (0..config.listeners.len()).filter(|listener| config.key_source(*listener).is_some()) {
-        shard.sys.spawn("token keys", Rc::clone(&services.node().key_renewal).keep(listener));
+    for listener in shard.settings.config.broker_listeners() {
+        services.node().key_renewal.start(listener);
     }
 }
 

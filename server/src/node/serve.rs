@@ -89,7 +89,7 @@ pub(super) fn serve<S: ShardSys>(connections: Rc<Connections<S>>, from: ShardId,
 
         Charge(Charge(limit, amount)) => services.quotas.charge_account(&limit, amount),
         Permit(Permit(limit, changes, is_strict)) => services.quotas.permit_changes(&limit, &changes, is_strict),
-        RenewTokenKeys(RenewTokenKeys(listener)) => services.node().key_renewal.renew_on_demand(listener).await,
+        RenewTokenKeys(RenewTokenKeys(listener)) => services.key_renewal().renew_on_demand(listener).await,
         TakeTokenKeys(TakeTokenKeys(listener, keys)) => services.security.token_keys.borrow_mut().set(listener, keys),
 
         TakeStartFacts(TakeStartFacts(facts)) => shard.set_start_facts(facts),

@@ -1,7 +1,7 @@
 //! This node's replica of the metadata log, on the control thread. A node with a controller leads the log, and every
 //! other node observes it.
 //!
-//! Three tasks share the state machine of [`corelane_core::quorum`]. The leader's `writer` appends and commits, the
+//! Three parts share the state machine of [`corelane_core::quorum`]. The leader's `writer` appends and commits, the
 //! observer's `fetcher` copies the leader's log, and the `publisher` hands committed images to the shards. Only the
 //! publisher ever waits for a shard. The log is an ordinary partition, strict on the leader, so it shares appends,
 //! group commit, rolling and recovery with the data path.
@@ -30,6 +30,7 @@
 
 mod active;
 mod answers;
+mod commit_mark;
 mod fetcher;
 mod publisher;
 mod start;
@@ -46,6 +47,7 @@ use corelane_core::metadata::{MetadataImage, Voter};
 use corelane_core::quorum::{Leader, Observer, QuorumStatus};
 
 pub(crate) use self::active::{ActiveController, QuorumLeader};
+use self::publisher::Publication;
 use self::store::MetadataStore;
 pub(crate) use self::writer::CommitError;
 use self::writer::Waiters;
@@ -73,10 +75,14 @@ pub(crate) struct Quorum<S: ShardSys> {
     waiters: Waiters,
     /// Raised when records were queued.
     queued: Signal,
+    /// Raised when an append has ended, well or not.
+    appended: Signal,
     /// Raised when the committed image has advanced, and when the node stops.
     advanced: Signal,
     /// First offset of the metadata log that not every shard has applied.
     published_end: Cell<Offset>,
+    published_image: RefCell<Arc<MetadataImage>>,
+    next_publication: RefCell<Option<Publication>>,
     /// Raised when `published_end` moves, and when the node stops.
     pub(crate) published: Signal,
     /// Held during a publication.
@@ -129,8 +135,11 @@ impl<S: ShardSys> Quorum<S> {
             formatted: RefCell::default(),
             waiters: Waiters::default(),
             queued: Signal::default(),
+            appended: Signal::default(),
             advanced: Signal::default(),
             published_end: Cell::new(Offset(0)),
+            published_image: RefCell::default(),
+            next_publication: RefCell::default(),
             published: Signal::default(),
             publishing: Mutex::default(),
             fault: RefCell::default(),

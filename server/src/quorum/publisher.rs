@@ -1,35 +1,44 @@
-//! The task that hands committed images to the shards. Changes that are committed while it waits for a shard go into
-//! the next delta together.
+//! The tasks that turn committed images into catalogs, and hand those to the shards.
+//!
+//! The control thread takes each catalog at once, because its listeners and connections need it whatever a shard does.
+//! Catalogs that are made while a shard is busy reach the shards as one.
 
 use std::rc::Rc;
 use std::sync::Arc;
 
 use corelane_core::base::Offset;
 use corelane_core::metadata::{MetadataDelta, MetadataImage};
+use corelane_core::quorum::MergedDeltas;
 
 use super::{Quorum, Role};
+use crate::catalog::Catalog;
 use crate::error_hints::StartError;
 use crate::metadata::first_publication::forget_clean_stop;
 use crate::metadata::publication;
 use crate::shard::ShardSys;
 use crate::shard::calls::Publish;
 
+/// The state that the control thread has, and the shards lack.
+#[derive(Default)]
+pub(super) struct Publication {
+    /// `None` if only the position has changed.
+    catalog: Option<Arc<Catalog>>,
+    deltas: MergedDeltas,
+    end: Offset,
+}
+
 impl<S: ShardSys> Quorum<S> {
     /// Publishes from now on, until the node stops or fails. An observer first catches up with the state of the cluster
     /// at this node's start.
     pub(crate) fn start_publishing(self: &Rc<Self>) {
         let this = Rc::clone(self);
-        self.shard.sys.spawn("metadata publisher", async move {
-            loop {
+        self.shard.sys.spawn("metadata catalog", async move {
+            while this.may_publish() {
                 let advanced = this.advanced.next();
-                let guard = this.publishing.lock().await;
-                if this.shard.stopping.get() || this.fault.borrow().is_some() {
-                    return;
-                }
-                if let Err(StartError(why)) = this.publish_committed().await {
+                if let Err(StartError(why)) = this.take_committed().await {
                     return this.fail(why);
                 }
-                drop(guard);
+                this.publish();
                 advanced.await;
             }
         });
@@ -38,6 +47,11 @@ impl<S: ShardSys> Quorum<S> {
     /// First offset of the metadata log that not every shard has applied.
     pub(crate) fn published_end(&self) -> Offset {
         self.published_end.get()
+    }
+
+    /// The image that every shard has applied.
+    pub(crate) fn published_image(&self) -> Arc<MetadataImage> {
+        Arc::clone(&self.published_image.borrow())
     }
 
     /// Resolves when every shard knows the record at that offset, or when the node stops and publishes no more.
@@ -51,7 +65,12 @@ impl<S: ShardSys> Quorum<S> {
         }
     }
 
-    async fn publish_committed(&self) -> Result<(), StartError> {
+    fn may_publish(&self) -> bool {
+        !self.shard.stopping.get() && self.fault.borrow().is_none()
+    }
+
+    /// Gives the control thread the catalog of the committed image, and adds it to the next publication.
+    async fn take_committed(&self) -> Result<(), StartError> {
         if !self.role.borrow().is_caught_up() {
             return Ok(());
         }
@@ -61,24 +80,49 @@ impl<S: ShardSys> Quorum<S> {
             Role::Observer(observer) => (observer.applied_end(), observer.publish()),
         };
         if let Some((image, delta)) = news {
-            self.publish(image, Arc::new(delta)).await?;
-        }
-        if self.published_end.replace(end) != end {
-            self.published.raise();
+            let delta = Arc::new(delta);
+            let catalog = self.install(image, &delta).await?;
+            let mut next = self.next_publication.borrow_mut();
+            let next = next.get_or_insert_default();
+            next.deltas.add(&delta);
+            (next.catalog, next.end) = (Some(catalog), end);
+        } else if end != self.published_end.get() {
+            self.next_publication.borrow_mut().get_or_insert_default().end = end;
         }
         Ok(())
     }
 
-    async fn publish(&self, image: Arc<MetadataImage>, delta: Arc<MetadataDelta>) -> Result<(), StartError> {
+    async fn install(&self, image: Arc<MetadataImage>, delta: &Arc<MetadataDelta>) -> Result<Arc<Catalog>, StartError> {
         let shard = &self.shard;
         if publication::is_first(shard) {
             forget_clean_stop(shard).await?;
         }
-        let catalog = publication::next_catalog(shard, image, &delta).await;
+        let catalog = publication::next_catalog(shard, image, delta).await;
         self.access.replace(catalog.access.controllers.clone());
-        // Order: the controller listeners need the users and the ACLs while the shards still open their logs.
-        shard.call(shard.sys.control(), Publish(Arc::clone(&catalog), Arc::clone(&delta))).await;
-        publication::publish(shard, catalog, delta).await;
-        Ok(())
+        shard.call(shard.sys.control(), Publish(Arc::clone(&catalog), Arc::clone(delta))).await;
+        Ok(catalog)
+    }
+
+    /// Starts the task that waits for the shards, unless it runs.
+    fn publish(self: &Rc<Self>) {
+        if self.publishing.is_locked() {
+            return;
+        }
+        // Order: the directories were prepared for the first catalog, so no later one may join it.
+        let Some(first) = self.next_publication.take() else { return };
+        let (this, locked) = (Rc::clone(self), self.publishing.lock());
+        self.shard.sys.spawn("metadata publisher", async move {
+            let (_guard, mut next) = (locked.await, Some(first));
+            while let Some(Publication { catalog, deltas, end }) = next.filter(|_| this.may_publish()) {
+                if let Some(catalog) = catalog {
+                    let image = Arc::clone(&catalog.image);
+                    publication::publish(&this.shard, catalog, Arc::new(deltas.into_delta())).await;
+                    this.published_image.replace(image);
+                }
+                this.published_end.set(end);
+                this.published.raise();
+                next = this.next_publication.take();
+            }
+        });
     }
 }

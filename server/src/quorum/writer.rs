@@ -78,6 +78,13 @@ impl<S: ShardSys> Quorum<S> {
         Ok(self.waiters.add(Some(first), end))
     }
 
+    /// Waits until a new proposal would be among the next records that are written.
+    pub(crate) async fn without_backlog(&self) {
+        while self.leading().is_some_and(|leader| leader.has_backlog()) {
+            self.appended.next().await;
+        }
+    }
+
     /// Waits for everything that was proposed so far.
     pub(super) fn all_committed(&self) -> Commit {
         let proposed_end = self.proposed().position.end_offset;
@@ -112,6 +119,7 @@ impl<S: ShardSys> Quorum<S> {
             Err(error) => (proposed_end, Err(AppendFailure::Unknown(io::Error::other(error)))),
         };
         self.finish(batch_end, appended);
+        self.appended.raise();
         self.run_housekeeping();
         true
     }

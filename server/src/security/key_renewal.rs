@@ -1,4 +1,5 @@
-//! Reloads the keys that verify bearer tokens. Shard 0 does this for all shards and for the control thread.
+//! Reloads the keys that verify bearer tokens. Shard 0 does this for the broker listeners of all shards, and the
+//! control thread for the controller listeners.
 //!
 //! | the keys are read | notes |
 //! | --- | --- |
@@ -22,7 +23,7 @@ use crate::settings::token_keys::key_download;
 use crate::shard::ShardSys;
 use crate::shard::calls::TakeTokenKeys;
 
-/// Renews the keys of all shards.
+/// Renews the keys of all shards, or those of the control thread.
 pub(crate) struct KeyRenewal<S: ShardSys> {
     security: Rc<Security<S>>,
     /// When a token with an unknown key last caused a renewal.
@@ -46,8 +47,15 @@ impl<S: ShardSys> KeyRenewal<S> {
         }
     }
 
-    /// Reloads the keys of a listener periodically, until the node stops.
-    pub(crate) async fn keep(self: Rc<Self>, listener: usize) {
+    /// Reloads the keys of a listener periodically, if it has any, until the node stops.
+    pub(crate) fn start(self: &Rc<Self>, listener: usize) {
+        let shard = &self.security.shard;
+        if shard.settings.config.key_source(listener).is_some() {
+            shard.sys.spawn("token keys", Rc::clone(self).keep(listener));
+        }
+    }
+
+    async fn keep(self: Rc<Self>, listener: usize) {
         let shard = &self.security.shard;
         let Some(source) = shard.settings.config.key_source(listener) else { return };
         let pause_ms = match source.location {
@@ -80,7 +88,9 @@ impl<S: ShardSys> KeyRenewal<S> {
                 if is_new {
                     tracing::info!(place = %source.location, ?keys, "the keys for tokens have changed");
                     let keys = Arc::new(keys);
-                    for to in shard.all_shards().chain([shard.sys.control()]) {
+                    let threads =
+                        if shard.is_control() { vec![shard.sys.control()] } else { shard.all_shards().collect() };
+                    for to in threads {
                         shard.call(to, TakeTokenKeys(listener, Arc::clone(&keys))).await;
                     }
                 }

@@ -12,6 +12,8 @@ use crate::controller::Controller;
 use crate::controller::decisions::Change;
 use crate::quorum::Quorum;
 use crate::quota::state::ConnectionQuotas;
+use crate::security::Security;
+use crate::security::key_renewal::KeyRenewal;
 use crate::shard::calls::{CreateInternalTopic, Decide};
 use crate::shard::errors::{ChangeError, Changed};
 use crate::shard::{Shard, ShardSys};
@@ -25,18 +27,20 @@ pub(crate) struct ControlServices<S: ShardSys> {
     pub(crate) cluster: Rc<Cluster<S>>,
     /// As in Kafka, the controller listeners count their connections apart from the broker's.
     pub(crate) connection_quotas: Rc<ConnectionQuotas<S>>,
+    pub(crate) key_renewal: Rc<KeyRenewal<S>>,
     /// The internal topics whose refusal was logged.
     refused_topics: RefCell<BTreeSet<&'static str>>,
 }
 
 impl<S: ShardSys> ControlServices<S> {
-    pub(super) fn new(shard: &Rc<Shard<S>>) -> Self {
+    pub(super) fn new(shard: &Rc<Shard<S>>, security: &Rc<Security<S>>) -> Self {
         let quorum = Quorum::new(shard);
         Self {
             shard: Rc::clone(shard),
             controller: OnceCell::new(),
             cluster: Cluster::new(shard, &quorum),
             connection_quotas: ConnectionQuotas::new(shard),
+            key_renewal: KeyRenewal::new(security),
             refused_topics: RefCell::default(),
             quorum,
         }

@@ -26,6 +26,7 @@ use crate::metrics::queries::MetricsInbox;
 use crate::quota::state::{ConnectionQuotas, Quotas};
 use crate::replication::roles::{Following, Leading};
 use crate::security::Security;
+use crate::security::key_renewal::KeyRenewal;
 use crate::shard::calls::Append;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
@@ -63,7 +64,7 @@ impl<S: ShardSys> Services<S> {
             quotas: Quotas::new(&shard),
             metrics: Metrics::new(&shard.settings.config, queries),
             node: (shard.sys.shard() == FIRST_SHARD).then(|| NodeServices::new(&shard, &security)),
-            control: shard.is_control().then(|| ControlServices::new(&shard)),
+            control: shard.is_control().then(|| ControlServices::new(&shard, &security)),
             catalog_changed: Signal::default(),
             publishing: Mutex::default(),
             leading,
@@ -86,6 +87,11 @@ impl<S: ShardSys> Services<S> {
     pub(crate) fn connection_quotas(&self) -> Option<&Rc<ConnectionQuotas<S>>> {
         let of_control = self.control.as_ref().map(|control| &control.connection_quotas);
         self.node.as_ref().map(|node| &node.connection_quotas).or(of_control)
+    }
+
+    /// The renewal of token keys, for code that runs on shard 0 or on the control thread.
+    pub(crate) fn key_renewal(&self) -> &KeyRenewal<S> {
+        self.control.as_ref().map_or_else(|| &self.node().key_renewal, |control| &control.key_renewal)
     }
 
     /// Appends on the owner. Unlike other calls, this one allocates no future if the owner is this shard.

@@ -21,7 +21,7 @@ impl TokenKeys {
     ///
     /// # Errors
     /// A key set cannot be read or parsed. The error names the setting and the remedy.
-    pub(crate) fn open(
+    pub fn open(
         config: &BrokerConfig,
         read_file: impl Fn(&str) -> io::Result<Vec<u8>>,
         download: impl Fn(&Download) -> io::Result<Vec<u8>>,

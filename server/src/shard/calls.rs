@@ -174,8 +174,8 @@ calls! { <File>
     AutoCreateTopics(Vec<String>) -> Changed<Vec<TopicAnswer<CreatedTopic>>>;
     /// Creates an internal topic unless it exists.
     CreateInternalTopic(&'static str) -> Changed<()>;
-    /// Removes topics, each by name or by id.
-    DeleteTopics(Vec<(Option<String>, TopicId)>) -> Changed<Vec<TopicDeletion>>;
+    /// Removes topics, each by name or by id. The number is the request's `timeout_ms`.
+    DeleteTopics(Vec<(Option<String>, TopicId)>, i32) -> Changed<Vec<TopicDeletion>>;
     /// Adds partitions to topics.
     CreatePartitions(CreatePartitionsRequest) -> Changed<Vec<TopicAnswer<()>>>;
     /// Replaces all settings of resources.
@@ -215,8 +215,8 @@ calls! { <File>
     /// Applies a new catalog and its delta: opens the new partitions, and drops those that are gone.
     Publish(Arc<Catalog>, Arc<MetadataDelta>) -> ();
 
-    /// Reports to shard 0 that a bearer token names a key that this listener lacks. The reply follows the refresh of
-    /// the keys.
+    /// Reports that a bearer token names a key that this listener lacks. Goes to shard 0, or for a controller listener
+    /// to the control thread. The reply follows the refresh of the keys.
     RenewTokenKeys(usize) -> ();
     /// Installs the keys that verify bearer tokens on a listener.
     TakeTokenKeys(usize, Arc<KeySet>) -> ();

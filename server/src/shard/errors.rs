@@ -29,6 +29,9 @@ pub enum ChangeError {
     /// other failures.
     #[error(transparent)]
     Unanswered(Arc<io::Error>),
+    /// The request was not decided, so it has changed nothing.
+    #[error("the controller is busy with earlier requests")]
+    Busy,
     #[error("the request was given up")]
     Abandoned,
 }
@@ -41,7 +44,7 @@ impl ChangeError {
             Self::TokensDisabled => ErrorCode::DELEGATION_TOKEN_AUTH_DISABLED,
             Self::ProducerIdsDenied(code) | Self::Rejected(ApiError { code, .. }) => *code,
             Self::NotRecorded(_) => ErrorCode::KAFKA_STORAGE_ERROR,
-            Self::TopicPending(_) | Self::Unanswered(_) | Self::Abandoned => ErrorCode::REQUEST_TIMED_OUT,
+            Self::TopicPending(_) | Self::Unanswered(_) | Self::Busy | Self::Abandoned => ErrorCode::REQUEST_TIMED_OUT,
         }
     }
 }

@@ -225,6 +225,12 @@ impl Machine {
         }
     }
 
+    /// Pauses one shard of its processes.
+    pub fn pause_shard(&self, shard: ShardId, ms: u64) {
+        self.0.executor.trace(format_args!("{}: shard {shard} stands still for {ms} ms", self.0.name));
+        self.0.processes.borrow().iter().for_each(|process| self.0.executor.pause(process.group(shard), ms));
+    }
+
     /// Whether a process runs on it.
     #[must_use]
     pub fn runs_process(&self) -> bool {

@@ -247,6 +247,12 @@ impl Leader {
         }
     }
 
+    /// Whether a new change would wait for more than a short append behind the one in flight.
+    #[must_use]
+    pub fn has_backlog(&self) -> bool {
+        self.queue.is_long()
+    }
+
     /// Queues records, and returns the offset after them. No records are always accepted.
     ///
     /// # Errors

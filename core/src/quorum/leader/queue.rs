@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::base::{LeaderEpoch, Offset};
-use crate::limits::{METADATA_BATCH_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
+use crate::limits::{METADATA_BACKLOG_BYTES_MAX, METADATA_BATCH_BYTES_MAX, METADATA_CHANGE_RECORDS_MAX};
 use crate::metadata::{ControlRecord, EncodeBatchError, MetadataImage, Touched, control_batch, data_batch};
 use crate::record::Batch;
 
@@ -56,6 +56,12 @@ pub(super) fn fits(records: usize, bytes: usize) -> bool {
 impl Queue {
     pub(super) fn bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Whether the changes are many, or need more than one batch because of the reserved disk space.
+    pub(super) fn is_long(&self) -> bool {
+        let [first, last] = [self.changes.front(), self.changes.back()].map(|it| it.map(|it| it.may_use_reserve));
+        self.bytes > METADATA_BACKLOG_BYTES_MAX || first != last
     }
 
     pub(super) fn push(&mut self, change: Change) {
