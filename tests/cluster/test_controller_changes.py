@@ -1,12 +1,17 @@
 """Does a cluster go on while its one controller is killed, or is replaced by the other program?"""
 
+import shutil
+
 import pytest
 
 from crash.check import assert_nothing_lost, consume_all, partitions_counted_anew, read_acknowledged
 from crash.test_kill import Load
+from harness.batch import small
 from harness.cluster import Cluster
 from harness.connection import Connection
+from harness.controller_session import ControllerSession
 from harness.session import Session
+from harness.waiting import until
 
 RECORDS_PER_SECOND = 300
 KILLS_DEFAULT, KILLS_FULL = 2, 20
@@ -94,3 +99,30 @@ def test_a_killed_controller_forgets_nothing_that_it_has_answered(started, voter
     cluster.kill(1)
     cluster.restart_controller()
     cluster.await_leader("steady", 2)
+    assert "has sent no heartbeat" in cluster.controller.output_tail(1)
+
+
+def test_a_controller_that_is_formatted_again_takes_no_partition_from_a_broker(started):
+    cluster = started(["corelane"], controller="corelane")
+    broker, controller = cluster.brokers[1], cluster.controller
+    cluster.create_topic("orders", [1])
+    with Session(broker.address) as session:
+        assert session.produce("orders", small(b"kept")).error == 0
+    mark = broker.directory / "__cluster_metadata-0" / "committed-offset"
+    with ControllerSession(controller.address) as session:
+        created = max(offset for offset, record in session.read_records().items() if record.kind == "Partition")
+    until("the broker has noted the commit", lambda: mark.exists() and int(mark.read_text().split()[0]) > created)
+    cluster.kill(1)
+    controller.stop()
+    kept = controller.directory.rename(controller.directory.with_name("kept"))
+
+    cluster.start_controller()
+    with pytest.raises(AssertionError, match="the controllers lack committed records"):
+        cluster.start_broker(1)
+    controller.stop()
+    shutil.rmtree(controller.directory)
+    kept.rename(controller.directory)
+    cluster.restart_controller()
+    cluster.start_broker(1)
+    with Session(cluster.await_leader("orders", 1).address) as session:
+        assert session.end_offset("orders") == 1

@@ -30,7 +30,7 @@ use corelane_core::protocol::KafkaString;
 use corelane_core::quorum::{Candidacy, Leader, NodeIdentity, Observer, QuorumState, placeholder_endpoint};
 
 use super::store::{self, MetadataStore, open_log};
-use super::{ActiveController, CommitError, Quorum, Role, fetcher};
+use super::{ActiveController, CommitError, Quorum, Role, commit_mark, fetcher};
 use crate::error_hints::{StartError, WithRemedy};
 use crate::metadata::snapshots::{self, ReadMetadata};
 use crate::shard::{Shard, ShardSys};
@@ -73,6 +73,9 @@ impl<S: ShardSys> Quorum<S> {
         let partition = open_log(shard, Leadership::Theirs(LeaderEpoch(0))).await?;
         let mut observer = Observer::new(node);
         let found = snapshots::read_into(&shard.sys, &store::directory(shard), &mut observer).await?;
+        if let Some((end, epoch)) = commit_mark::read(shard).await {
+            observer.restore_committed(end, epoch).map_err(io::Error::other)?;
+        }
         if partition.machine.borrow().log_end() != observer.log_end() {
             // A crash came after a snapshot was stored and before the log was reset to its end.
             partition.truncate_fully_and_start_at(observer.log_end()).await?;
@@ -80,6 +83,7 @@ impl<S: ShardSys> Quorum<S> {
         self.store.get_or_init(|| MetadataStore::new(shard, partition, found));
         self.role.replace(Role::Observer(Box::new(observer)));
         shard.sys.spawn("metadata log", fetcher::follow(Rc::clone(self)));
+        shard.sys.spawn("committed offset", commit_mark::keep(Rc::clone(self)));
         Ok(())
     }
 

@@ -65,7 +65,7 @@ pub enum LogChange {
 
 /// Why the committed log cannot be applied.
 #[derive(Debug, thiserror::Error)]
-enum FollowError {
+pub enum FollowError {
     #[error("the metadata log of the cluster cannot be followed: the batch at offset {offset}: {source}")]
     Batch { offset: Offset, source: ReplayFault },
     #[error(
@@ -158,6 +158,17 @@ impl Observer {
             self.epoch = self.epoch.max(batch.header().leader_epoch());
             self.push(batch);
         }
+    }
+
+    /// Applies the restored records up to an end that an earlier run knew to be committed. `epoch` is that of the last
+    /// of them. Nothing is applied if the log lacks that record.
+    ///
+    /// # Errors
+    /// The records cannot be applied.
+    pub fn restore_committed(&mut self, end: Offset, epoch: LeaderEpoch) -> Result<(), FollowError> {
+        let mut headers = self.uncommitted.iter().map(Batch::header);
+        let has_record = headers.any(|header| header.last_offset().plus(1) == end && header.leader_epoch() == epoch);
+        if has_record { self.commit(end) } else { Ok(()) }
     }
 
     /// Where the log ends, as far as this broker has it.
@@ -375,7 +386,8 @@ impl Observer {
         if to < self.applied_end() {
             return Followed::Broken(format!(
                 "the controllers lack committed records: their log agrees with this broker's up to offset {to}, and offset \
-                 {} was committed; the controllers have lost data, or this directory belongs to another cluster",
+                 {} was committed; the controllers have lost data, or this directory belongs to another cluster. \
+                 If a controller was formatted again, start it on its earlier directory",
                 self.applied_end()
             ));
         }

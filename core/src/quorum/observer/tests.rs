@@ -184,3 +184,18 @@ fn a_publication_within_a_transaction_loses_none_of_it() {
     observer.fetched(answer(sent(records(5, 1, &[EndTransactionRecord {}.into()]), 6), 1));
     assert!(observer.publish().unwrap().1.topics.iter().any(|change| &*change.name == "t2"));
 }
+
+#[test]
+fn records_that_an_earlier_run_knew_to_be_committed_are_never_cut() {
+    let cut = |end, epoch| {
+        let mut observer = observer();
+        observer.restore_records(records(0, 1, &[MetadataRecord::feature_level(METADATA_VERSION, 30)]));
+        observer.restore_records(records(1, 1, &[topic(1)]));
+        observer.restore_committed(Offset(end), LeaderEpoch(epoch)).unwrap();
+        let diverging_epoch = EpochEndOffset { epoch: LeaderEpoch(1), end_offset: Offset(1) };
+        observer.fetched(answer(PartitionData { diverging_epoch, ..Default::default() }, 2))
+    };
+    assert!(matches!(cut(2, 1), Followed::Broken(why) if why.contains("lack committed records")));
+    // The mark is below the cut, beyond the log, or of another record at that offset.
+    assert_eq!([cut(1, 1), cut(3, 1), cut(2, 2)], [Followed::Next, Followed::Next, Followed::Next]);
+}
