@@ -113,3 +113,10 @@ def test_it_stops_at_once_after_its_broker_was_unregistered(combined_with):
     cluster.combined.stop()
     cluster.start_broker(CONTROLLER_ID)
     assert cluster.unfenced() == {1, CONTROLLER_ID}
+
+
+def test_it_begins_no_new_cluster_on_an_empty_directory(combined_with):
+    cluster = combined_with()
+    cluster.combined.write_properties()
+    with pytest.raises(AssertionError, match="For a new cluster, run"):
+        cluster.combined.start()

@@ -94,8 +94,8 @@ pub(super) async fn acquire<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Resul
         StartError(format!("the data directory {} cannot be used: {}", root.display(), WithRemedy(error)))
     };
     // An empty directory may be the mount point of a missing disk, whose logs would then be created again elsewhere.
-    if is_of_cluster || !config.is_broker || shard.settings.directories().count() > 1 {
-        refuse_unformatted(sys, root).await?;
+    if config.takes_members() || shard.settings.directories().count() > 1 {
+        refuse_unformatted(shard, root).await?;
     }
     for ancestor in root.ancestors().collect::<Vec<_>>().into_iter().rev().filter(|path| path.parent().is_some()) {
         sys.create_directory(ancestor.to_owned()).await.map_err(|error| broken(&error))?;
@@ -155,10 +155,17 @@ pub(super) async fn note_recovered<S: ShardSys>(shard: &Shard<S>, root: &Path, r
 }
 
 /// Rejects a directory without `meta.properties`.
-async fn refuse_unformatted<S: ShardSys>(sys: &S, root: &Path) -> Result<(), StartError> {
-    let path = root.join(META_PROPERTIES);
-    match sys.read_file(path.clone()).await {
+async fn refuse_unformatted<S: ShardSys>(shard: &Shard<S>, root: &Path) -> Result<(), StartError> {
+    let (path, settings) = (root.join(META_PROPERTIES), &shard.settings);
+    let holds_cluster = shard.has_controller() && settings.config.takes_members() && root == settings.data_directory;
+    match shard.sys.read_file(path.clone()).await {
         Ok(Some(_)) => Ok(()),
+        Ok(None) if holds_cluster => Err(StartError(format!(
+            "{} is not formatted. For a new cluster, run `corelane format --standalone --cluster-id ID` with the settings of \
+             this start (--config, --override). For an existing one, mount the controller's disk or correct log.dirs: a \
+             new directory would know no topics",
+            root.display()
+        ))),
         Ok(None) => Err(StartError(format!(
             "{} is not formatted; if its disk is mounted, run `corelane format --ignore-formatted --cluster-id ID` with the \
              settings of this start (--config, --override); `corelane cluster describe` prints the ID of a running cluster",
