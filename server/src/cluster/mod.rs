@@ -27,7 +27,7 @@ mod topic_creation;
 use std::rc::Rc;
 
 use corelane_core::base::{BrokerEpoch, Offset, Uuid};
-use corelane_core::limits::CONTROLLED_SHUTDOWN_MS_MAX;
+use corelane_core::limits::{CONTROLLED_SHUTDOWN_MS_MAX, CONTROLLED_SHUTDOWN_WARNING_MS};
 use corelane_core::log::MetaProperties;
 use corelane_core::metadata::{METADATA_TOPIC_NAME, cluster_features};
 use corelane_core::protocol::messages::BrokerRegistrationRequest;
@@ -95,6 +95,14 @@ pub(crate) async fn leave<S: ShardSys>(shard: &Shard<S>, cluster: &Cluster<S>) {
     }
     cluster.lifecycle.request(DesiredState::ShutDown);
     let deadline = shard.sys.now().plus_ms(CONTROLLED_SHUTDOWN_MS_MAX);
+    let warning = shard.sys.sleep_until(shard.sys.now().plus_ms(CONTROLLED_SHUTDOWN_WARNING_MS));
+    if let Either::First(()) = first_of(cluster.lifecycle.granted(), warning).await {
+        return;
+    }
+    tracing::warn!(
+        seconds_max = CONTROLLED_SHUTDOWN_MS_MAX / 1_000,
+        "the stop waits for the controllers to move this broker's partitions; a second signal ends the process at once"
+    );
     if let Either::Second(()) = first_of(cluster.lifecycle.granted(), shard.sys.sleep_until(deadline)).await {
         tracing::warn!("the controllers did not let this broker go in time; it stops all the same");
     }

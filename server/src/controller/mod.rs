@@ -224,7 +224,9 @@ fn log_membership(record: &MetadataRecord) {
         MetadataRecord::UnregisterBroker(it) => (it.broker_id, "unregistering"),
         MetadataRecord::BrokerRegistrationChange(it) if it.fenced > 0 => (it.broker_id, "fencing"),
         MetadataRecord::BrokerRegistrationChange(it) if it.fenced < 0 => (it.broker_id, "unfencing"),
-        MetadataRecord::BrokerRegistrationChange(it) if it.in_controlled_shutdown > 0 => (it.broker_id, "shutting down"),
+        MetadataRecord::BrokerRegistrationChange(it) if it.in_controlled_shutdown > 0 => {
+            (it.broker_id, "shutting down")
+        }
         _ => return,
     };
     tracing::info!(target: loggers::CONTROLLER, %broker, "{what} a broker");

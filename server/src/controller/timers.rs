@@ -4,10 +4,12 @@ use std::rc::Rc;
 
 use corelane_core::controller::TokenChange;
 use corelane_core::limits::RESUME_INTERVAL_MS;
+use corelane_core::metadata::MetadataRecord;
 use corelane_core::protocol::records::NoOpRecord;
 use corelane_core::quorum::Proposal;
 
 use super::Controller;
+use crate::logging::loggers;
 use crate::shard::ShardSys;
 use crate::shard::calls::ChangeToken;
 
@@ -40,6 +42,7 @@ impl<S: ShardSys> Controller<S> {
     async fn fence_and_elect(self: Rc<Self>) {
         while !self.shard.stopping.get() {
             let records = self.on_proposed(|context| self.cluster.borrow_mut().tick(context));
+            warn_of_ended_sessions(&records);
             let due = self.clock.run_until(self.cluster.borrow().next_tick(), self.shard.sys.now());
             if records.is_empty() {
                 self.shard.sys.sleep_until(due).await;
@@ -67,6 +70,17 @@ impl<S: ShardSys> Controller<S> {
             if let Err(why) = self.change(&ChangeToken(TokenChange::RemoveExpired)).await {
                 tracing::warn!(%why, "delegation tokens that have ended could not be removed");
             }
+        }
+    }
+}
+
+fn warn_of_ended_sessions(records: &[MetadataRecord]) {
+    for record in records {
+        if let MetadataRecord::BrokerRegistrationChange(change) = record
+            && change.fenced > 0
+        {
+            let broker = change.broker_id;
+            tracing::warn!(target: loggers::CONTROLLER, %broker, "a broker has sent no heartbeat for a session, and is fenced");
         }
     }
 }
