@@ -3,6 +3,8 @@
 //! A page can have its own host name resolve to 127.0.0.1 and then read what a local listener says (DNS rebinding). The
 //! browser still names the page's host in the request.
 
+use std::net::Ipv4Addr;
+
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::header::HOST;
@@ -25,7 +27,7 @@ fn is_local(host: &str) -> bool {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
-    name.eq_ignore_ascii_case("localhost") || matches!(name, "127.0.0.1" | "[::1]")
+    name.eq_ignore_ascii_case("localhost") || name == "[::1]" || name.parse().is_ok_and(|ip: Ipv4Addr| ip.is_loopback())
 }
 
 #[cfg(test)]
@@ -34,7 +36,7 @@ mod tests {
 
     #[test]
     fn only_names_of_this_machine_are_local() {
-        for host in ["localhost", "LocalHost:8080", "127.0.0.1:8080", "127.0.0.1", "[::1]:8080", "[::1]"] {
+        for host in ["localhost", "LocalHost:8080", "127.0.0.1:8080", "127.4.0.9", "[::1]:8080", "[::1]"] {
             assert!(is_local(host), "{host}");
         }
         for host in ["", "example.com", "localhost.example.com:8080", "127.0.0.1.example.com", "10.0.0.1", "[::2]:80"] {
