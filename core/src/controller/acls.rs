@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::topics::Decision;
 use crate::base::Uuid;
-use crate::limits::METADATA_CHANGE_RECORDS_MAX;
+use crate::limits::{DELETED_ACLS_LISTED_MAX, METADATA_CHANGE_RECORDS_MAX};
 use crate::metadata::{MetadataImage, MetadataRecord};
 use crate::protocol::records::RemoveAccessControlEntryRecord;
 use crate::protocol::{ApiError, ErrorCode};
@@ -45,7 +45,7 @@ pub fn create_acls(
 /// matches it.
 #[must_use]
 pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Result<Vec<Acl>, ApiError>> {
-    let mut removed = BTreeSet::new();
+    let (mut removed, mut listed) = (BTreeSet::new(), 0);
     let answers = filters.iter().map(|filter| {
         filter.check()?;
         let selected: Vec<_> = image.acls.iter().filter(|(_, acl)| filter.selects(acl)).collect();
@@ -53,6 +53,11 @@ pub fn delete_acls(image: &MetadataImage, filters: &[AclFilter]) -> Decision<Res
         if removed.len() + more > METADATA_CHANGE_RECORDS_MAX {
             return Err(too_many("delete"));
         }
+        if listed + selected.len() > DELETED_ACLS_LISTED_MAX {
+            let message = format!("The filters of one request can match at most {DELETED_ACLS_LISTED_MAX} times.");
+            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, message));
+        }
+        listed += selected.len();
         removed.extend(selected.iter().map(|(id, _)| *id));
         Ok(selected.into_iter().map(|(_, acl)| Acl::clone(acl)).collect())
     });
@@ -163,5 +168,18 @@ mod tests {
         let deleted = delete_acls(&image, &[filter(None), filter(Some("7"))]);
         assert!(deleted.answers[0].is_err() && deleted.answers[1].is_ok());
         assert_eq!(deleted.records.len(), 1);
+    }
+
+    #[test]
+    fn repeated_filters_list_a_bounded_number_of_acls() {
+        let mut image = MetadataImage::default();
+        let wanted: Vec<Acl> = (0..1_000).map(|n| acl(&n.to_string(), "User:a")).collect();
+        let mut ids = 1..;
+        let made = create_acls(&image, &wanted, &mut || ids.next().unwrap());
+        made.records.iter().for_each(|record| apply(&mut image, record).unwrap());
+        let answered = DELETED_ACLS_LISTED_MAX / wanted.len();
+        let deleted = delete_acls(&image, &vec![filter(None); answered + 1]);
+        assert_eq!(deleted.answers.iter().position(Result::is_err), Some(answered));
+        assert_eq!(deleted.records.len(), wanted.len());
     }
 }

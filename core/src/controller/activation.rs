@@ -1,10 +1,8 @@
 //! The records that a controller writes when it becomes active: the beginning of an empty log, and its registration.
 
-use corelane_protocol::records::RegisterControllerRecord;
-use corelane_protocol::records::register_controller_record::{ControllerEndpoint, ControllerFeature};
-
 use super::features::{controller_features, served_levels};
 use super::min_isr::elr_start_records;
+use super::registration::controller_record;
 use crate::base::Uuid;
 use crate::config::BrokerConfig;
 use crate::metadata::{
@@ -68,27 +66,14 @@ pub fn controller_registration(
     incarnation_id: Uuid,
     endpoints: Vec<Endpoint>,
 ) -> MetadataRecord {
-    let endpoint =
-        |Endpoint { name, host, port, security_protocol }| ControllerEndpoint { name, host, port, security_protocol };
-    let feature = |SupportedFeature { name, min_supported_version, max_supported_version }| ControllerFeature {
-        name,
-        min_supported_version,
-        max_supported_version,
-    };
     let inherited = image.features.iter().filter(|(name, _)| served_levels(name).is_none());
-    let inherited = inherited.map(|(name, level)| ControllerFeature {
+    let inherited = inherited.map(|(name, level)| SupportedFeature {
         name: name.clone().into(),
         min_supported_version: 0,
         max_supported_version: *level,
     });
-    let record = RegisterControllerRecord {
-        controller_id: config.node_id,
-        incarnation_id,
-        zk_migration_ready: false,
-        end_points: endpoints.into_iter().map(endpoint).collect(),
-        features: controller_features().into_iter().map(feature).chain(inherited).collect(),
-    };
-    record.into()
+    let features = controller_features().into_iter().chain(inherited).collect();
+    controller_record(config.node_id, incarnation_id, endpoints, features).into()
 }
 
 #[cfg(test)]

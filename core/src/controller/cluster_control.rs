@@ -105,7 +105,7 @@ impl ClusterControl {
                 answer(registration::unregister_broker(context, &request), Response::UnregisterBroker)
             }
             Request::ControllerRegistration(request) => {
-                answer(registration::register_controller(request), Response::ControllerRegistration)
+                answer(registration::register_controller(context.image, request), Response::ControllerRegistration)
             }
         };
         self.count_elections(context.image, &records);

@@ -8,7 +8,7 @@ use super::requests::Context;
 use super::sessions::registered;
 use crate::base::{PartitionIndex, TopicId, Uuid};
 use crate::limits::METADATA_CHANGE_RECORDS_MAX;
-use crate::metadata::{BrokerRegistration, MetadataRecord, directory};
+use crate::metadata::{BrokerRegistration, MetadataRecord, Partition, directory};
 use crate::protocol::ErrorCode;
 use crate::protocol::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
 use crate::protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
@@ -34,11 +34,13 @@ pub(super) fn take_offline(changes: &mut Changes<'_>, broker: &BrokerRegistratio
         return;
     }
     let cause = Cause::Leaves(broker.broker_id);
-    changes.revise(cause, |partition| partition.directories.iter().any(|id| failed.contains(id)));
+    let is_failed = |partition: &Partition| partition.directories.iter().any(|id| failed.contains(id));
     // Kafka's brokers exit in that state. Ours stay, and a record for each heartbeat would use up the reserved space.
     if log_dirs.is_empty() {
+        changes.revise(cause, |partition| partition.isr.contains(&broker.broker_id) && is_failed(partition));
         return;
     }
+    changes.revise(cause, is_failed);
     // Kafka sorts ids as two signed numbers.
     log_dirs.sort_unstable_by_key(|id| u128::from_be_bytes(id.0) ^ (1 << 127 | 1 << 63));
     changes.push(BrokerRegistrationChangeRecord { log_dirs, ..unchanged(broker) });

@@ -4,8 +4,8 @@ use super::changes::Changes;
 use super::partition_change::Election;
 use super::requests::Context;
 use crate::base::PartitionIndex;
-use crate::limits::{PERIODIC_ELECTIONS_MAX, QUOTED_NAME_BYTES_MAX};
-use crate::metadata::{MetadataRecord, Partition, Topic};
+use crate::limits::PERIODIC_ELECTIONS_MAX;
+use crate::metadata::{MetadataRecord, Partition, Topic, quoted};
 use crate::protocol::messages::elect_leaders_request::TopicPartitions;
 use crate::protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
 use crate::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
@@ -69,11 +69,6 @@ fn elect(changes: &mut Changes<'_>, topic: &Topic, index: PartitionIndex, electi
 fn refused(wanted: TopicPartitions, error_code: ErrorCode, message: &KafkaString) -> ReplicaElectionResult {
     let result = |partition_id| PartitionResult { partition_id, error_code, error_message: Some(message.clone()) };
     ReplicaElectionResult { topic: wanted.topic, partition_result: wanted.partitions.into_iter().map(result).collect() }
-}
-
-/// Truncates a topic name for an error message that each partition repeats. A name in a request may have 32 KB.
-pub(super) fn quoted(name: &str) -> &str {
-    &name[..name.floor_char_boundary(QUOTED_NAME_BYTES_MAX)]
 }
 
 /// Returns partitions to their preferred leaders.

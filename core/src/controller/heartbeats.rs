@@ -82,7 +82,7 @@ pub(super) fn heartbeat(
     // As in Kafka, a changed registration makes controlled shutdowns wait for this broker's next heartbeat.
     let is_changed = records.iter().any(|record| matches!(record, MetadataRecord::BrokerRegistrationChange(_)));
     session.applied = if is_changed { NOTHING_APPLIED } else { applied };
-    session.has_caused_elections = matches!(step, Step::Unfence | Step::CompleteUnfencing)
+    session.has_caused_elections = matches!(step, Step::Unfence | Step::CompleteUnfencing | Step::HandOver)
         && records.iter().any(|record| matches!(record, MetadataRecord::PartitionChange(_)));
     match step {
         Step::HandOver => session.handed_over_at = Some(offset_of_last(image, records.len())),
@@ -111,10 +111,13 @@ fn next_step(
     };
     let session = sessions.of(image, broker);
     if let Some(handed_over_at) = session.handed_over_at.filter(|_| session.is_shutting_down(broker)) {
-        return if leads() {
+        // A waiting broker asks many times a second, so only its first and last heartbeats look at all partitions.
+        let is_first = session.has_caused_elections;
+        let is_last = sessions.have_all_applied(image, handed_over_at);
+        return if (is_first || is_last) && leads() {
             // The log has dropped some of the records.
             Step::HandOver
-        } else if sessions.have_all_applied(image, handed_over_at) {
+        } else if is_last {
             Step::Stop
         } else {
             Step::Stay

@@ -39,10 +39,11 @@ fn retake(
 ) -> Option<PartitionChangeRecord> {
     let id = broker.broker_id;
     let replica_index = partition.replicas.iter().position(|replica| *replica == id)?;
+    let eligible = &partition.eligible_leader_replicas;
     let may_lead = match partition.leader {
         Some(leader) => leader == id && !is_clean,
         None if !partition.isr.is_empty() => partition.isr.contains(&id),
-        None if !partition.eligible_leader_replicas.is_empty() => partition.eligible_leader_replicas.contains(&id),
+        None if eligible.iter().any(|other| partition.replicas.contains(other)) => eligible.contains(&id),
         None => partition.last_known_elr.contains(&id),
     };
     let unchanged = PartitionChangeRecord { topic_id, partition_id, ..Default::default() };

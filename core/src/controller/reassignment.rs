@@ -6,12 +6,11 @@
 use std::collections::BTreeSet;
 
 use super::changes::Changes;
-use super::elections::quoted;
 use super::partition_change::{PartitionChange, without};
 use super::requests::Context;
 use crate::base::{NodeId, PartitionIndex};
 use crate::limits::{METADATA_CHANGE_RECORDS_MAX, REPEATS_ANSWERED_MAX};
-use crate::metadata::{MetadataImage, MetadataRecord, Partition, Topic};
+use crate::metadata::{MetadataImage, MetadataRecord, Partition, Topic, quoted};
 use crate::protocol::messages::alter_partition_reassignments_request::ReassignablePartition;
 use crate::protocol::messages::alter_partition_reassignments_response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,

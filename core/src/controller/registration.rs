@@ -7,7 +7,7 @@ use super::only_broker::{is_only_broker, is_own_broker, retake_all};
 use super::requests::{Context, Sender};
 use super::sessions::{Sessions, offset_of_last};
 use crate::base::{BrokerEpoch, NodeId, Uuid};
-use crate::limits::{REGISTRATION_ENTRIES_MAX, REGISTRATION_TEXT_BYTES_MAX};
+use crate::limits::{REGISTERED_NODES_MAX, REGISTRATION_ENTRIES_MAX, REGISTRATION_TEXT_BYTES_MAX};
 use crate::metadata::{
     BrokerRegistration, Endpoint, KRAFT_VERSION, METADATA_VERSION, MetadataImage, MetadataRecord, SupportedFeature,
 };
@@ -27,6 +27,24 @@ const RESERVED_DIRECTORIES: i64 = 100;
 
 /// The numbers of PLAINTEXT, SSL, SASL_PLAINTEXT and SASL_SSL.
 const SECURITY_PROTOCOLS: std::ops::RangeInclusive<i16> = 0..=3;
+
+/// The listeners and the features of a registration request. Each of the two requests has its own types for them.
+macro_rules! endpoints_and_features {
+    ($request:ident) => {{
+        let endpoints = $request.listeners.into_iter().map(|listener| Endpoint {
+            name: listener.name,
+            host: listener.host,
+            port: listener.port,
+            security_protocol: listener.security_protocol,
+        });
+        let features = $request.features.into_iter().map(|feature| SupportedFeature {
+            name: feature.name,
+            min_supported_version: feature.min_supported_version,
+            max_supported_version: feature.max_supported_version,
+        });
+        (Vec::from_iter(endpoints), Vec::from_iter(features))
+    }};
+}
 
 /// The registration that the sender of this request already has.
 pub(super) fn same_incarnation<'a>(
@@ -104,19 +122,8 @@ fn new_registration(
     if request.is_migrating_zk_broker {
         return Err(ErrorCode::BROKER_ID_NOT_REGISTERED);
     }
-    let end_points = request.listeners.into_iter().map(|listener| Endpoint {
-        name: listener.name,
-        host: listener.host,
-        port: listener.port,
-        security_protocol: listener.security_protocol,
-    });
-    let features = request.features.into_iter().map(|feature| SupportedFeature {
-        name: feature.name,
-        min_supported_version: feature.min_supported_version,
-        max_supported_version: feature.max_supported_version,
-    });
-    let (mut end_points, features): (Vec<_>, Vec<_>) = (end_points.collect(), features.collect());
-    check_bounds(request.broker_id, &end_points, &features)?;
+    let (mut end_points, features) = endpoints_and_features!(request);
+    check_bounds(request.broker_id, image.brokers.keys().copied(), &end_points, &features)?;
     check_directories(image, request.broker_id, &request.log_dirs)?;
     if sender == Sender::Network {
         end_points = checked_endpoints(end_points)?;
@@ -138,12 +145,18 @@ fn new_registration(
 }
 
 /// Every node keeps a registration in memory. A negative id would mean "no leader" in a partition.
-fn check_bounds(id: NodeId, endpoints: &[Endpoint], features: &[SupportedFeature]) -> Result<(), ErrorCode> {
+fn check_bounds(
+    id: NodeId,
+    registered: impl Iterator<Item = NodeId>,
+    endpoints: &[Endpoint],
+    features: &[SupportedFeature],
+) -> Result<(), ErrorCode> {
     let texts = endpoints.iter().flat_map(|endpoint| [&endpoint.name, &endpoint.host]);
     let text_bytes: usize = texts.chain(features.iter().map(|feature| &feature.name)).map(|text| text.len()).sum();
     let is_large =
         endpoints.len().max(features.len()) > REGISTRATION_ENTRIES_MAX || text_bytes > REGISTRATION_TEXT_BYTES_MAX;
-    if id.0 < 0 || is_large { Err(ErrorCode::INVALID_REGISTRATION) } else { Ok(()) }
+    let is_full = registered.filter(|other| *other != id).count() >= REGISTERED_NODES_MAX;
+    if id.0 < 0 || is_large || is_full { Err(ErrorCode::INVALID_REGISTRATION) } else { Ok(()) }
 }
 
 /// Kafka's controllers stop at a record that gives a directory to two brokers.
@@ -163,6 +176,7 @@ fn check_directories(image: &MetadataImage, id: NodeId, directories: &[Uuid]) ->
 }
 
 /// Keeps the last endpoint of each name. Kafka has no error code of its own for an endpoint that nobody can reach.
+/// Its brokers and controllers cannot replay the record of a broker's endpoint without a name.
 fn checked_endpoints(endpoints: Vec<Endpoint>) -> Result<Vec<Endpoint>, ErrorCode> {
     let has_protocols = endpoints.iter().all(|endpoint| SECURITY_PROTOCOLS.contains(&endpoint.security_protocol));
     let mut distinct: Vec<Endpoint> = Vec::new();
@@ -173,7 +187,8 @@ fn checked_endpoints(endpoints: Vec<Endpoint>) -> Result<Vec<Endpoint>, ErrorCod
         }
     }
     let has_addresses = distinct.iter().all(|endpoint| endpoint.port != 0 && !endpoint.host.trim().is_empty());
-    if has_protocols && has_addresses { Ok(distinct) } else { Err(ErrorCode::UNKNOWN_SERVER_ERROR) }
+    let has_names = distinct.iter().all(|endpoint| !endpoint.name.is_empty());
+    if has_protocols && has_addresses && has_names { Ok(distinct) } else { Err(ErrorCode::UNKNOWN_SERVER_ERROR) }
 }
 
 /// The broker must support each finalized level. It supports only level 0 of a feature that it does not name.
@@ -218,9 +233,10 @@ pub(super) fn unregister_broker(
 }
 
 pub(super) fn register_controller(
+    image: &MetadataImage,
     request: ControllerRegistrationRequest,
 ) -> (Vec<MetadataRecord>, ControllerRegistrationResponse) {
-    match controller_record(request) {
+    match new_controller(image, request) {
         Ok(record) => (vec![record.into()], ControllerRegistrationResponse::default()),
         Err(error_code) => {
             let message = "The id, the listeners or the features of the controller are invalid.";
@@ -230,22 +246,23 @@ pub(super) fn register_controller(
     }
 }
 
-fn controller_record(request: ControllerRegistrationRequest) -> Result<RegisterControllerRecord, ErrorCode> {
-    let endpoints = request.listeners.into_iter().map(|listener| Endpoint {
-        name: listener.name,
-        host: listener.host,
-        port: listener.port,
-        security_protocol: listener.security_protocol,
-    });
-    let features = request.features.into_iter().map(|feature| SupportedFeature {
-        name: feature.name,
-        min_supported_version: feature.min_supported_version,
-        max_supported_version: feature.max_supported_version,
-    });
-    let (controller_id, endpoints, features): (_, Vec<_>, Vec<_>) =
-        (NodeId(request.controller_id), endpoints.collect(), features.collect());
-    check_bounds(controller_id, &endpoints, &features)?;
-    let end_points = checked_endpoints(endpoints)?.into_iter().map(|endpoint| {
+fn new_controller(
+    image: &MetadataImage,
+    request: ControllerRegistrationRequest,
+) -> Result<RegisterControllerRecord, ErrorCode> {
+    let id = NodeId(request.controller_id);
+    let (endpoints, features) = endpoints_and_features!(request);
+    check_bounds(id, image.controllers().map(|other| other.controller_id), &endpoints, &features)?;
+    Ok(controller_record(id, request.incarnation_id, checked_endpoints(endpoints)?, features))
+}
+
+pub(super) fn controller_record(
+    controller_id: NodeId,
+    incarnation_id: Uuid,
+    endpoints: Vec<Endpoint>,
+    features: Vec<SupportedFeature>,
+) -> RegisterControllerRecord {
+    let end_points = endpoints.into_iter().map(|endpoint| {
         let Endpoint { name, host, port, security_protocol } = endpoint;
         ControllerEndpoint { name, host, port, security_protocol }
     });
@@ -253,11 +270,11 @@ fn controller_record(request: ControllerRegistrationRequest) -> Result<RegisterC
         let SupportedFeature { name, min_supported_version, max_supported_version } = feature;
         ControllerFeature { name, min_supported_version, max_supported_version }
     });
-    Ok(RegisterControllerRecord {
+    RegisterControllerRecord {
         controller_id,
-        incarnation_id: request.incarnation_id,
+        incarnation_id,
         zk_migration_ready: false,
         end_points: end_points.collect(),
         features: features.collect(),
-    })
+    }
 }

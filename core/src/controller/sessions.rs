@@ -24,7 +24,7 @@ pub(super) struct Session {
     pub(super) applied: Offset,
     /// The offset of the last record that took its leaderships in a controlled shutdown.
     pub(super) handed_over_at: Option<Offset>,
-    /// Its last heartbeat caused elections for leaderless partitions, which the log may have dropped.
+    /// Its last heartbeat caused elections, which the log may have dropped.
     pub(super) has_caused_elections: bool,
 }
 

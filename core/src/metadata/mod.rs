@@ -48,4 +48,4 @@ pub use shared_map::SharedMap;
 pub use snapshot::{bootstrap_checkpoint, encode_snapshot, image_records, last_contained_timestamp, voters_snapshot};
 pub use snapshot_rules::{SinceSnapshot, SnapshotFile, SnapshotRules, SnapshottedSegment};
 pub use tokens::may_renew;
-pub use topic_name::{METADATA_TOPIC_NAME, TopicNameError, check_topic_name, is_internal_topic};
+pub use topic_name::{METADATA_TOPIC_NAME, TopicNameError, check_topic_name, is_internal_topic, quoted};

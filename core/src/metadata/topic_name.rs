@@ -1,6 +1,6 @@
 //! The rules for topic names. A name becomes a directory name, so an invalid one must never reach the disk.
 
-use crate::limits::TOPIC_NAME_BYTES_MAX;
+use crate::limits::{QUOTED_NAME_BYTES_MAX, TOPIC_NAME_BYTES_MAX};
 
 /// The topic of the metadata log, which is not in its own image and cannot be created.
 pub const METADATA_TOPIC_NAME: &str = "__cluster_metadata";
@@ -12,6 +12,12 @@ const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__share_group_state",
 #[must_use]
 pub fn is_internal_topic(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
+}
+
+/// Truncates a topic name for an error message that each partition repeats. A name in a request may have 32 KB.
+#[must_use]
+pub fn quoted(name: &str) -> &str {
+    &name[..name.floor_char_boundary(QUOTED_NAME_BYTES_MAX)]
 }
 
 /// Why a topic name is invalid. The texts are Kafka's, which users search for.

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use corelane_core::base::Offset;
-use corelane_core::metadata::check_topic_name;
+use corelane_core::metadata::{check_topic_name, quoted};
 use corelane_core::protocol::messages::describe_producers_response::{PartitionResponse, ProducerState, TopicResponse};
 use corelane_core::protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use corelane_core::protocol::{ErrorCode, KafkaString};
 use corelane_core::security::acl::Operation;
 
 use super::by_owner::for_each_partition;
-use super::{HandlerResult, quoted, without_repeats};
+use super::{HandlerResult, without_repeats};
 use crate::catalog::Catalog;
 use crate::request::Request;
 use crate::security::words;

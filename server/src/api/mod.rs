@@ -91,7 +91,7 @@ use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use corelane_core::limits::{QUOTED_NAME_BYTES_MAX, REPEATS_ANSWERED_MAX};
+use corelane_core::limits::REPEATS_ANSWERED_MAX;
 use corelane_core::protocol::ApiKey;
 use corelane_core::protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
@@ -292,11 +292,6 @@ fn without_repeats<T: Ord>() -> impl FnMut(T) -> bool {
         repeats += usize::from(!is_new);
         is_new || repeats <= REPEATS_ANSWERED_MAX
     }
-}
-
-/// Truncates a topic name for an error message that each partition repeats. A name in a request may have 32 KB.
-fn quoted(name: &str) -> &str {
-    &name[..name.floor_char_boundary(QUOTED_NAME_BYTES_MAX)]
 }
 
 /// The names in a request that are answered.

@@ -281,11 +281,8 @@ fn new_value(
     let mut result: Vec<&str> = list_elements(old.or(own).unwrap_or_default()).collect();
     match operation {
         ConfigOperation::Append(_) => {
-            for element in list_elements(elements) {
-                if !result.contains(&element) {
-                    result.push(element);
-                }
-            }
+            let mut present: BTreeSet<&str> = result.iter().copied().collect();
+            result.extend(list_elements(elements).filter(|element| present.insert(element)));
         }
         _ => {
             let gone: BTreeSet<&str> = list_elements(elements).collect();

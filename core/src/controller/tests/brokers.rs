@@ -2,13 +2,15 @@
 
 use super::*;
 use crate::base::{LeaderEpoch, PartitionEpoch, ProducerId};
+use crate::limits::REGISTERED_NODES_MAX;
 use crate::metadata::{ProducerIdBlock, directory::UNASSIGNED};
-use crate::protocol::messages::{AllocateProducerIdsRequest, UnregisterBrokerRequest};
+use crate::protocol::messages::{AllocateProducerIdsRequest, ControllerRegistrationRequest, UnregisterBrokerRequest};
+use crate::protocol::records::RegisterControllerRecord;
 
 #[test]
 fn registrations_are_checked() {
     type Fault = fn(&mut BrokerRegistrationRequest);
-    let table: [(Fault, ErrorCode); 14] = [
+    let table: [(Fault, ErrorCode); 15] = [
         (|request| request.cluster_id = "other".into(), ErrorCode::INCONSISTENT_CLUSTER_ID),
         (|request| request.broker_id = NodeId(1), ErrorCode::DUPLICATE_BROKER_REGISTRATION),
         (|request| request.broker_id = NodeId(-1), ErrorCode::INVALID_REGISTRATION),
@@ -17,6 +19,7 @@ fn registrations_are_checked() {
         (|request| request.log_dirs[0] = UNASSIGNED, ErrorCode::INVALID_REGISTRATION),
         (|request| request.log_dirs[0] = request.log_dirs[1], ErrorCode::INVALID_REGISTRATION),
         (|request| request.log_dirs[0] = directory(1, 0), ErrorCode::INVALID_REGISTRATION),
+        (|request| request.listeners[0].name = "".into(), ErrorCode::UNKNOWN_SERVER_ERROR),
         (|request| request.listeners[0].port = 0, ErrorCode::UNKNOWN_SERVER_ERROR),
         (|request| request.listeners[0].security_protocol = 4, ErrorCode::UNKNOWN_SERVER_ERROR),
         (|request| request.listeners = vec![request.listeners[0].clone(); 2_000], ErrorCode::INVALID_REGISTRATION),
@@ -29,6 +32,20 @@ fn registrations_are_checked() {
         let mut request = world.registration(5);
         fault(&mut request);
         assert_eq!((world.ask(request).error_code, world.written.len()), (code, 0), "row {row}");
+    }
+}
+
+#[test]
+fn a_full_cluster_registers_only_the_nodes_that_it_knows() {
+    let mut world = World::new(false);
+    for id in (1..).map(NodeId).take(REGISTERED_NODES_MAX) {
+        apply(&mut world.image, &BrokerRegistration { broker_id: id, ..Default::default() }.into()).unwrap();
+        apply(&mut world.image, &RegisterControllerRecord { controller_id: id, ..Default::default() }.into()).unwrap();
+    }
+    for (id, code) in [(0, ErrorCode::INVALID_REGISTRATION), (1, ErrorCode::NONE)] {
+        assert_eq!(world.ask(world.registration(id)).error_code, code);
+        let controller = ControllerRegistrationRequest { controller_id: id, ..Default::default() };
+        assert_eq!(world.ask(controller).error_code, code);
     }
 }
 
@@ -94,6 +111,19 @@ fn a_controlled_shutdown_ends_when_the_others_know_the_new_leaders() {
 }
 
 #[test]
+fn a_broker_that_waits_to_stop_has_its_leaderships_checked_again_only_at_the_end() {
+    let mut world = World::serving(true);
+    world.shut_down(1);
+    world.shut_down(1);
+    // Only a look at all partitions finds this one. It stands for a change of leaders that the log drops late.
+    world.add_partition(&[1, 2]);
+    assert!(!world.shut_down(1).should_shut_down && world.written.is_empty());
+    (2..=4).for_each(|other| drop(world.beat(other)));
+    assert!(!world.shut_down(1).should_shut_down);
+    assert_eq!(world.partition(1).leader, Some(NodeId(2)));
+}
+
+#[test]
 fn a_silent_broker_is_fenced_even_if_records_are_dropped() {
     for kept in 0..=2 {
         let mut world = World::serving(false);
@@ -150,6 +180,19 @@ fn a_directory_fails_and_works_again() {
     world.fence(1);
     world.ask(BrokerHeartbeatRequest { offline_log_dirs: vec![directory(1, 0)], ..world.heartbeat(1) });
     assert_eq!(world.state(), "- - 1 1", "a broker that returns does not lead in a failed directory");
+}
+
+#[test]
+fn a_broker_without_a_working_directory_has_only_its_isrs_revised() {
+    let mut world = World::serving(false);
+    world.add_partition(&[1, 2]);
+    // A revision would give this partition a leader.
+    world.add(Partition { isr: ids(&[2]), leader: None, ..world.partition(1).clone() });
+    for records in [2, 0] {
+        let offline_log_dirs = vec![directory(1, 0), directory(1, 1)];
+        world.ask(BrokerHeartbeatRequest { offline_log_dirs, ..world.heartbeat(1) });
+        assert_eq!((world.written.len(), world.state().as_str()), (records, "2 23 - -"));
+    }
 }
 
 #[test]
@@ -215,6 +258,7 @@ fn the_only_broker_retakes_its_own_partitions_from_kafka() {
         (Partition { isr: one.clone(), ..left.clone() }, true),
         (Partition { isr: one.clone(), directories: vec![UNASSIGNED], ..left.clone() }, true),
         (Partition { eligible_leader_replicas: one.clone(), last_known_elr: one.clone(), ..left.clone() }, true),
+        (Partition { eligible_leader_replicas: two.clone(), last_known_elr: one.clone(), ..left.clone() }, true),
         (Partition { last_known_elr: one, ..left.clone() }, true),
         (Partition { last_known_elr: two.clone(), ..left.clone() }, false),
         (Partition { replicas: two.clone(), isr: two, ..left }, false),
