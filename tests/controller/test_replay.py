@@ -11,7 +11,6 @@ from harness.links import NoLinks
 from harness.newest_kafka import NewestController
 from harness.nodes import CorelaneController, KafkaController
 from harness.paths import KAFKA
-from harness.waiting import until
 
 pytestmark = pytest.mark.full_only
 
@@ -42,9 +41,6 @@ def run_until_active(kind, directory):
     controller.log_path.unlink(missing_ok=True)
     try:
         controller.start()
-        # Kafka's controller answers the harness before it has replayed the log.
-        if controller.is_reference:
-            until("it is active", lambda: "Becoming the active controller" in controller.log_path.read_text())
         controller.stop()
     finally:
         if controller.is_alive():

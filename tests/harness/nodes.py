@@ -145,7 +145,8 @@ class Controller(Node):
     def is_active(self) -> bool:
         assert self.is_alive(), f"the controller has ended:\n{self.output_tail()}"
         with Connection(self.address) as connection:
-            return bool(connection.call("ListPartitionReassignments", 0, topics=[]).error == 0)
+            # Kafka answers reads and empty requests before its controller is active. No topic can have this name.
+            return bool(connection.call("ElectLeaders", 2, topics=[{"name": "no/topic", "partitions": [0]}]).error == 0)
 
     def wait_until_ready(self) -> None:
         until("the controller is active", self.is_active, READY_SECONDS_MAX)
