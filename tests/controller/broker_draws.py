@@ -1,6 +1,7 @@
 """Requests of brokers about themselves."""
 
 from collections.abc import Iterator
+from itertools import pairwise
 from random import Random
 from uuid import UUID
 
@@ -48,14 +49,23 @@ class BrokerDraws(Draws):
             if number in self.model.brokers and not self.model.brokers[number].fenced:
                 yield self._heartbeat(number, want_fence=True)
 
+    def take_directories(self) -> Iterator[Request]:
+        """Each broker asks for a directory of the next one. Kafka could not replay such a registration."""
+        for (number, broker), (_, other) in pairwise(self.model.brokers.items()):
+            fields = self._registration_of(number, broker.incarnation_id, broker.rack)
+            yield Request("BrokerRegistration", 4, fields | {"log_dirs": [*broker.log_dirs, other.log_dirs[-1]]})
+
     def _registration(self, number: int) -> Fields:
+        return self._registration_of(number, self.new_id(), self.one(None, f"rack-{number % 3}"))
+
+    def _registration_of(self, number: int, incarnation_id: UUID, rack: str | None) -> Fields:
         return {
             "broker_id": number,
             "cluster_id": self.cluster_id,
-            "incarnation_id": self.new_id(),
+            "incarnation_id": incarnation_id,
             "listeners": [{"name": "PLAINTEXT", "host": "localhost", "port": 9_000 + number}],
             "features": features(FEATURES),
-            "rack": self.one(None, f"rack-{number % 3}"),
+            "rack": rack,
             "log_dirs": directories(number),
             "previous_broker_epoch": self.model.epoch_of(number),
         }

@@ -61,6 +61,7 @@ class Script:
         brokers, admin = self.brokers, self.admin
         brokers.begin_round()
         self.model.offset_at_start = self.model.offsets[-1]
+        yield from brokers.take_directories()
         yield from self._drawn(draws // 2, admin.alter_configs, admin.update_features)
         yield admin.switch_elr(0)
         yield from self._drawn(draws // 5, admin.update_features)
