@@ -1,0 +1,33 @@
+"""The description of a mistake: the edits that make it, and the checks that look for it."""
+
+from enum import Enum, auto
+from typing import NamedTuple
+
+
+class Edit(NamedTuple):
+    file: str
+    # It must occur once in the file.
+    right: str
+    # The word `PLANTED` in it is a condition that holds while this mistake is made.
+    planted: str
+
+
+class Suite(Enum):
+    # The unit tests of `core`.
+    CORE = auto()
+    SIMULATION = auto()
+    # The Python tests, on the planted program.
+    PYTEST = auto()
+
+
+class Check(NamedTuple):
+    suite: Suite
+    # A filter of Rust tests, or a node id of pytest.
+    tests: str
+
+
+class Mistake(NamedTuple):
+    about: str
+    edits: list[Edit]
+    # At least one of them has to find it.
+    checks: list[Check]
