@@ -100,7 +100,7 @@ class Controller(Broker):
         while self.is_alive() and time.monotonic() < deadline:
             try:
                 with ControllerSession(self.address) as session:
-                    if session.call("ListPartitionReassignments", 0, topics=None).error == 0:
+                    if session.call("ElectLeaders", 2, topics=[{"name": "no/topic", "partitions": [0]}]).error == 0:
                         return
             except (OSError, EOFError):
                 pass
