@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from types import SimpleNamespace
+from uuid import UUID
 
 from controller.admin_draws import APPEND, BROKER, SUBTRACT
 from controller.draws import Request
@@ -117,7 +118,7 @@ def two_mistakes_for_a_user(step: Step) -> None:
 def second_change(step: Step) -> bool:
     """If one request changes a partition twice, Kafka builds both records on the state before the first. They can
     contradict each other. Our second record builds on the first."""
-    counts: Counter[tuple[object, int]] = Counter()
+    counts: Counter[tuple[UUID, int]] = Counter()
     for outcome in (step.ours, step.theirs):
         counts |= Counter((change.topic_id, change.index) for change in outcome.changes())
     return bool(differing_partitions(step)) and all(counts[key] > 1 for key in differing_partitions(step))
@@ -135,6 +136,28 @@ def eligible_without_a_log(step: Step) -> bool:
     return bool(differing_partitions(step)) and differing_partitions(step) <= explained
 
 
+def removed_eligible(step: Step) -> bool:
+    """Kafka elects the last known leader only once no replica is eligible, even if a reassignment has removed all of
+    those. The partition then stays offline. We do not wait for them."""
+    differing = [step.before.partitions[key] for key in differing_partitions(step)]
+    return bool(differing) and all(set(each.elr or []) - set(each.replicas) for each in differing)
+
+
+def uneven_topic(step: Step) -> bool:
+    """Kafka caps the minimum ISR of each partition by the replicas of the first. In a partition with more replicas,
+    complete ones then miss the ELR, and a leader that has lost records is elected. We make them eligible."""
+    counts = {key: len(partition.replicas) for key, partition in step.before.partitions.items()}
+    differing = differing_partitions(step)
+    return bool(differing) and all(counts[topic, 0] < counts[topic, index] for topic, index in differing)
+
+
+def eligible_without_the_feature(step: Step) -> bool:
+    """Eligible replicas outlast the feature, and can still be elected. Kafka no longer clears them when the minimum ISR
+    changes, although the high watermark may then pass them. We do."""
+    clears = any(record.kind == "ClearElr" for record in step.ours.records.values())
+    return clears and not step.before.features.get("eligible.leader.replicas.version")
+
+
 def repeated_elections(step: Step) -> bool:
     """A full disk may drop the elections that follow an unfencing. So the next heartbeat makes us look at the broker's
     leaderless partitions again, and a change in between may give us something to do."""
@@ -145,8 +168,8 @@ def repeated_elections(step: Step) -> bool:
     return bool(changed) and all(partition.leader == NO_LEADER for partition in changed)
 
 
-def differing_partitions(step: Step) -> set[tuple[object, int]]:
-    def by_partition(outcome: Outcome, key: tuple[object, int]) -> list[dict[str, object]]:
+def differing_partitions(step: Step) -> set[tuple[UUID, int]]:
+    def by_partition(outcome: Outcome, key: tuple[UUID, int]) -> list[dict[str, object]]:
         changes = [change for change in outcome.changes() if (change.topic_id, change.index) == key]
         return [vars(change) | {"elr": change.elr and sorted(change.elr)} for change in changes]
 
@@ -165,6 +188,9 @@ DIFFERENCES: list[Callable[[Step], bool | None]] = [
     two_mistakes_for_a_user,
     second_change,
     eligible_without_a_log,
+    removed_eligible,
+    uneven_topic,
+    eligible_without_the_feature,
     repeated_elections,
 ]
 

@@ -102,9 +102,10 @@ impl<'a> Changes<'a> {
 
     /// Begins a change whose targets are the partition's present state.
     pub(super) fn begin<'p>(&self, topic: &Topic, index: PartitionIndex, before: &'p Partition) -> PartitionChange<'p> {
-        // Kafka caps the minimum of all partitions by the replicas of the first.
-        let first = topic.partition(PartitionIndex(0)).unwrap_or(before);
-        let min_isr = || self.topic_setting(topic, MIN_ISR).unwrap_or(self.default_min_isr).min(first.replicas.len());
+        // Kafka caps the minimum of all partitions by the replicas of the first. A leader caps it by those of its own
+        // partition, so complete replicas would miss the ELR of a partition that has more.
+        let replicas = topic.partition(PartitionIndex(0)).unwrap_or(before).replicas.len().max(before.replicas.len());
+        let min_isr = || self.topic_setting(topic, MIN_ISR).unwrap_or(self.default_min_isr).min(replicas);
         PartitionChange::new(topic.id, index, before, self.has_elr().then(min_isr))
     }
 

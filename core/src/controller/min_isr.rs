@@ -8,7 +8,7 @@ use corelane_protocol::records::ClearElrRecord;
 
 use crate::config::BrokerConfig;
 use crate::metadata::{
-    ConfigOverrides, ConfigResource, ConfigResourceKind, ELR_VERSION, MetadataImage, MetadataRecord,
+    ConfigOverrides, ConfigResource, ConfigResourceKind, ELR_VERSION, MetadataImage, MetadataRecord, Topic,
 };
 use crate::protocol::{ApiError, ErrorCode};
 
@@ -51,16 +51,25 @@ pub(super) fn check_min_isr_change(
 /// The records that must follow `changes` in the same batch. Under a new minimum the high watermark may pass an
 /// eligible replica, so each change of it clears the lists that it affects.
 pub(super) fn clear_elr_records(image: &MetadataImage, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
-    if image.feature_level(ELR_VERSION) == 0 {
-        return Vec::new();
-    }
     let cleared = changes.iter().filter_map(|record| match record {
         MetadataRecord::Config(config) if config.name == MIN_ISR => {
             let is_of_topic = ConfigResourceKind(config.resource_type) == ConfigResourceKind::TOPIC;
             let topic_name = if is_of_topic { config.resource_name.clone() } else { KafkaString::default() };
-            Some(ClearElrRecord { topic_name }.into())
+            may_have_elr(image, &topic_name).then(|| ClearElrRecord { topic_name }.into())
         }
         _ => None,
     });
     cleared.collect()
+}
+
+/// Whether a topic may have eligible replicas; an empty name stands for all topics. The lists outlast the feature, and
+/// elections still use them.
+fn may_have_elr(image: &MetadataImage, name: &str) -> bool {
+    let has_elr = |topic: &Topic| topic.partitions().any(|(_, it)| !it.eligible_leader_replicas.is_empty());
+    image.feature_level(ELR_VERSION) > 0
+        || if name.is_empty() {
+            image.topics().any(|it| has_elr(it))
+        } else {
+            image.topic(name).is_some_and(|it| has_elr(it))
+        }
 }

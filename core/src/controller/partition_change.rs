@@ -161,12 +161,13 @@ impl<'a> PartitionChange<'a> {
         candidates.find(|id| complete.contains(id) && self.can_lead(image, *id))
     }
 
-    /// The last known leader needs no permission once no replica is known to be complete.
+    /// The last known leader needs no permission once no replica is known to be complete. Kafka also waits for
+    /// members of the ELR that a reassignment has removed, which can never lead.
     fn unclean_leader(&self, image: &MetadataImage) -> Option<NodeId> {
         if let [last] = *self.before.last_known_elr.as_slice()
             && self.min_isr.is_some()
             && self.isr.is_empty()
-            && self.elr.is_empty()
+            && !self.elr.iter().any(|id| self.replicas.contains(id))
             && self.can_lead(image, last)
         {
             return Some(last);

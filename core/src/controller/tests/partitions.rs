@@ -221,6 +221,41 @@ fn a_replica_that_is_added_again_is_not_eligible() {
 }
 
 #[test]
+fn nobody_waits_for_an_eligible_replica_that_was_removed() {
+    let mut world = World::serving(true);
+    world.reassign(Some(&[4]));
+    world.change_isr(&[1, 2, 3, 4]);
+    assert_eq!((&*world.state(), &world.partition(0).replicas), ("4 4 123 -", &ids(&[4])));
+    play(&mut world, "k4");
+    assert_eq!(world.state(), "4 4 - -");
+}
+
+#[test]
+fn a_partition_with_more_replicas_than_the_first_has_its_own_minimum() {
+    let mut world = World::new(true);
+    (1..=4).for_each(|id| world.start(id, false));
+    world.add_partition(&[4]);
+    world.add_partition(&[1, 2, 3]);
+    play(&mut world, "f1 f2 k3");
+    let Partition { leader, eligible_leader_replicas, .. } = world.partition(1);
+    assert_eq!((*leader, eligible_leader_replicas), (None, &ids(&[2])));
+}
+
+#[test]
+fn a_new_minimum_clears_eligible_replicas_that_have_outlasted_the_feature() {
+    let mut world = World::serving(true);
+    play(&mut world, "f1 f2");
+    world.write(vec![MetadataRecord::feature_level(ELR_VERSION, 0)]);
+    let cleared = |kind, name: &str| {
+        let resource = ConfigResource { kind, name: name.to_owned() };
+        let lowered = MetadataRecord::config(&resource, "min.insync.replicas", Some("1"));
+        crate::controller::min_isr::clear_elr_records(&world.image, &[lowered]).len()
+    };
+    let (topic, broker) = (ConfigResourceKind::TOPIC, ConfigResourceKind::BROKER);
+    assert_eq!([cleared(topic, "t"), cleared(broker, ""), cleared(topic, "other")], [1, 1, 0]);
+}
+
+#[test]
 fn replicas_are_assigned_to_directories() {
     let mut world = World::serving(false);
     for (broker, id, topic_id, index, code, state) in [
