@@ -143,6 +143,24 @@ def test_a_refused_log_gives_way_to_an_eligible_leader_replica(cluster):
     until("its files are gone", lambda: not refused.exists())
 
 
+def test_a_replica_whose_refused_log_was_removed_is_not_eligible(cluster):
+    cluster.create_topic("removed", [TWO_SHARDS, ONE_SHARD], min_insync_replicas=2)
+    damaged, complete = cluster.brokers[ONE_SHARD], cluster.brokers[TWO_SHARDS]
+    with Session(complete.address) as session:
+        assert session.produce("removed", small(b"on both")).error == 0
+    damaged.stop()
+    (damaged.directory / "removed-0" / "partition.metadata").write_text("damaged")
+    cluster.start_broker(ONE_SHARD)
+    damaged.stop()
+    shutil.rmtree(damaged.directory / "removed-0")
+    complete.stop()
+    for number in [ONE_SHARD, TWO_SHARDS]:
+        cluster.start_broker(number)
+    cluster.await_isr("removed", ONE_SHARD, TWO_SHARDS)
+    assert b"on both" in cluster.await_equal_logs("removed")
+    cluster.delete_topic("removed")
+
+
 def test_a_start_that_reaches_no_controller_keeps_the_clean_stop(cluster):
     broker = cluster.brokers[ONE_SHARD]
     broker.stop()

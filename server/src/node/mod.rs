@@ -57,7 +57,7 @@ use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::FIRST_SHARD;
 use crate::shard::{Shard, ShardSys};
 use crate::storage::PartitionLog;
-use crate::storage::files::checkpoints::CheckpointOffsets;
+use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
 use crate::storage::files::log_directories::LogDirectories;
 use crate::storage::files::run_file::CLEAN_SHUTDOWN;
 use crate::task_sync::{Either, Slot, all_of, first_of};
@@ -335,7 +335,11 @@ async fn close<S: ShardSys>(shard: &Shard<S>, node: &NodeServices<S>) -> io::Res
         let message = format!("logs that could not be opened: {missing}; the next start checks all logs again");
         return Err(io::Error::other(message));
     }
-    let (metadata_offsets, BrokerEpoch(broker_epoch)) = metadata_log?;
+    let (metadata_offsets, broker_epoch) = metadata_log?;
+    // The operator may remove a refused log. The controllers must not go on trusting that replica to be complete.
+    let has_refused = checkpoint_offsets.iter().any(|log| log.availability == Availability::Refused);
+    let is_complete = !has_refused || shard.catalog().is_only_broker();
+    let BrokerEpoch(broker_epoch) = if is_complete { broker_epoch } else { BrokerEpoch::NONE };
     checkpoint_offsets.push(metadata_offsets);
     let start = Arc::clone(&shard.catalog().start);
     start.directories.write_checkpoints(&shard.sys, &shard.open_files, checkpoint_offsets).await?;
