@@ -118,7 +118,9 @@ fn a_broker_that_waits_to_stop_has_its_leaderships_checked_again_only_at_the_end
     // Only a look at all partitions finds this one. It stands for a change of leaders that the log drops late.
     world.add_partition(&[1, 2]);
     assert!(!world.shut_down(1).should_shut_down && world.written.is_empty());
-    (2..=4).for_each(|other| drop(world.beat(other)));
+    for other in 2..=4 {
+        world.beat(other);
+    }
     assert!(!world.shut_down(1).should_shut_down);
     assert_eq!(world.partition(1).leader, Some(NodeId(2)));
 }
