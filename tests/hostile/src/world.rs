@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::{Bytes, BytesMut};
-use corelane_core::base::ShardId;
+use corelane_core::base::{ShardId, Uuid};
 use corelane_core::config::{BrokerConfig, LogLevel, LogLevels, Setting};
 use corelane_core::limits::{ANSWER_MEMORY_BYTES_MAX, REQUEST_MEMORY_BYTES_MAX};
+use corelane_core::log::MetaProperties;
 use corelane_core::protocol::messages::RequestHeader;
 use corelane_core::protocol::wire::{KafkaString, Writer};
 use corelane_core::protocol::{Message, Request};
@@ -30,6 +31,7 @@ use corelane_simulation::network::{End, Network};
 const LIMIT_MS: u64 = 600 * 1000;
 /// How often the broker checks whether it must stop.
 const LOOK_MS: u64 = 5;
+const DIRECTORY: &str = "/data/corelane";
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9092);
 const CONTROLLER_ADDRESS: SocketAddr = SocketAddr::new(ADDRESS.ip(), 9093);
 
@@ -90,6 +92,13 @@ fn run<F: Future<Output = ()> + 'static>(seed: u64, shards: u16, settings: Setti
     let simulation = Simulation::new(seed);
     let machine = simulation.machine("node");
     machine.make_directory("/data");
+    // Only a single node formats its directory by itself.
+    if settings.config.takes_members() {
+        let (cluster_id, directory_id) = (Uuid([1; 16]).to_string(), Some(Uuid([2; 16])));
+        let meta = MetaProperties { cluster_id, node_id: settings.config.node_id, directory_id };
+        machine.make_directory(DIRECTORY);
+        machine.put(format!("{DIRECTORY}/meta.properties"), Some(meta.to_text().into()));
+    }
     let settings = Arc::new(settings);
     let stopping = Rc::new(Cell::new(false));
     let stop_requested = Rc::clone(&stopping);
@@ -124,8 +133,8 @@ fn settings(configured: &[(&str, &str)]) -> Settings {
     let (config, _notices) = BrokerConfig::from_settings(&all).expect("is a configuration");
     Settings {
         config,
-        data_directory: PathBuf::from("/data/corelane"),
-        log_directories: vec![PathBuf::from("/data/corelane")],
+        data_directory: PathBuf::from(DIRECTORY),
+        log_directories: vec![PathBuf::from(DIRECTORY)],
         addresses: vec![vec![ADDRESS]],
         tls: TlsListeners::default(),
         access: ClusterAccess::default(),
