@@ -12,12 +12,14 @@ from dataclasses import dataclass
 from types import SimpleNamespace
 from uuid import UUID
 
-from controller.admin_draws import APPEND, BROKER, SUBTRACT
+from controller.admin_draws import APPEND, BROKER, ELR, SUBTRACT
 from controller.draws import Request
 from controller.model import NO_LEADER, Model
 from harness.errors import INVALID_REQUEST
 
 UNKNOWN_SERVER_ERROR, DUPLICATE_RESOURCE, INVALID_UPDATE_VERSION = -1, 92, 95
+# The highest `min.insync.replicas` that is drawn.
+MIN_ISR_MAX = 3
 
 
 @dataclass
@@ -151,13 +153,6 @@ def uneven_topic(step: Step) -> bool:
     return bool(differing) and all(counts[topic, 0] < counts[topic, index] for topic, index in differing)
 
 
-def eligible_without_the_feature(step: Step) -> bool:
-    """Eligible replicas outlast the feature, and can still be elected. Kafka no longer clears them when the minimum ISR
-    changes, although the high watermark may then pass them. We do."""
-    clears = any(record.kind == "ClearElr" for record in step.ours.records.values())
-    return clears and not step.before.features.get("eligible.leader.replicas.version")
-
-
 def repeated_elections(step: Step) -> bool:
     """A full disk may drop the elections that follow an unfencing. So the next heartbeat makes us look at the broker's
     leaderless partitions again, and a change in between may give us something to do."""
@@ -190,7 +185,6 @@ DIFFERENCES: list[Callable[[Step], bool | None]] = [
     eligible_without_a_log,
     removed_eligible,
     uneven_topic,
-    eligible_without_the_feature,
     repeated_elections,
 ]
 
@@ -239,6 +233,29 @@ def deletion_without_isr(model: Model, request: Request) -> bool:
     return any(partition.topic in names and not partition.isr for partition in model.partitions.values())
 
 
+def narrow_first_partition(model: Model, request: Request) -> bool:
+    """These reassignments lead to `uneven_topic`, which would end the comparison early in most rounds."""
+    for topic in request.fields["topics"] if request.api == "AlterPartitionReassignments" else []:
+        targets = {each["index"]: each["replicas"] for each in topic["partitions"] if each["replicas"]}
+        partitions = {each.index: each for each in model.partitions.values() if each.topic == topic["name"]}
+        if first := partitions.pop(0, None):
+            least = len(first.replicas) - max(len(first.adding), len(first.removing))
+            least = min(least, len(targets.get(0, first.replicas)))
+            counts = [len({*each.replicas, *targets.get(index, [])}) for index, each in partitions.items()]
+            if least < min(MIN_ISR_MAX, max(counts, default=0)):
+                return True
+    return False
+
+
+def eligible_without_the_feature(model: Model, request: Request) -> bool:
+    """Eligible replicas outlast the feature, and can still be elected. Kafka no longer clears them when the minimum ISR
+    changes, although the high watermark may then pass them. We do."""
+    names = [config["name"] for resource in request.fields.get("resources", []) for config in resource["configs"]]
+    may_change = request.api == "AlterConfigs" or "min.insync.replicas" in names
+    has_eligible = any(each.elr or each.last_known_elr for each in model.partitions.values())
+    return may_change and has_eligible and not model.features.get(ELR)
+
+
 UNSENT = [
     repeated_setting,
     invalid_broker_setting,
@@ -247,4 +264,6 @@ UNSENT = [
     oldest_downgrade,
     inherited_registration,
     deletion_without_isr,
+    narrow_first_partition,
+    eligible_without_the_feature,
 ]

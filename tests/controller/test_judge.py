@@ -30,7 +30,7 @@ def judged(tmp_path):
 
 # A change of the draws may need another seed, one that reaches all cases in a single round.
 def test_answers_and_records_are_those_of_kafka(judged):
-    assert not REQUIRED - judged(seed=11, rounds=1)
+    assert not REQUIRED - judged(seed=31, rounds=1)
 
 
 @pytest.mark.full_only
