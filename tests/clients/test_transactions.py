@@ -205,6 +205,7 @@ def test_transactions_of_others_are_read(client, broker, clients, topic):
     stage.check(client)
 
 
+@pytest.mark.default_cases(client=["confluent-kafka", "franz-go", "java"])
 def test_offsets_are_committed_with_the_transaction(stage):
     source, group = f"{stage.topic}-source", stage.topic
     create_topic(stage.broker, source)
@@ -296,6 +297,7 @@ def test_partitions_take_part_without_verification(brokers, broker_kind, clients
     stage.check(stage.judge, stage.client)
 
 
+@pytest.mark.default_cases(client=["confluent-kafka", "java"])
 def test_a_timeout_that_is_too_long_is_refused(stage):
     """The broker's transaction.max.timeout.ms is 15 minutes."""
     if "refused timeout" in stage.client.lacks:
