@@ -14,6 +14,10 @@ fn refused(path: &Path) -> String {
     failure(run(&["log", "dump", path.to_str().unwrap()], b""))
 }
 
+fn first_batch_bytes(segment: &[u8]) -> usize {
+    usize::try_from(u32::from_be_bytes(segment[8..12].try_into().unwrap())).unwrap() + 12
+}
+
 #[test]
 fn every_file_of_a_directory_is_explained() {
     let broker = Broker::start(&[
@@ -64,9 +68,9 @@ fn every_file_of_a_directory_is_explained() {
 
     broker.stop();
     let all = dump(&directory.join("t-0"), &[]);
-    for words in
-        ["leaderEpoch: 0 startOffset: 0", "topicId: ", "producerId: ", "offset: 5 position: 706", "timestamp: "]
-    {
+    // The size of a batch depends on the time between its records.
+    let index_entry = format!("offset: 5 position: {}\n", first_batch_bytes(&std::fs::read(&segment).unwrap()));
+    for words in ["leaderEpoch: 0 startOffset: 0", "topicId: ", "producerId: ", &index_entry, "timestamp: "] {
         assert!(all.contains(words), "{words}: {all}");
     }
     let recovery = dump(&directory.join("recovery-point-offset-checkpoint"), &[]);
@@ -81,7 +85,7 @@ fn damaged_files_are_reported_with_the_position(directory: &Path) {
     std::fs::create_dir_all(&copy).unwrap();
     let whole = std::fs::read(directory.join("t-0/00000000000000000000.log")).unwrap();
     let segment = copy.join("00000000000000000000.log");
-    let second = usize::try_from(u32::from_be_bytes(whole[8..12].try_into().unwrap())).unwrap() + 12;
+    let second = first_batch_bytes(&whole);
 
     std::fs::write(&segment, &whole[..second + 30]).unwrap();
     let error = refused(&segment);
