@@ -136,8 +136,8 @@ impl Rack {
         Some(leader)
     }
 
-    fn broker(&self, turn: usize) -> Option<NodeId> {
-        self.unfenced.iter().chain(&self.fenced).nth(turn).copied()
+    fn broker(&self, round: usize) -> Option<NodeId> {
+        self.unfenced.iter().chain(&self.fenced).nth(round).copied()
     }
 }
 
@@ -170,9 +170,9 @@ impl Stripes {
         }
         // The leader is from the first rack that has an unfenced broker. Then each rack gives one broker in turn.
         let leader = self.racks.iter_mut().find_map(Rack::next_leader);
-        let turns = (0..count).flat_map(|turn| self.racks.iter().filter_map(move |rack| rack.broker(turn)));
+        let in_order = (0..count).flat_map(|round| self.racks.iter().filter_map(move |rack| rack.broker(round)));
         let replicas: Vec<NodeId> =
-            leader.into_iter().chain(turns.filter(|id| Some(*id) != leader)).take(count).collect();
+            leader.into_iter().chain(in_order.filter(|id| Some(*id) != leader)).take(count).collect();
 
         // Only racks that gave a broker move on. Otherwise some brokers could miss every turn of their rack.
         for rack in &mut self.racks {

@@ -24,9 +24,9 @@ use crate::protocol::messages::{
 };
 use crate::protocol::{ErrorCode, KafkaString};
 
-type Refusal = (ErrorCode, Option<KafkaString>);
+type PartitionError = (ErrorCode, Option<KafkaString>);
 
-fn refusal(code: ErrorCode, message: impl Into<KafkaString>) -> Refusal {
+fn partition_error(code: ErrorCode, message: impl Into<KafkaString>) -> PartitionError {
     (code, Some(message.into()))
 }
 
@@ -42,7 +42,7 @@ pub(super) fn alter(
     let responses = request.topics.into_iter().map(|wanted| {
         let topic = context.image.topic(&wanted.name).ok_or_else(|| {
             let message = format!("Unable to find a topic named {}.", quoted(&wanted.name));
-            refusal(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message)
+            partition_error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message)
         });
         let partitions = wanted.partitions.into_iter().map(|partition| {
             let partition_index = partition.partition_index;
@@ -68,11 +68,11 @@ fn alter_one(
     topic: &Topic,
     wanted: ReassignablePartition,
     may_change_factor: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), PartitionError> {
     let index = PartitionIndex(wanted.partition_index);
     let Some(partition) = changes.partition(topic, index) else {
         let message = format!("Unable to find partition {}:{index}.", topic.name);
-        return Err(refusal(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
+        return Err(partition_error(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, message));
     };
     let mut change = changes.begin(topic, index, &partition);
     if let Some(target) = wanted.replicas {
@@ -81,7 +81,7 @@ fn alter_one(
         let factor = without(&partition.replicas, &partition.removing_replicas).len();
         if !may_change_factor && factor != target.len() {
             let message = format!("The replication factor is changed from {factor} to {}", target.len());
-            return Err(refusal(ErrorCode::INVALID_REPLICATION_FACTOR, message));
+            return Err(partition_error(ErrorCode::INVALID_REPLICATION_FACTOR, message));
         }
         start(&mut change, target);
     } else {
@@ -95,20 +95,20 @@ fn alter_one(
                  election.",
                 topic.name
             );
-            return Err(refusal(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
+            return Err(partition_error(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
         }
     }
     if changes.record_count() >= METADATA_CHANGE_RECORDS_MAX {
-        return Err(refusal(ErrorCode::POLICY_VIOLATION, "The request changes too many partitions."));
+        return Err(partition_error(ErrorCode::POLICY_VIOLATION, "The request changes too many partitions."));
     }
     changes.finish(change);
     Ok(())
 }
 
-fn check_target(image: &MetadataImage, target: &[NodeId]) -> Result<(), Refusal> {
+fn check_target(image: &MetadataImage, target: &[NodeId]) -> Result<(), PartitionError> {
     let refuse = |fault: &str| {
         let message = format!("The manual partition assignment includes {fault}");
-        Err(refusal(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
+        Err(partition_error(ErrorCode::INVALID_REPLICA_ASSIGNMENT, message))
     };
     if target.is_empty() {
         return refuse("an empty replica list.");

@@ -33,7 +33,7 @@ impl Observers {
     ) {
         let before = self.0.get(&key).filter(|before| before.expires > now).copied();
         if before.is_none() {
-            self.make_room(now);
+            self.free_capacity(now);
         }
         let caught_up_at = match before {
             _ if log_end >= leader_end => wall,
@@ -50,7 +50,7 @@ impl Observers {
     }
 
     /// Forgets the expired observers, and the one with the oldest fetch if the table is still full.
-    fn make_room(&mut self, now: Monotonic) {
+    fn free_capacity(&mut self, now: Monotonic) {
         self.0.retain(|_, progress| progress.expires > now);
         if self.0.len() >= METADATA_OBSERVERS_MAX
             && let Some(oldest) = self.0.iter().min_by_key(|(_, progress)| progress.expires).map(|(key, _)| *key)

@@ -29,12 +29,12 @@ macro_rules! answer {
             return reject(ErrorCode::INCONSISTENT_CLUSTER_ID);
         }
         let [topic] = $request.topics.as_slice() else { return reject(ErrorCode::INVALID_REQUEST) };
-        let [asked] = topic.partitions.as_slice() else { return reject(ErrorCode::INVALID_REQUEST) };
-        if !is_metadata_partition(&topic.topic_name, asked.partition_index) {
+        let [partition] = topic.partitions.as_slice() else { return reject(ErrorCode::INVALID_REQUEST) };
+        if !is_metadata_partition(&topic.topic_name, partition.partition_index) {
             return reject(ErrorCode::INVALID_REQUEST);
         }
         let partition = $module::PartitionData {
-            error_code: Some(asked).map_or(ErrorCode::NONE, $judge),
+            error_code: Some(partition).map_or(ErrorCode::NONE, $judge),
             leader_id: $leader.node.id.0,
             leader_epoch: $leader.epoch().0,
             ..Default::default()
@@ -59,10 +59,10 @@ impl Leader {
     /// Rejects a vote or a pre-vote. A higher epoch does not depose this leader, since the candidate is no voter here.
     #[must_use]
     pub fn vote(&self, request: &VoteRequest, version: i16) -> VoteResponse {
-        answer!(self, request, version, VoteResponse, vote_response, |asked| {
-            if asked.replica_epoch < self.epoch().0 {
+        answer!(self, request, version, VoteResponse, vote_response, |partition| {
+            if partition.replica_epoch < self.epoch().0 {
                 ErrorCode::FENCED_LEADER_EPOCH
-            } else if request.voter_id >= 0 && !self.is_itself(request.voter_id, asked.voter_directory_id) {
+            } else if request.voter_id >= 0 && !self.is_itself(request.voter_id, partition.voter_directory_id) {
                 ErrorCode::INVALID_VOTER_KEY
             } else {
                 ErrorCode::NONE
@@ -72,15 +72,15 @@ impl Leader {
 
     #[must_use]
     pub fn begin_quorum_epoch(&self, request: &BeginQuorumEpochRequest, version: i16) -> BeginQuorumEpochResponse {
-        answer!(self, request, version, BeginQuorumEpochResponse, begin_quorum_epoch_response, |asked| {
-            self.refuse_leader(asked.leader_epoch)
+        answer!(self, request, version, BeginQuorumEpochResponse, begin_quorum_epoch_response, |partition| {
+            self.refuse_leader(partition.leader_epoch)
         })
     }
 
     #[must_use]
     pub fn end_quorum_epoch(&self, request: &EndQuorumEpochRequest, version: i16) -> EndQuorumEpochResponse {
-        answer!(self, request, version, EndQuorumEpochResponse, end_quorum_epoch_response, |asked| {
-            self.refuse_leader(asked.leader_epoch)
+        answer!(self, request, version, EndQuorumEpochResponse, end_quorum_epoch_response, |partition| {
+            self.refuse_leader(partition.leader_epoch)
         })
     }
 

@@ -4,15 +4,15 @@
 //! the [quorum](crate::quorum) has committed everything that the decision has seen. If the disk refuses an earlier
 //! change, the decision has seen a state that never came to be, and is made again.
 //!
-//! The requests of brokers are decided at once. Those of administrators take [`turns`].
+//! The requests of brokers are decided at once. Those of administrators wait in the [`admin_queue`].
 //!
 //! Changes that free space or keep the cluster available must work on a full disk. They may use the space that the log
 //! reserves.
 
+mod admin_queue;
 mod clock;
 pub(crate) mod decisions;
 mod timers;
-mod turns;
 
 use std::cell::RefCell;
 use std::io;
@@ -27,9 +27,9 @@ use corelane_core::controller::{
 use corelane_core::metadata::{ConfigOverrides, Endpoint, MetadataImage, MetadataRecord};
 use corelane_core::quorum::Proposal;
 
+use self::admin_queue::{AdminQueue, Precedence};
 use self::clock::SessionClock;
 use self::decisions::{Change, Decided};
-use self::turns::{Precedence, Turns};
 use crate::catalog::broker_resource;
 use crate::logging::loggers;
 use crate::quorum::{CommitError, Quorum};
@@ -43,7 +43,7 @@ pub(crate) struct Controller<S: ShardSys> {
     cluster: RefCell<ClusterControl>,
     settings: RefCell<ProposedSettings>,
     clock: SessionClock,
-    turns: Turns,
+    queue: AdminQueue,
 }
 
 /// The counts since the start.
@@ -94,7 +94,7 @@ impl<S: ShardSys> Controller<S> {
             cluster: RefCell::new(ClusterControl::activate(&shard.cluster_id(), &context)),
             settings: RefCell::new(settings),
             clock: SessionClock::stopped_at(context.now),
-            turns: Turns::default(),
+            queue: AdminQueue::default(),
         });
         let first = Proposal { is_atomic: true, may_use_reserve: true };
         let bootstrap = |context: &Context<'_>| {
@@ -119,16 +119,16 @@ impl<S: ShardSys> Controller<S> {
     /// Decides on a change of topics, settings or rights. Its records are kept or lost together.
     pub(crate) async fn change<C: Change<S>>(&self, change: &C) -> Changed<C::Outcome> {
         let how = Proposal { is_atomic: true, may_use_reserve: C::FREES_SPACE };
-        self.commit(how, self.in_turn(change.timeout_ms()), |context| change.decide(&self.shard, context.image)).await
+        self.commit(how, self.queued(change.timeout_ms()), |context| change.decide(&self.shard, context.image)).await
     }
 
     /// Decides on a request about brokers or partitions.
     pub(crate) async fn decide(&self, request: Request, version: i16, sender: Sender) -> Changed<Response> {
         let how = Proposal { is_atomic: false, may_use_reserve: request.may_use_reserve() };
         let precedence = match &request {
-            Request::ElectLeaders(request) => self.in_turn(request.timeout_ms),
-            Request::AlterPartitionReassignments(request) => self.in_turn(request.timeout_ms),
-            Request::ListPartitionReassignments(_) | Request::UnregisterBroker(_) => self.in_turn(0),
+            Request::ElectLeaders(request) => self.queued(request.timeout_ms),
+            Request::AlterPartitionReassignments(request) => self.queued(request.timeout_ms),
+            Request::ListPartitionReassignments(_) | Request::UnregisterBroker(_) => self.queued(0),
             Request::BrokerRegistration(_)
             | Request::BrokerHeartbeat(_)
             | Request::AlterPartition(_)
@@ -143,12 +143,12 @@ impl<S: ShardSys> Controller<S> {
 
     /// The precedence of an administrative request. A timeout of 0 sets no deadline, because librdkafka then reports
     /// REQUEST_TIMED_OUT as success.
-    fn in_turn(&self, timeout_ms: i32) -> Precedence {
+    fn queued(&self, timeout_ms: i32) -> Precedence {
         // Without other brokers, no session can end during a decision.
         if !self.shard.settings.config.takes_members() {
             return Precedence::AtOnce;
         }
-        Precedence::InTurn(
+        Precedence::Queued(
             u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).map(|ms| self.shard.sys.now().plus_ms(ms)),
         )
     }
@@ -170,16 +170,18 @@ impl<S: ShardSys> Controller<S> {
         decide: impl Fn(&Context<'_>) -> Changed<Decided<T>>,
     ) -> Changed<T> {
         loop {
-            let turn = match precedence {
+            let permit = match precedence {
                 Precedence::AtOnce => None,
-                Precedence::InTurn(deadline) => Some(self.turns.take(&self.shard.sys, &self.quorum, deadline).await?),
+                Precedence::Queued(deadline) => {
+                    Some(self.queue.acquire(&self.shard.sys, &self.quorum, deadline).await?)
+                }
             };
             let (records, outcome) = match self.on_proposed(&decide) {
                 Ok((records, outcome)) => (records, Ok(outcome)),
-                Err(refusal) => (Vec::new(), Err(refusal)),
+                Err(error) => (Vec::new(), Err(error)),
             };
             let recorded = self.record(records, how);
-            drop(turn);
+            drop(permit);
             match recorded.await {
                 Ok(()) => return outcome,
                 Err(CommitError::Dropped) => {}

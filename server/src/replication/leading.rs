@@ -224,7 +224,7 @@ impl<S: ShardSys> Leading<S> {
                 continue;
             };
             match self.shard.call(self.shard.sys.control(), AlterPartition(request)).await {
-                Ok(response) => self.take_answer(response),
+                Ok(response) => self.apply_response(response),
                 Err(_) if self.shard.stopping.get() => return,
                 Err(error) => {
                     tracing::warn!(%error, "in-sync replicas could not be changed; asking again");
@@ -251,7 +251,7 @@ impl<S: ShardSys> Leading<S> {
         }
     }
 
-    fn take_answer(&self, response: AlterPartitionResponse) {
+    fn apply_response(&self, response: AlterPartitionResponse) {
         let decided = self.requests.borrow_mut().answered(response, self.shard.sys.now());
         for (key, change, answer) in decided {
             if let Some(replicas) = self.replicas.borrow_mut().get_mut(&key) {

@@ -15,7 +15,7 @@ use crate::catalog::{Catalog, Topic};
 use crate::shard::ShardSys;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::storage::files::directory::{remove_tree, retire_refused};
-use crate::storage::recovery::refusal::is_refusal;
+use crate::storage::recovery::unusable::is_unusable_log;
 use crate::storage::{PartitionKey, PartitionLog};
 
 const LOGGER: &str = "corelane_server::shard::log_deletion";
@@ -83,7 +83,7 @@ impl<S: ShardSys> Services<S> {
     pub(super) fn delete_late(self: &Rc<Self>, key: PartitionKey, topic: &Topic, opened: Opened<S>) {
         let files = match opened {
             Ok(log) => self.close_files(log),
-            Err((directory_index, error)) if is_refusal(&error) => {
+            Err((directory_index, error)) if is_unusable_log(&error) => {
                 Files::refused(&self.shard.catalog(), directory_index, topic)
             }
             Err(_) => Files::Unopened,

@@ -30,7 +30,7 @@ use crate::shard::calls::LowerCheckpoints;
 use crate::shard::partitions::{OpenFailure, UnopenedLog};
 use crate::shard::topology::FIRST_SHARD;
 use crate::storage::recovery::open::{self, OpenOptions};
-use crate::storage::recovery::refusal::{self, is_refusal, log_refusal};
+use crate::storage::recovery::unusable::{self, is_unusable_log, report_unusable_log};
 use crate::storage::transactions::verification::VerifyWithCoordinator;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::all_of;
@@ -196,7 +196,7 @@ impl<S: ShardSys> Services<S> {
         let (directories, name) = (&catalog.start.directories, topic.partition_name(key.index));
         let directory_index = directories.choose(&self.shard.sys, &self.shard.directories, &name, wanted).await?;
         if topic.settings.is_tiered {
-            return Err((directory_index, refusal::tiered_storage()));
+            return Err((directory_index, unusable::tiered_storage()));
         }
         let (directory, of_shard) = (&directories.0[directory_index], &self.shard.directories[directory_index]);
         let (root, root_syncs) = (&directory.path, &of_shard.syncs);
@@ -256,7 +256,7 @@ impl<S: ShardSys> Services<S> {
     fn log_not_opened(&self, key: PartitionKey, name: &str, directory_index: usize, error: &io::Error) {
         self.shard.open_files.close_files_after(error);
         let cause = match error {
-            error if is_refusal(error) => OpenFailure::Content,
+            error if is_unusable_log(error) => OpenFailure::Content,
             error if lacks_descriptors(error) => OpenFailure::Busy,
             // Our own error for a name in deletion. EBUSY from the system is a failure of the device.
             error if error.kind() == io::ErrorKind::ResourceBusy && error.raw_os_error().is_none() => OpenFailure::Busy,
@@ -264,7 +264,7 @@ impl<S: ShardSys> Services<S> {
         };
         let is_first = self.shard.partitions.not_opened(key, UnopenedLog { directory_index, cause });
         if cause == OpenFailure::Content {
-            log_refusal(name, error);
+            report_unusable_log(name, error);
             self.shard.catalog().start.refused_logs.add(key);
         } else if is_first {
             let error = WithRemedy(error);

@@ -17,7 +17,7 @@ use crate::shard::errors::CloseError;
 use crate::shard::partitions::OpenFailure;
 use crate::shard::topology::owner_of;
 use crate::storage::files::checkpoints::{Availability, CheckpointOffsets};
-use crate::storage::recovery::refusal;
+use crate::storage::recovery::unusable;
 use crate::storage::{PartitionKey, PartitionLog};
 use crate::task_sync::all_of;
 
@@ -135,7 +135,7 @@ impl<S: ShardSys> Services<S> {
 
     pub(super) fn apply_topic_settings(&self, catalog: &Catalog, topic: &Topic, log: &Rc<PartitionLog<S>>) {
         if topic.settings.is_tiered {
-            log.refuse(&refusal::tiered_storage());
+            log.refuse(&unusable::tiered_storage());
             self.give_up_roles(log);
             catalog.start.refused_logs.add(log.key);
         } else {

@@ -34,7 +34,7 @@ pub(crate) enum OpenFailure {
     Device,
     /// The process has too many open files, or a log that is being deleted has the same name.
     Busy,
-    /// The log is [refused](crate::storage::recovery::refusal). It is not tried again.
+    /// The log is [refused](crate::storage::recovery::unusable). It is not tried again.
     Content,
 }
 

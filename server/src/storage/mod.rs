@@ -34,7 +34,7 @@
 //! | | `open` | opens and reopens a log |
 //! | | `segment_scan` | checks and repairs one segment |
 //! | | `producer_recovery` | restores the last batches of idempotent producers |
-//! | | `refusal` | takes a log offline whose content cannot be used |
+//! | | `unusable` | takes a log offline whose content cannot be used |
 //! | [`cleanup`] | `retention` | deletes old segments |
 //! | | `cleaner` | compacts a log |
 //! | | `permits` | bounds the concurrent cleanings of all shards |

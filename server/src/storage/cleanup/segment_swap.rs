@@ -17,8 +17,8 @@ use corelane_core::partition::Segment;
 use super::cleaner::PassError;
 use crate::storage::PartitionLog;
 use crate::storage::files::segments::{self, SEGMENT_FILES, path_of, staged_path_of};
-use crate::storage::recovery::refusal::refusal;
 use crate::storage::recovery::segment_scan::scan_batches;
+use crate::storage::recovery::unusable::unusable_log;
 use crate::sys::{OpenMode, Sys};
 
 const LOGGER: &str = "corelane_server::storage::segment_swap";
@@ -176,7 +176,7 @@ async fn end_of<S: Sys>(sys: &S, directory: &Path, base: Offset) -> io::Result<O
                 path.display(),
                 scan.good_end()
             );
-            Err(refusal(message))
+            Err(unusable_log(message))
         }
     }
 }

@@ -11,7 +11,7 @@ use corelane_core::protocol::ErrorCode;
 
 use super::segments::remove_all;
 use crate::storage::append::AppendError;
-use crate::storage::recovery::refusal::refusal;
+use crate::storage::recovery::unusable::unusable_log;
 use crate::storage::{PartitionKey, PartitionLog, State};
 use crate::sys::Sys;
 use crate::task_sync::GroupCommit;
@@ -49,7 +49,7 @@ pub(in crate::storage) async fn ensure_owned<S: Sys>(
             Err(error) => {
                 let message =
                     format!("{}: {error}; remove the file if the directory belongs to {topic}", metadata.display());
-                return Err(refusal(message));
+                return Err(unusable_log(message));
             }
         }
     }

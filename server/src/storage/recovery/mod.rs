@@ -2,8 +2,8 @@
 
 pub(crate) mod open;
 pub(crate) mod producer_recovery;
-pub(crate) mod refusal;
 pub(crate) mod segment_scan;
+pub(crate) mod unusable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -93,7 +93,7 @@ async fn list<S: Sys>(sys: &S, directory: &Path) -> io::Result<Listing> {
 /// Recovers a log.
 ///
 /// # Errors
-/// The disk fails, or the log is [refused](crate::storage::recovery::refusal) for damage outside `scope`.
+/// The disk fails, or the log is [refused](crate::storage::recovery::unusable) for damage outside `scope`.
 #[inline(never)]
 pub(in crate::storage) fn recover<'a, S: Sys>(
     sys: &'a S,

@@ -12,7 +12,7 @@ use corelane_core::log::recovery::CrashScope;
 use corelane_core::partition::{Leadership, LogSettings, Partition, Recovered};
 
 use super::producer_recovery::restore_batches;
-use super::refusal::is_refusal;
+use super::unusable::is_unusable_log;
 use super::{RecoveredLog, recover, rewrite_unsynced, unsynced_files};
 use crate::counters::latency::Stages;
 use crate::counters::traffic::TopicTraffic;
@@ -76,7 +76,7 @@ pub(crate) struct OpenOptions<'a, S: Sys> {
 /// Opens a partition's log.
 ///
 /// # Errors
-/// The disk fails, or the log is [refused](super::refusal) for its content.
+/// The disk fails, or the log is [refused](super::unusable) for its content.
 #[inline(never)]
 pub(crate) fn open<'a, S: Sys>(
     sys: &'a S,
@@ -211,7 +211,7 @@ impl<S: Sys> PartitionLog<S> {
             // Everything written is in the page cache or on the device, as after a kill on the same boot.
             let scope = CrashScope::new(PreviousRun::SameBoot, durable, log_start, None);
             let log = match self.retry_opening(|| recover(&self.sys, &self.directory, &settings, scope)).await {
-                Err(error) if is_refusal(&error) => {
+                Err(error) if is_unusable_log(&error) => {
                     self.refuse(&error);
                     return Err(error);
                 }

@@ -16,7 +16,7 @@ use corelane_core::partition::{LogSettings, Segment};
 use corelane_core::record::header::HEADER_BYTES;
 use corelane_core::record::{BatchHeader, EndMarker};
 
-use super::refusal::refusal;
+use super::unusable::unusable_log;
 use crate::storage::files::segments::{path_of, remove_segments_durably};
 use crate::sys::{OpenMode, Sys};
 
@@ -127,14 +127,14 @@ impl SegmentToScan<'_> {
     /// Truncates the log in front of `damage`.
     ///
     /// # Errors
-    /// A [refusal](super::refusal) if no crash explains the damage. No file is changed then.
+    /// The log is [refused](super::unusable) if no crash explains the damage. No file is changed then.
     async fn truncate_at_damage<S: Sys>(&self, sys: &S, log: &S::File, damage: Damage) -> io::Result<()> {
         let path = path_of(self.directory, self.base, SegmentFileKind::Log);
         let Damage { kind, position, next_offset, .. } = damage;
         let examined = sys.read_at(log, position, damage.examined_bytes()).await?;
         let (scope, is_last) = (self.scope, self.later.is_empty());
         if let Some(why) = sys.spawn_blocking(move || scope.why_not_torn(&damage, is_last, &examined)).await {
-            return Err(refusal(format!(
+            return Err(unusable_log(format!(
                 "{} is damaged at byte {position}, where offset {next_offset} is next: {kind}. No crash explains that, because \
                  {why}, so nothing was cut. Stop the broker, and restore the file, or remove the partition's directory if \
                  another replica leads it, or give up the records from there on: truncate the file to {position} bytes \

@@ -95,8 +95,9 @@ where
         return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("a node has 1 to {SHARDS_MAX} shards")));
     }
     signals::block_signals()?;
-    let places: Vec<_> = cores.iter().copied().map(Some).chain(options.has_control_thread.then_some(None)).collect();
-    let doorbells: Arc<[Doorbell]> = places.iter().map(|_| Doorbell::new()).collect::<io::Result<Vec<_>>>()?.into();
+    let affinities: Vec<_> =
+        cores.iter().copied().map(Some).chain(options.has_control_thread.then_some(None)).collect();
+    let doorbells: Arc<[Doorbell]> = affinities.iter().map(|_| Doorbell::new()).collect::<io::Result<Vec<_>>>()?.into();
     let node = Arc::new(Node {
         doorbells: Arc::clone(&doorbells),
         returned: AtomicUsize::new(0),
@@ -105,7 +106,7 @@ where
     });
     let (report, reports) = mpsc::channel();
     let mut shards = Vec::new();
-    for ((index, &core), mailbox) in places.iter().enumerate().zip(mailbox::mailboxes(&doorbells, cores.len())) {
+    for ((index, &core), mailbox) in affinities.iter().enumerate().zip(mailbox::mailboxes(&doorbells, cores.len())) {
         let id = ShardId(index as u16);
         // Started here and not by the shard, whose threads would inherit its one core.
         let workers = Workers::start(id, Arc::clone(&doorbells), device_threads)?;
@@ -120,7 +121,7 @@ where
         shards.push((start, thread));
     }
     drop(report);
-    let started: io::Result<Vec<()>> = reports.iter().take(places.len()).collect();
+    let started: io::Result<Vec<()>> = reports.iter().take(affinities.len()).collect();
     if started.is_ok() {
         for (start, _) in &shards {
             let _ = start.send(());

@@ -14,21 +14,21 @@ use crate::sys::Sys;
 const LOGGER: &str = "corelane_server::storage::refusal";
 
 /// The error of a log that is refused. The message names the cause and the remedy.
-pub(crate) fn refusal(message: impl Into<String>) -> io::Error {
+pub(crate) fn unusable_log(message: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message.into())
 }
 
-/// Whether an error is a [`refusal`]. The operating system reports no error of this kind.
-pub(crate) fn is_refusal(error: &io::Error) -> bool {
+/// Whether an error is from [`unusable_log`]. The operating system reports no error of this kind.
+pub(crate) fn is_unusable_log(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }
 
-/// The refusal of a partition whose topic has `remote.storage.enable=true`.
+/// The error for a partition whose topic has `remote.storage.enable=true`.
 ///
 /// Its local segments are only the end of its log. A leader without tiered storage would announce their first offset as
 /// the log's start, and the next Kafka leader would delete all remote records below it.
 pub(crate) fn tiered_storage() -> io::Error {
-    refusal(
+    unusable_log(
         "the topic has remote.storage.enable=true, and this version has no tiered storage: as a leader it would make Apache \
          Kafka delete the remote records. Keep the topic's replicas on Apache Kafka, or turn tiered storage off for the topic \
          there and start this broker again",
@@ -36,7 +36,7 @@ pub(crate) fn tiered_storage() -> io::Error {
 }
 
 /// Logs why a partition is offline.
-pub(crate) fn log_refusal(partition: &str, error: &io::Error) {
+pub(crate) fn report_unusable_log(partition: &str, error: &io::Error) {
     tracing::error!(target: LOGGER, %partition, %error, "log is refused and left as it is; the partition is offline on this broker");
 }
 
@@ -46,7 +46,7 @@ impl<S: Sys> PartitionLog<S> {
         if self.is_refused.replace(true) {
             return;
         }
-        log_refusal(&self.name, error);
+        report_unusable_log(&self.name, error);
         self.state.set(State::Fenced);
         self.notify_readers();
         self.unsynced.close_logs();
