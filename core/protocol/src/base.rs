@@ -5,6 +5,10 @@
 use std::fmt;
 use std::ops::{Add, Sub};
 
+use base64::Engine;
+use base64::display::Base64Display;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
 macro_rules! integer_newtype {
     ($(#[$meta:meta])* $name:ident($inner:ty)) => {
         $(#[$meta])*
@@ -166,8 +170,6 @@ pub struct Uuid(pub [u8; 16]);
 /// A topic's identity; never reused, so that a topic deleted and created again is another one (KIP-516).
 pub type TopicId = Uuid;
 
-const BASE64URL: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 impl Uuid {
     /// The absent id.
     pub const ZERO: Self = Self([0; 16]);
@@ -191,37 +193,14 @@ impl Uuid {
     /// Parses the 22-character text form.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        if text.len() != 22 {
-            return None;
-        }
-        let mut value: u128 = 0;
-        for (i, c) in text.bytes().enumerate() {
-            let digit = BASE64URL.iter().position(|&b| b == c)? as u128;
-            // 21 characters carry 126 bits; the last one carries 2 and four that must be zero.
-            if i < 21 {
-                value = (value << 6) | digit;
-            } else if digit & 0xf == 0 {
-                value = (value << 2) | (digit >> 4);
-            } else {
-                return None;
-            }
-        }
-        Some(Self(value.to_be_bytes()))
+        let mut bytes = [0; 16];
+        (URL_SAFE_NO_PAD.decode_slice(text, &mut bytes) == Ok(bytes.len())).then_some(Self(bytes))
     }
 }
 
 impl fmt::Display for Uuid {
-    // Six bits are always one of the 64 digits.
-    #[allow(clippy::indexing_slicing, clippy::cast_possible_truncation)]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let value = u128::from_be_bytes(self.0);
-        let mut text = String::with_capacity(22);
-        for i in 0..21 {
-            let digit = (value >> (122 - 6 * i)) & 0x3f;
-            text.push(char::from(BASE64URL[digit as usize]));
-        }
-        text.push(char::from(BASE64URL[((value & 0x3) << 4) as usize]));
-        f.write_str(&text)
+        Base64Display::new(&self.0, &URL_SAFE_NO_PAD).fmt(f)
     }
 }
 
