@@ -119,7 +119,7 @@ PAIRS = {
     "ours-then-librdkafka": (ours, Librdkafka), "librdkafka-then-cooperative": (Librdkafka, cooperative),
     "cooperative-then-cooperative": (cooperative, cooperative),
 }  # fmt: skip
-DEFAULT_PAIRS = list(PAIRS)[:2]
+DEFAULT_PAIRS = list(PAIRS)[:3]
 
 
 @pytest.fixture(autouse=True)
