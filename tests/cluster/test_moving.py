@@ -95,6 +95,23 @@ def test_replicas_in_sync_are_not_held_back(cluster):
             alter_configs(cluster, (BROKER, number, f"{side}.replication.throttled.rate", None))
 
 
+def test_a_follower_in_sync_is_not_held_back_from_a_new_leader(cluster):
+    if cluster.brokers[3].is_reference:
+        pytest.skip("Kafka holds it back until its window has passed")
+    cluster.create_topic("elected", [1, 2, 3], max_message_bytes=2 * BATCH_BYTES)
+    alter_configs(cluster, (TOPIC, "elected", "follower.replication.throttled.replicas", "*"))
+    alter_configs(cluster, (BROKER, 3, "follower.replication.throttled.rate", "1000"))
+    try:
+        fill(cluster, "elected")
+        cluster.elect("elected", 2, 1, 3)
+        cluster.await_leader("elected", 2)
+        fill(cluster, "elected")
+        cluster.settle()
+        assert set(cluster.partition("elected").isr) == {1, 2, 3}
+    finally:
+        alter_configs(cluster, (BROKER, 3, "follower.replication.throttled.rate", None))
+
+
 @pytest.mark.full_only
 def test_kafkas_tool_moves_with_a_throttle_and_takes_it_away(cluster, tmp_path):
     cluster.create_topic("moved", [1, 2], max_message_bytes=2 * BATCH_BYTES)

@@ -7,6 +7,9 @@ use crate::base::Monotonic;
 /// A copy may be this far ahead of its rate. A fetch that is held back ends after half a second at the latest
 /// (`replica.fetch.wait.max.ms`), so the rate is reached nevertheless.
 const AHEAD_MS: u64 = 1_000;
+/// Bytes count for this long at most, as in Kafka's window of 11 samples. Replicas in sync are counted and never held
+/// back, so their traffic would otherwise stall a move for hours.
+const WINDOW_MS: u64 = 11_000;
 const NS_PER_SECOND: u128 = 1_000_000_000;
 
 /// Tracks copied bytes as the time that they take at the rate. All shards share one throttle, without locks.
@@ -33,7 +36,7 @@ impl Throttle {
         self.set_rate(rate, now);
         let cost_ns = u128::from(bytes) * NS_PER_SECOND / u128::from(rate.max(1));
         let cost_ns = u64::try_from(cost_ns).unwrap_or(u64::MAX);
-        let add = |paid_at: u64| Some(paid_at.max(now.0).saturating_add(cost_ns));
+        let add = |paid_at: u64| Some(paid_at.max(now.0).saturating_add(cost_ns).min(now.plus_ms(WINDOW_MS).0));
         // The closure always gives a value, so this cannot fail.
         let _ = self.paid_at_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
@@ -45,7 +48,7 @@ impl Throttle {
         (open_at > now).then_some(open_at)
     }
 
-    /// A new rate clears the debt, which might take hours to pay at the old one.
+    /// A new rate clears the debt, so that it acts at once.
     fn set_rate(&self, rate: u64, now: Monotonic) {
         if self.rate.load(Ordering::Relaxed) != rate && self.rate.swap(rate, Ordering::Relaxed) != rate {
             self.paid_at_ns.store(now.0, Ordering::Relaxed);
@@ -80,11 +83,21 @@ mod tests {
     }
 
     #[test]
+    fn traffic_above_the_rate_is_forgotten_after_the_window() {
+        let throttle = Throttle::default();
+        for second in 0..=3_600 {
+            throttle.add(100_000, 1_000_000, Monotonic(0).plus_ms(second * 1_000));
+        }
+        let end = Monotonic(0).plus_ms(3_600_000);
+        assert_eq!(throttle.closed_until(100_000, end), Some(end.plus_ms(10_000)));
+    }
+
+    #[test]
     fn a_higher_rate_acts_at_once() {
         let throttle = Throttle::default();
         throttle.add(10, 1_000_000, Monotonic(0));
         let later = Monotonic(0).plus_ms(10);
-        assert_eq!(throttle.closed_until(10, later), Some(Monotonic(0).plus_ms(99_999_000)));
+        assert_eq!(throttle.closed_until(10, later), Some(Monotonic(0).plus_ms(10_000)));
         assert_eq!(throttle.closed_until(1_000_000, later), None);
     }
 }

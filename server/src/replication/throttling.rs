@@ -18,9 +18,7 @@ use crate::storage::PartitionKey;
 pub(crate) fn holds_back<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, follower: NodeId) -> bool {
     let catalog = shard.catalog();
     let Some(rate) = catalog.broker.replication_rates.leader else { return false };
-    let partition = catalog.topic_by_id(key.topic).and_then(|topic| topic.image.partition(key.index));
-    let is_in_sync = partition.is_some_and(|partition| partition.isr.contains(&follower));
-    !is_in_sync
+    !is_in_sync(&catalog, key, follower)
         && is_throttled_leader(shard, &catalog, key)
         && catalog.start.throttles.to_followers.closed_until(rate, shard.sys.now()).is_some()
 }
@@ -45,7 +43,9 @@ pub(super) fn held_back_from<S: ShardSys>(
     let rate = catalog.broker.replication_rates.follower?;
     let until = catalog.start.throttles.from_leaders.closed_until(rate, shard.sys.now())?;
     let fetcher = leader.fetcher.borrow();
-    let held_back = fetcher.lagging().filter(|key| is_throttled_follower(shard, &catalog, *key)).collect();
+    // A follower in sync counts as lagging until a new leader has sent its high watermark.
+    let lagging = fetcher.lagging().filter(|key| !is_in_sync(&catalog, *key, shard.settings.config.node_id));
+    let held_back = lagging.filter(|key| is_throttled_follower(shard, &catalog, *key)).collect();
     Some((held_back, until))
 }
 
@@ -57,6 +57,11 @@ pub(super) fn count_received<S: ShardSys>(shard: &Shard<S>, key: PartitionKey, b
     {
         catalog.start.throttles.from_leaders.add(rate, bytes as u64, shard.sys.now());
     }
+}
+
+fn is_in_sync(catalog: &Catalog, key: PartitionKey, replica: NodeId) -> bool {
+    let partition = catalog.topic_by_id(key.topic).and_then(|topic| topic.image.partition(key.index));
+    partition.is_some_and(|partition| partition.isr.contains(&replica))
 }
 
 fn is_throttled_leader<S: ShardSys>(shard: &Shard<S>, catalog: &Catalog, key: PartitionKey) -> bool {
