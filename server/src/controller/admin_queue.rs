@@ -1,8 +1,8 @@
 //! The queue of administrative requests. Heartbeats, fencing and the other requests of brokers do not wait in it.
 //!
-//! A queued decision begins after the thread has read its sockets and run its timers, and while the log has no backlog. A long
-//! decision is followed by an equally long rest, because a broker whose heartbeat has timed out needs several round
-//! trips for a new connection.
+//! A queued decision begins after the thread has read its sockets and run its timers, and while the log has no backlog.
+//! A long decision is followed by an equally long rest, because a broker whose heartbeat has timed out needs several
+//! round trips for a new connection.
 
 use std::cell::Cell;
 
