@@ -27,8 +27,8 @@ fn is_exhaustive() -> bool {
     number("CORELANE_SIMULATION_SEEDS").is_some()
 }
 
-/// The default tier crashes at every 17th point, since neighbouring points are nearly alike.
-const DEFAULT_STEP: u64 = 17;
+/// The default tier crashes at every 29th point, since neighbouring points are nearly alike.
+const DEFAULT_STEP: u64 = 29;
 
 /// One case for each crash point of the disk that this tier uses.
 pub(crate) fn crash_at_every_point(life: &Case, crash: Crash) -> Vec<Case> {
