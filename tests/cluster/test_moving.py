@@ -69,11 +69,12 @@ def test_replicas_move_no_faster_than_their_rate(cluster, side):
     try:
         await_move(cluster, topic, 3)
         assert time.monotonic() - began > SECONDS_MIN
-        # At this rate the way back would take hours. It ends because the rate is removed.
+        # At this rate the way back takes 50 s: a fetch of two batches every 10 s. It ends sooner without the rate.
         back = {"leader": 3, "follower": 2}[side]
         alter_configs(cluster, (BROKER, back, f"{setting}.rate", "1000"), (TOPIC, topic, f"{setting}.replicas", "*"))
         move(cluster, topic, 2)
         alter_configs(cluster, (BROKER, back, f"{setting}.rate", None))
+        until("the move back has ended", lambda: cluster.partition(topic).replicas == [2], 35)
         await_move(cluster, topic, 2)
     finally:
         alter_configs(cluster, *((BROKER, number, f"{setting}.rate", None) for number in (2, 3)))
